@@ -13,7 +13,7 @@ if ! command -v protoc-c >/dev/null; then
   echo "generate.sh: protoc-c is missing; run cluster/install-dependencies.sh" >&2
   exit 1
 fi
-files=(common rpc health daemon keys trust models kce federation member
+files=(common rpc health daemon keys trust kce federation member
   scs mcs mo mu pacs web reader raft audit echo)
 unpruned=$(mktemp -d)
 trap 'rm -r "$unpruned"' EXIT

@@ -56,13 +56,10 @@ enum SearchSpeed {
       "memory_mib_1m", residentMebibytes() - memory, "keep them, without the catalogue", digits: 0,
       "MiB")
     let canvas = bytes(Thumbnail.canvasSide * Thumbnail.canvasSide).map { Float($0) / 255 }
-    let search = Search([
-      (
-        table.pictures,
-        DescriptorQuery(
-          canvas: canvas, content: .init(repeating: 48, count: Descriptor.contentBytes))
-      )
-    ])
+    let search = Search(
+      table.pictures,
+      for: DescriptorQuery(
+        canvas: canvas, content: .init(repeating: 48, count: Descriptor.contentBytes)))
     let encoded = Embedding(bytes: bytes(Embedding.count)).map { Search.Encoded($0, spread: 1) }
     report.add(
       "query_ms_1m", milliseconds { _ = search.nearest(10, oneFor: .patient, encoded: encoded) },

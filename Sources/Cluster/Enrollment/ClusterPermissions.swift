@@ -43,19 +43,6 @@ extension PermissionTable {
       TrustMethods.orderErasure.name: [.officer],
       TrustMethods.listErasures.name: [.officer, .auditor],
 
-      ModelRegistryMethods.followModels.name: [.imageOwner, .imageUser],
-      ModelRegistryMethods.getModelRecord.name: [.imageOwner, .imageUser, .officer],
-      ModelRegistryMethods.getModelFile.name: [.imageOwner, .imageUser, .officer],
-      ModelRegistryMethods.publishModel.name: [.officer],
-      ModelRegistryMethods.activateModel.name: [.officer],
-      ModelRegistryMethods.rollBackModel.name: [.officer],
-      ModelRegistryMethods.retireSpace.name: [.officer],
-      ModelRegistryMethods.modelStatus.name: [.admin, .operator, .officer, .auditor],
-      SiteModelsMethods.offerModel.name: [.admin, .officer],
-      SiteModelsMethods.copyModel.name: [.admin, .officer],
-      SiteModelsMethods.measureModel.name: [.admin, .officer],
-      SiteModelsMethods.acceptModel.name: [.admin, .officer],
-
       FederationMethods.listCampaigns.name: [.imageOwner, .admin, .operator, .officer, .auditor],
       FederationMethods.describeCampaign.name: [
         .imageOwner, .admin, .operator, .officer, .auditor,
@@ -169,8 +156,6 @@ extension PermissionTable {
     ],
     open: [KeyControlMethods.join.name, KeyControlMethods.renew.name],
     clusterWide: [
-      ModelRegistryMethods.publishModel.name, ModelRegistryMethods.activateModel.name,
-      ModelRegistryMethods.rollBackModel.name, ModelRegistryMethods.retireSpace.name,
       FederationMethods.startCampaign.name, FederationMethods.pauseCampaign.name,
       FederationMethods.resumeCampaign.name, FederationMethods.stopCampaign.name,
       FederationMethods.exportCampaign.name,

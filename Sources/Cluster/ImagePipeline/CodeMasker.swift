@@ -38,7 +38,7 @@ public struct CodeMasker: Sendable {
   }
 
   /// The bits of a stored code of this code space.
-  func plain(_ code: MaskedCode) throws(PipelineError) -> UInt64 {
+  private func plain(_ code: MaskedCode) throws(PipelineError) -> UInt64 {
     try mask(code.indexKeyVersion, bits: Int(code.bits)).unmask(code.code)
   }
 

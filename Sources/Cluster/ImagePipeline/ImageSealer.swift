@@ -75,25 +75,25 @@ public struct SealedImage: Sendable {
 /// Encrypts files, and creates the records that masters and slaves may see.
 public struct ImageSealer: Sendable {
   let owner: String
-  let models: ModelSet
+  let model: HashModel
   let keys: KeyRing
   let pseudonymises: Bool
   let entropy: any Entropy
 
   /// - Parameter owner: the owner's node name.
   public init(
-    owner: String, models: ModelSet, keys: KeyRing, pseudonymises: Bool = true,
+    owner: String, model: HashModel, keys: KeyRing, pseudonymises: Bool = true,
     entropy: any Entropy = SystemEntropy()
   ) {
     self.owner = owner
     self.keys = keys
     self.entropy = entropy
-    self.models = models
+    self.model = model
     self.pseudonymises = pseudonymises
   }
 
   /// What a reader must find out before ``seal(_:_:into:)``.
-  public var job: ReadJob { ReadJob(.indexed, models: models.stored) }
+  public var job: ReadJob { ReadJob(.indexed, model: model) }
 
   /// Masks the hash codes and encrypts everything. This is CPU-bound, so do not call it on an event
   /// loop.
@@ -105,9 +105,9 @@ public struct ImageSealer: Sendable {
     let prepared = try PreparedFile(
       file, reading, naming: naming, pseudonymises: pseudonymises, entropy: entropy)
     let dataKey = file.spooled?.dataKey ?? SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
-    let found = reading.pictures.filter { !$0.descriptions.isEmpty }
+    let found = reading.pictures.filter { $0.description != nil }
     var record = try record(
-      imageID, prepared.contents, dataKey, pictures: found.map { ($0.frame, $0.descriptions) },
+      imageID, prepared.contents, dataKey, pictures: found,
       in: collection)
     record.tokens = prepared.tokens
     var pieces: [[UInt8]] = []
@@ -122,13 +122,13 @@ public struct ImageSealer: Sendable {
     let middle = found.last { $0.frame <= reading.frameCount / 2 }
     return SealedImage(
       record: record, pieces: pieces, spooled: file.spooled, tags: prepared.contents.tags,
-      remarks: middle?.descriptions[0].remarks ?? [], effects: prepared.effects)
+      remarks: middle?.description?.remarks ?? [], effects: prepared.effects)
   }
 
   /// A record without its study's tokens and without the length of its image.
   func record(
     _ id: ImageID, _ contents: RecordContents, _ dataKey: SecretBytes,
-    pictures: [(frame: UInt32, descriptions: [PictureDescription])], in collection: String
+    pictures: [Reading.Picture], in collection: String
   ) throws(PipelineError) -> ImageRecord {
     let name = KeyName.image(CollectionName(owner: owner, name: collection))
     guard let current = keys.current(name) else { throw .keyMissing(name, version: 0) }
@@ -141,24 +141,17 @@ public struct ImageSealer: Sendable {
       imageKeyVersion: current.version,
       imageKeyFingerprint: KeyRing.fingerprint(of: current.key), collection: collection,
       patientToken: tokens.withholding, aliasToken: tokens.alias)
-    for (frame, descriptions) in pictures {
-      let picture = PlainPicture(frame: frame, coded: try coded(descriptions, tokens))
+    for found in pictures {
+      guard let description = found.description else { continue }
+      var picture = PlainPicture(frame: found.frame)
+      try picture.describe(
+        as: description, by: model, tokens: tokens.patient + tokens.study, keys: keys)
       record.pictures.append(picture.sealed(in: id, owner: owner, under: current, entropy: entropy))
     }
     try contents.seal(into: &record, id, dataKey: dataKey, keys: keys, entropy: entropy)
     return record
   }
 
-  private func coded(_ descriptions: [PictureDescription], _ tokens: SubjectTokens)
-    throws(PipelineError) -> [CodedPicture]
-  {
-    var coded: [CodedPicture] = []
-    for (model, description) in zip(models.stored, descriptions) {
-      coded.append(
-        try CodedPicture(description, by: model, tokens: tokens.patient + tokens.study, keys: keys))
-    }
-    return coded
-  }
 }
 
 extension ImageRecord {

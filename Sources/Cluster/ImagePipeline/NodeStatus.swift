@@ -9,7 +9,7 @@ import Similarity
 public struct NodeStatus: Sendable {
   private let identity: Identity
   private let certificateExpiresAtMilliseconds: @Sendable () -> UInt64
-  private let models: ModelSource
+  private let models: ModelSet
   private let keys: KeySource
   private let master: ServiceClient
 
@@ -20,7 +20,7 @@ public struct NodeStatus: Sendable {
   ///   it.
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
-    models: ModelSource, keys: KeySource, master: ServiceClient
+    models: ModelSet, keys: KeySource, master: ServiceClient
   ) {
     self.identity = identity
     self.certificateExpiresAtMilliseconds = certificateExpiresAtMilliseconds
@@ -31,11 +31,11 @@ public struct NodeStatus: Sendable {
 
   /// Metadata for the log message at the start of the daemon.
   public var facts: Logger.Metadata {
-    let (ring, model) = (keys.ring, models.set.current)
+    let (ring, model) = (keys.ring, models.model)
     return [
       "masters": "\(master.addresses)", "model": "\(model.version.prefix(12))",
       "code_bits": "\(model.codeBits)", "code_space": "\(model.codeSpace)",
-      "encoder": "\(models.set.encoder?.configuration.name ?? "none")",
+      "encoder": "\(models.encoder?.configuration.name ?? "none")",
       "image_key": "\(ring.highestVersion(.image))",
       "index_key": "\(ring.current(.index)?.version ?? 0)",
     ]
@@ -43,14 +43,14 @@ public struct NodeStatus: Sendable {
 
   /// Never fails. If no master answers, the status reports that as a problem.
   public func reply(_ context: CallContext) async -> NodeStatusReply {
-    let (ring, model) = (keys.ring, models.set.current)
+    let (ring, model) = (keys.ring, models.model)
     var reply = NodeStatusReply(
       node: identity.node, role: identity.role.rawValue, modelVersion: model.version,
       imageKeyVersion: ring.highestVersion(.image),
       indexKeyVersion: ring.current(.index)?.version ?? 0,
       certificateExpiresMilliseconds: certificateExpiresAtMilliseconds(),
       codeSpace: model.codeSpace)
-    if let encoder = models.set.encoder {
+    if let encoder = models.encoder {
       (reply.encoderName, reply.encoderVersion) = (encoder.configuration.name, encoder.version)
     }
     do throws(RPCError) {

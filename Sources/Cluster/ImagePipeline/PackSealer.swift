@@ -62,7 +62,7 @@ public struct PackSealer: Sendable {
       let numbers = KeySlices.described(at: ordered.map(\.tags.position))
       pictures = try await readers.read(
         pictures: .pack { .whole(ordered[Int($0)].prepared.file) },
-        ReadJob(.listed, frames: numbers, models: sealer.models.stored)
+        ReadJob(.listed, frames: numbers, model: sealer.model)
       ).pictures
     }
     return try await offload { [pictures] in try seal(ordered, pictures, into: collection) }
@@ -79,7 +79,7 @@ public struct PackSealer: Sendable {
     )
     let (id, contents) = (naming.packID(of: slices.map(\.id)), contents(of: slices, siteKey))
     var record = try sealer.record(
-      id, contents, dataKey, pictures: pictures.map { ($0.frame, $0.descriptions) }, in: collection)
+      id, contents, dataKey, pictures: pictures, in: collection)
     (record.tokens, record.fileCount) = (slices[0].prepared.tokens, UInt32(slices.count))
     record.tokens?.instance = []
     var (descriptions, files): ([[UInt8]], [[UInt8]]) = ([], [])

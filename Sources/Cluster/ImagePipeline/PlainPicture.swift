@@ -5,32 +5,25 @@ import Keys
 import Messages
 import Similarity
 
-/// What one model says about a picture.
-struct CodedPicture {
-  var code: MaskedCode
-  /// The descriptor and the tokens of patient and study. Empty: the code has no descriptor.
-  var text: [UInt8]
-}
-
-extension CodedPicture {
-  init(_ description: PictureDescription, by model: HashModel, tokens: [UInt8], keys: KeyRing)
-    throws(PipelineError)
-  {
-    code = try CodeMasker(codeSpace: model.codeSpace, keys: keys).current(description.code)
-    code.model = model.origin.model
-    text = description.descriptor.bytes + tokens
-  }
-}
-
 /// A picture of a record, in plain text.
 struct PlainPicture {
   var frame: UInt32
-  /// One for each code space.
-  var coded: [CodedPicture]
+  var code = MaskedCode()
+  /// The descriptor and the tokens of patient and study, or empty.
+  var descriptor: [UInt8] = []
   var encoder: UInt64 = 0
   /// Both are empty unless it is a key slice.
   var embedding: [UInt8] = []
   var regions: [UInt8] = []
+
+  /// Sets the code and the descriptor.
+  mutating func describe(
+    as description: PictureDescription, by model: HashModel, tokens: [UInt8], keys: KeyRing
+  ) throws(PipelineError) {
+    code = try CodeMasker(codeSpace: model.codeSpace, keys: keys).current(description.code)
+    code.model = model.id
+    descriptor = description.descriptor.bytes + tokens
+  }
 
   func sealed(
     in id: ImageID, owner: String, under current: (version: UInt32, key: SecretBytes),
@@ -44,14 +37,11 @@ struct PlainPicture {
         text, part, of: place, owner: owner, under: current.key, keyVersion: current.version,
         entropy: entropy)
     }
-    let descriptors = coded.map {
-      sealed($0.text, .whole, .init(imageID: id, frame: frame, codeSpace: $0.code.codeSpace))
-    }
+    let codePlace = SealedDescriptor.Place(imageID: id, frame: frame, codeSpace: code.codeSpace)
     let place = SealedDescriptor.Place(imageID: id, frame: frame, encoder: encoder)
     return SearchablePicture(
-      frame: frame, codes: coded.map(\.code), sealedDescriptor: descriptors.first ?? [],
+      frame: frame, code: code, sealedDescriptor: sealed(descriptor, .whole, codePlace),
       sealedRegions: sealed(regions, .regions, place),
-      secondDescriptor: descriptors.dropFirst().first ?? [],
       sealedEmbedding: sealed(embedding, .embedding, place), encoder: encoder)
   }
 }
@@ -70,15 +60,13 @@ extension PlainPicture {
           sealed, part, of: place, owner: collection.owner, collection: collection.name)
       }
     }
-    guard !picture.codes.isEmpty else { throw .malformedRecord("a picture has no code") }
-    var coded: [CodedPicture] = []
-    for (code, sealed) in zip(picture.codes, [picture.sealedDescriptor, picture.secondDescriptor]) {
-      let place = SealedDescriptor.Place(
-        imageID: id, frame: picture.frame, codeSpace: code.codeSpace)
-      coded.append(CodedPicture(code: code, text: try opened(sealed, .whole, place)))
-    }
+    guard let code = picture.code else { throw .malformedRecord("a picture has no code") }
+    let codePlace = SealedDescriptor.Place(
+      imageID: id, frame: picture.frame, codeSpace: code.codeSpace)
     let place = SealedDescriptor.Place(imageID: id, frame: picture.frame, encoder: picture.encoder)
-    self.init(frame: picture.frame, coded: coded)
+    self.init(
+      frame: picture.frame, code: code,
+      descriptor: try opened(picture.sealedDescriptor, .whole, codePlace))
     // Damage to what can be computed again must not block a reseal.
     if let embedding = try? opened(picture.sealedEmbedding, .embedding, place),
       let regions = try? opened(picture.sealedRegions, .regions, place)

@@ -48,7 +48,7 @@ public struct RecordEmbedder: Sendable {
       else { throw EncoderError.uselessOutput }
       // The descriptors keep their bytes, so the masters need no copy of the former record.
       let parts = PlainPicture(
-        frame: picture.frame, coded: [], encoder: encoder.id, embedding: encoded.embedding.bytes,
+        frame: picture.frame, encoder: encoder.id, embedding: encoded.embedding.bytes,
         regions: PatchCells(encoded).bytes
       ).sealed(in: id, owner: record.owner, under: key, entropy: entropy)
       result.pictures[at].sealedEmbedding = parts.sealedEmbedding
@@ -82,8 +82,8 @@ extension ImageRecord {
       guard picture.encoder == encoder,
         let plain = try? PlainPicture(picture, in: id, of: collectionName, opener: opener),
         let embedding = Embedding(bytes: plain.embedding),
-        let descriptor = Descriptor(bytes: plain.coded[0].text),
-        let patient = UInt64(bigEndian: plain.coded[0].text, at: Descriptor.byteCount)
+        let descriptor = Descriptor(bytes: plain.descriptor),
+        let patient = UInt64(bigEndian: plain.descriptor, at: Descriptor.byteCount)
       else { return nil }
       return LabelledPicture(
         embedding: embedding, descriptor: descriptor, patient: patient, label: label)

@@ -75,11 +75,9 @@ public struct RecordResealer: Sendable {
     let descriptors = DescriptorOpener(keys)
     for (number, picture) in record.pictures.enumerated() {
       var plain = try PlainPicture(picture, in: id, of: record.collectionName, opener: descriptors)
-      for (index, code) in plain.coded.map(\.code).enumerated() {
-        plain.coded[index].code = try CodeMasker(codeSpace: code.codeSpace, keys: keys).renewed(
-          code)
-        guard let subject, !plain.coded[index].text.isEmpty else { continue }
-        plain.coded[index].text[Descriptor.byteCount...] = (subject.patient + subject.study)[...]
+      plain.code = try CodeMasker(codeSpace: plain.code.codeSpace, keys: keys).renewed(plain.code)
+      if let subject, !plain.descriptor.isEmpty {
+        plain.descriptor[Descriptor.byteCount...] = (subject.patient + subject.study)[...]
       }
       new.pictures[number] = plain.sealed(
         in: id, owner: record.owner, under: (version, key), entropy: entropy)

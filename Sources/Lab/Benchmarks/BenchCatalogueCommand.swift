@@ -50,7 +50,8 @@ struct BenchCatalogueCommand: ToolCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
     var archive = SyntheticArchive()
-    let (index, clock) = (ImageIndex(codeSpaces: [SyntheticArchive.codeSpace]), ContinuousClock())
+    let index = ImageIndex(coding: Coding(codeSpace: SyntheticArchive.codeSpace))
+    let clock = ContinuousClock()
     let memoryBefore = Self.residentMiB()
     var start = Duration.zero
     // About as many records as a message of the masters has.

@@ -43,7 +43,7 @@ struct BenchVectorsCommand: ToolCommand {
     // The exact scan comes last, so that its memory does not count.
     for url in database + [nil] as [String?] {
       let index = ImageIndex(
-        codeSpaces: [SyntheticArchive.codeSpace], encoder: SyntheticArchive.encoder,
+        coding: Coding(codeSpace: SyntheticArchive.codeSpace, encoder: SyntheticArchive.encoder),
         in: url.map { IndexDatabase(url: $0, site: site) })
       try await fill(index, output)
       indexes.append(index)
@@ -108,7 +108,7 @@ struct BenchVectorsCommand: ToolCommand {
         let embedding = Embedding(bytes: picture.embedding)
       else { preconditionFailure("the values are within their limits") }
       let search = try await index.pictures(meeting: condition).search(
-        for: { _ in DescriptorQuery(descriptor) }, embedding, count: 42, of: .patient)
+        for: DescriptorQuery(descriptor), embedding, count: 42, of: .patient)
       let result = search.nearest(
         10, oneFor: .patient, encoded: .init(embedding, spread: 1), isGuarded: false)
       times.append(.now - start)

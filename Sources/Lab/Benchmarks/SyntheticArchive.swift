@@ -44,9 +44,7 @@ struct SyntheticArchive {
     var record = ImageRecord(
       owner: Self.owner,
       pictures: [
-        SearchablePicture(codes: [
-          MaskedCode(codeSpace: Self.codeSpace, indexKeyVersion: 1, bits: 16)
-        ])
+        SearchablePicture(code: MaskedCode(codeSpace: Self.codeSpace, indexKeyVersion: 1, bits: 16))
       ], collection: CollectionName.defaultName)
     seal(ImageIdentity(tags: tags(series: series, file: file)), into: &record)
     return ImageChange(imageID: record.imageID, record: record)
@@ -91,7 +89,7 @@ struct SyntheticArchive {
     }
     let token = Array(sha256(Array("\(patient)".utf8)).prefix(16))
     record.pictures = zip(UInt32(0)..., pictures).map { frame, picture in
-      var sealed = SearchablePicture(codes: [MaskedCode(codeSpace: Self.codeSpace)])
+      var sealed = SearchablePicture(code: MaskedCode(codeSpace: Self.codeSpace))
       (sealed.frame, sealed.encoder) = (frame, Self.encoder)
       sealed.sealedDescriptor = seal(
         picture.descriptor + token, .whole,
@@ -115,8 +113,8 @@ struct SyntheticArchive {
     shared.slicePositions = []
     let (dataKey, patient) = (SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy), bytes(16))
     for (at, picture) in record.pictures.enumerated() {
-      let code = picture.codes[0]
-      record.pictures[at].codes[0].code = random.next() >> (64 - UInt64(code.bits))
+      guard let code = picture.code else { continue }
+      record.pictures[at].code?.code = random.next() >> (64 - UInt64(code.bits))
       record.pictures[at].sealedDescriptor = SealedDescriptor.seal(
         bytes(Descriptor.byteCount).map { $0 / 2 } + patient, .whole,
         of: .init(imageID: id, frame: picture.frame, codeSpace: code.codeSpace), owner: Self.owner,

@@ -25,12 +25,6 @@ void   sfmedir__v1__masked_code__init
   static const Sfmedir__V1__MaskedCode init_value = SFMEDIR__V1__MASKED_CODE__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__code_origin__init
-                     (Sfmedir__V1__CodeOrigin         *message)
-{
-  static const Sfmedir__V1__CodeOrigin init_value = SFMEDIR__V1__CODE_ORIGIN__INIT;
-  *message = init_value;
-}
 void   sfmedir__v1__coding__init
                      (Sfmedir__V1__Coding         *message)
 {
@@ -262,7 +256,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__masked_code__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__masked_code__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__code_origin__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__coding__field_descriptors[3] =
 {
   {
     "code_space",
@@ -270,7 +264,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__code_origin__field_descriptor
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CodeOrigin, code_space),
+    offsetof(Sfmedir__V1__Coding, code_space),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -282,54 +276,15 @@ static const ProtobufCFieldDescriptor sfmedir__v1__code_origin__field_descriptor
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CodeOrigin, model),
+    offsetof(Sfmedir__V1__Coding, model),
     NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__code_origin__field_indices_by_name[] = {
-  0,   /* field[0] = code_space */
-  1,   /* field[1] = model */
-};
-static const ProtobufCIntRange sfmedir__v1__code_origin__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__code_origin__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.CodeOrigin",
-  "CodeOrigin",
-  "Sfmedir__V1__CodeOrigin",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__CodeOrigin),
-  2,
-  sfmedir__v1__code_origin__field_descriptors,
-  sfmedir__v1__code_origin__field_indices_by_name,
-  1,  sfmedir__v1__code_origin__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__code_origin__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__coding__field_descriptors[2] =
-{
-  {
-    "origins",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__Coding, n_origins),
-    offsetof(Sfmedir__V1__Coding, origins),
-    &sfmedir__v1__code_origin__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "encoder",
-    2,
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
@@ -341,13 +296,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__coding__field_descriptors[2] 
   },
 };
 static const unsigned sfmedir__v1__coding__field_indices_by_name[] = {
-  1,   /* field[1] = encoder */
-  0,   /* field[0] = origins */
+  0,   /* field[0] = code_space */
+  2,   /* field[2] = encoder */
+  1,   /* field[1] = model */
 };
 static const ProtobufCIntRange sfmedir__v1__coding__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor =
 {
@@ -357,14 +313,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor =
   "Sfmedir__V1__Coding",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Coding),
-  2,
+  3,
   sfmedir__v1__coding__field_descriptors,
   sfmedir__v1__coding__field_indices_by_name,
   1,  sfmedir__v1__coding__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__coding__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_descriptors[6] =
 {
   {
     "frame",
@@ -379,12 +335,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_des
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "codes",
+    "code",
     2,
-    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__SearchablePicture, n_codes),
-    offsetof(Sfmedir__V1__SearchablePicture, codes),
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchablePicture, code),
     &sfmedir__v1__masked_code__descriptor,
     NULL,
     0,             /* flags */
@@ -409,18 +365,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_des
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__SearchablePicture, sealed_regions),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "second_descriptor",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SearchablePicture, second_descriptor),
     NULL,
     NULL,
     0,             /* flags */
@@ -452,18 +396,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_des
   },
 };
 static const unsigned sfmedir__v1__searchable_picture__field_indices_by_name[] = {
-  1,   /* field[1] = codes */
-  6,   /* field[6] = encoder */
+  1,   /* field[1] = code */
+  5,   /* field[5] = encoder */
   0,   /* field[0] = frame */
   2,   /* field[2] = sealed_descriptor */
-  5,   /* field[5] = sealed_embedding */
+  4,   /* field[4] = sealed_embedding */
   3,   /* field[3] = sealed_regions */
-  4,   /* field[4] = second_descriptor */
 };
-static const ProtobufCIntRange sfmedir__v1__searchable_picture__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__searchable_picture__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 6, 4 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
 {
@@ -473,10 +417,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
   "Sfmedir__V1__SearchablePicture",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SearchablePicture),
-  7,
+  6,
   sfmedir__v1__searchable_picture__field_descriptors,
   sfmedir__v1__searchable_picture__field_indices_by_name,
-  1,  sfmedir__v1__searchable_picture__number_ranges,
+  2,  sfmedir__v1__searchable_picture__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__searchable_picture__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -964,7 +964,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_authority__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_authority__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[14] =
 {
   {
     "cluster",
@@ -1111,30 +1111,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "catalog",
-    13,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeyStoreState, catalog),
-    &sfmedir__v1__model_catalog__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "model_records",
-    14,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__KeyStoreState, n_model_records),
-    offsetof(Sfmedir__V1__KeyStoreState, model_records),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "last_backup",
     15,
     PROTOBUF_C_LABEL_NONE,
@@ -1162,25 +1138,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
 static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   8,   /* field[8] = alarms */
   2,   /* field[2] = authorities */
-  12,   /* field[12] = catalog */
   1,   /* field[1] = changed_at_milliseconds */
   0,   /* field[0] = cluster */
   7,   /* field[7] = decisions */
   10,   /* field[10] = erasures */
   4,   /* field[4] = grants */
   3,   /* field[3] = keys */
-  14,   /* field[14] = last_backup */
+  12,   /* field[12] = last_backup */
   5,   /* field[5] = members */
-  13,   /* field[13] = model_records */
   11,   /* field[11] = purge */
-  15,   /* field[15] = releases */
+  13,   /* field[13] = releases */
   6,   /* field[6] = revocations */
   9,   /* field[9] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 16 }
+  { 15, 12 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
 {
@@ -1190,10 +1165,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
   "Sfmedir__V1__KeyStoreState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__KeyStoreState),
-  16,
+  14,
   sfmedir__v1__key_store_state__field_descriptors,
   sfmedir__v1__key_store_state__field_indices_by_name,
-  1,  sfmedir__v1__key_store_state__number_ranges,
+  2,  sfmedir__v1__key_store_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__key_store_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -43,12 +43,6 @@ void   sfmedir__v1__check_excluded_reply__init
   static const Sfmedir__V1__CheckExcludedReply init_value = SFMEDIR__V1__CHECK_EXCLUDED_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__translation__init
-                     (Sfmedir__V1__Translation         *message)
-{
-  static const Sfmedir__V1__Translation init_value = SFMEDIR__V1__TRANSLATION__INIT;
-  *message = init_value;
-}
 void   sfmedir__v1__search_images_request__init
                      (Sfmedir__V1__SearchImagesRequest         *message)
 {
@@ -614,58 +608,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__check_excluded_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__translation__field_descriptors[2] =
-{
-  {
-    "code_space",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__Translation, code_space),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "values",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__Translation, values),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__translation__field_indices_by_name[] = {
-  0,   /* field[0] = code_space */
-  1,   /* field[1] = values */
-};
-static const ProtobufCIntRange sfmedir__v1__translation__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__translation__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.Translation",
-  "Translation",
-  "Sfmedir__V1__Translation",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__Translation),
-  2,
-  sfmedir__v1__translation__field_descriptors,
-  sfmedir__v1__translation__field_indices_by_name,
-  1,  sfmedir__v1__translation__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__translation__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__search_images_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__search_images_request__field_descriptors[3] =
 {
   {
     "codes",
@@ -703,29 +646,16 @@ static const ProtobufCFieldDescriptor sfmedir__v1__search_images_request__field_
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "translations",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__SearchImagesRequest, n_translations),
-    offsetof(Sfmedir__V1__SearchImagesRequest, translations),
-    &sfmedir__v1__translation__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__search_images_request__field_indices_by_name[] = {
   0,   /* field[0] = codes */
   1,   /* field[1] = count */
   2,   /* field[2] = maximum_age_milliseconds */
-  3,   /* field[3] = translations */
 };
 static const ProtobufCIntRange sfmedir__v1__search_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__search_images_request__descriptor =
 {
@@ -735,7 +665,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__search_images_request__descriptor 
   "Sfmedir__V1__SearchImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SearchImagesRequest),
-  4,
+  3,
   sfmedir__v1__search_images_request__field_descriptors,
   sfmedir__v1__search_images_request__field_indices_by_name,
   1,  sfmedir__v1__search_images_request__number_ranges,

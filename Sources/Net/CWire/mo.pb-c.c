@@ -2556,7 +2556,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__head_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[18] =
 {
   {
     "node",
@@ -2762,6 +2762,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "images_to_recode",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, images_to_recode),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
@@ -2771,6 +2783,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   16,   /* field[16] = heads */
   3,   /* field[3] = image_key_version */
   15,   /* field[15] = images_to_embed */
+  17,   /* field[17] = images_to_recode */
   11,   /* field[11] = index_complete_milliseconds */
   4,   /* field[4] = index_key_version */
   12,   /* field[12] = index_problem */
@@ -2785,7 +2798,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
 static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 17 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -2795,7 +2808,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  17,
+  18,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
   1,  sfmedir__v1__node_status_reply__number_ranges,

@@ -1321,7 +1321,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[14] =
 {
   {
     "by_code",
@@ -1479,6 +1479,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "images_to_recode",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, images_to_recode),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   0,   /* field[0] = by_code */
@@ -1486,6 +1498,7 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   2,   /* field[2] = head */
   12,   /* field[12] = image_id */
   3,   /* field[3] = images_to_embed */
+  13,   /* field[13] = images_to_recode */
   8,   /* field[8] = own_kind */
   10,   /* field[10] = preview */
   7,   /* field[7] = problem */
@@ -1498,7 +1511,7 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -1508,7 +1521,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  13,
+  14,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
   1,  sfmedir__v1__query_summary__number_ranges,

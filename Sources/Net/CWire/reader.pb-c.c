@@ -58,14 +58,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "models",
+    "with_model",
     3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__ReaderRequest, n_models),
-    offsetof(Sfmedir__V1__ReaderRequest, models),
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, with_model),
     NULL,
-    &protobuf_c_empty_string,
+    NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
@@ -135,9 +135,9 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   5,   /* field[5] = encoder */
   1,   /* field[1] = frames */
   7,   /* field[7] = is_excerpt */
-  2,   /* field[2] = models */
   3,   /* field[3] = preview_side */
   4,   /* field[4] = with_encoder_inputs */
+  2,   /* field[2] = with_model */
   6,   /* field[6] = with_values */
 };
 static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =

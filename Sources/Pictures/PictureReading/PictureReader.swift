@@ -6,8 +6,7 @@ import Similarity
 
 /// The work of `sfmedir-reader`: decodes files and runs the networks. Daemons never call it.
 package struct PictureReader {
-  /// By version.
-  private var models: [String: HashModel] = [:]
+  private var model: HashModel?
   private var encoder: VisionTransformer?
   private var textOfPDF: (ArraySlice<UInt8>) -> String = { _ in "" }
 
@@ -43,7 +42,7 @@ package struct PictureReader {
   package static func read(_ file: [UInt8], _ job: ReadJob) throws -> Reading {
     guard ImageFormat.sniffed(from: file) != nil else { return Reading(ofUnknown: file) }
     var reader = PictureReader()
-    for model in job.models { reader.models[model.version] = model }
+    reader.model = job.model
     let (reply, bulk) = reader.answer(job.request, bulk: file)
     return try Reading(reply, bulk: bulk, of: job)
   }
@@ -51,7 +50,7 @@ package struct PictureReader {
   private mutating func answer(_ request: ReaderRequest, bulk: [UInt8])
     -> (ReaderReply, bulk: [UInt8])
   {
-    var answer = Answer(request: request, models: request.models.compactMap { models[$0] })
+    var answer = Answer(request: request, model: request.withModel ? model : nil)
     switch request.choice {
     case .indexed, .middle, .listed:
       answer.read(bulk)
@@ -73,10 +72,9 @@ package struct PictureReader {
         answer.reply.failure = "\(error)"
       }
     default:
-      models = models.filter { request.models.contains($0.key) }
+      model = nil
       do {
-        let model = try HashModel(safetensors: bulk, name: "from the daemon")
-        models[model.version] = model
+        model = try HashModel(safetensors: bulk, name: "from the daemon")
       } catch { answer.reply.failure = "\(error)" }
     }
     return (answer.reply, answer.encoderInputs + answer.preview)
@@ -86,7 +84,7 @@ package struct PictureReader {
 /// The reply to one request, while it is built.
 private struct Answer {
   let request: ReaderRequest
-  let models: [HashModel]
+  let model: HashModel?
   var reply = ReaderReply()
   var encoderInputs: [UInt8] = []
   var preview: [UInt8] = []
@@ -131,8 +129,8 @@ private struct Answer {
       index: UInt32(index), width: UInt32(decoded.width), height: UInt32(decoded.height),
       storedWidth: UInt32(decoded.storedWidth), storedHeight: UInt32(decoded.storedHeight),
       isDeep: decoded.bitsPerSample > 8, exclusion: decoded.exclusion?.rawValue ?? reply.exclusion)
-    if !models.isEmpty, request.choice != .indexed || frame.exclusion.isEmpty {
-      describe(decoded.measured, in: &frame)
+    if let model, request.choice != .indexed || frame.exclusion.isEmpty {
+      describe(decoded.measured, by: model, in: &frame)
     }
     if request.withEncoderInputs {
       encoderInputs += decoded.encoderImage.fitted(side: EncoderConfiguration.side)
@@ -148,12 +146,11 @@ private struct Answer {
     reply.frames.append(frame)
   }
 
-  private func describe(_ image: GrayImage, in frame: inout ReaderFrame) {
+  private func describe(_ image: GrayImage, by model: HashModel, in frame: inout ReaderFrame) {
     let fitted = FittedPicture(image)
     frame.canvas = fitted.canvas.samples.map { UInt8(truncatingIfNeeded: $0) }
     frame.isNearlyConstant = fitted.isNearlyConstant
-    frame.outputs = models.flatMap { $0.outputs(of: image, canvas: fitted.canvas) }
-      .map(\.bitPattern)
+    frame.outputs = model.outputs(of: image, canvas: fitted.canvas).map(\.bitPattern)
   }
 }
 

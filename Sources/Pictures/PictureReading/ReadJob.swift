@@ -5,7 +5,7 @@ import Similarity
 /// What a daemon wants to know about a file.
 public struct ReadJob: Sendable {
   private(set) var request: ReaderRequest
-  let models: [HashModel]
+  let model: HashModel?
   let encoder: EncoderModel?
   /// The size of the samples that it asks for.
   private var sampleBytes = 0
@@ -14,12 +14,12 @@ public struct ReadJob: Sendable {
   ///   - frames: for the choices that list frames.
   ///   - previewSide: 0 asks for no preview.
   public init(
-    _ choice: FrameChoice, frames: [UInt32] = [], models: [HashModel] = [], previewSide: Int = 0,
+    _ choice: FrameChoice, frames: [UInt32] = [], model: HashModel? = nil, previewSide: Int = 0,
     withEncoderInputs: Bool = false, withValues: Bool = false
   ) {
-    (self.models, encoder) = (models, nil)
+    (self.model, encoder) = (model, nil)
     request = ReaderRequest(
-      choice: choice, frames: Set(frames).sorted(), models: models.map(\.version),
+      choice: choice, frames: Set(frames).sorted(), withModel: model != nil,
       previewSide: UInt32(clamping: previewSide), withEncoderInputs: withEncoderInputs,
       withValues: withValues)
   }
@@ -31,7 +31,7 @@ public struct ReadJob: Sendable {
   }
 
   init(_ encoder: EncoderModel) {
-    (models, self.encoder) = ([], encoder)
+    (model, self.encoder) = (nil, encoder)
     request = ReaderRequest(choice: .encoderInput, encoder: encoder.version)
   }
 
@@ -53,7 +53,7 @@ public struct ReadJob: Sendable {
 
   /// The processor time of its networks for one frame, at most about.
   var networkSeconds: Double {
-    models.reduce(Double(encoder?.configuration.multiplyAdds ?? 0) / 1e9) { $0 + $1.passSeconds }
+    Double(encoder?.configuration.multiplyAdds ?? 0) / 1e9 + (model?.passSeconds ?? 0)
   }
 
   var maximumFrames: Int {

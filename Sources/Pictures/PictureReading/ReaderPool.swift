@@ -101,11 +101,11 @@ public final class ReaderPool: Sendable {
   }
 
   /// Starts readers, so that the first files do not wait. A failure is reported with those files.
-  public func prepare(_ count: Int, with models: [HashModel], encoder: EncoderModel? = nil) async {
+  public func prepare(_ count: Int, with model: HashModel, encoder: EncoderModel? = nil) async {
     for duty in repeatElement(Duty.files, count: count) + (encoder == nil ? [] : [.encoder]) {
       let reader = Reader(duty)
       let loaded: Void? = try? await run(on: reader) {
-        try duty == .files ? $0.load(models) : $0.load(encoder)
+        try duty == .files ? $0.load(model) : $0.load(encoder)
       }
       guard loaded != nil else { return }
       idle.withLock { $0.append(reader) }
@@ -192,7 +192,7 @@ public final class ReaderPool: Sendable {
     }
     let reader = waiting ?? Reader(duty)
     let reading = try await run(on: reader) { [self] process in
-      try process.load(job.models)
+      try process.load(job.model)
       try process.load(job.encoder)
       try process.send(job, file: file, allowing: allowedSeconds(file, job))
       var slowPlace: AdmissionPass?

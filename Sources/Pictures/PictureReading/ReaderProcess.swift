@@ -20,8 +20,8 @@ final class ReaderProcess: @unchecked Sendable {
   private let child: ChildProcess
   private let descriptor: Int32
   private var processorClock = clockid_t()
-  /// The versions of its models, the newest last.
-  private var models: [String] = []
+  /// The versions of its model and its encoder.
+  private var model: String?
   private var encoder: String?
   private var end: ChildProcess.End?
   /// The clocks at the start of the present request, in seconds.
@@ -29,8 +29,6 @@ final class ReaderProcess: @unchecked Sendable {
   private var allowedSeconds = 0.0
   private let stallSeconds: Double
 
-  /// The models that it keeps beside those of its job.
-  private static let spareModels = 2
   /// For the start, and for each model.
   private static let setUpSeconds = 60.0
 
@@ -76,16 +74,13 @@ final class ReaderProcess: @unchecked Sendable {
     setpriority(__priority_which_t(PRIO_PROCESS.rawValue), id_t(child.pid), nice)
   }
 
-  /// Sends the models that the reader lacks.
-  func load(_ wanted: [HashModel]) throws {
-    let versions = wanted.map(\.version)
-    for model in wanted where !models.contains(model.version) {
-      let others = models.filter { !versions.contains($0) }.suffix(Self.spareModels)
-      models = others + models.filter(versions.contains) + [model.version]
-      begin(allowing: Self.setUpSeconds)
-      try socket.send(ReaderRequest(models: models), bulk: model.file)
-      try expectSuccess()
-    }
+  /// Sends the model unless the reader has it.
+  func load(_ wanted: HashModel?) throws {
+    guard let wanted, wanted.version != model else { return }
+    begin(allowing: Self.setUpSeconds)
+    try socket.send(ReaderRequest(), bulk: wanted.file)
+    try expectSuccess()
+    model = wanted.version
   }
 
   func load(_ wanted: EncoderModel?) throws {

@@ -14,8 +14,8 @@ public struct Reading: Sendable {
     public let storedSize: (width: UInt32, height: UInt32)
     public let bitsPerSample: UInt8
     public let exclusion: Exclusion?
-    /// One for each model of the job. Empty for an excluded frame of the choice `indexed`.
-    public fileprivate(set) var descriptions: [PictureDescription]
+    /// Missing if the job has no model, and for an excluded frame of the choice `indexed`.
+    public fileprivate(set) var description: PictureDescription?
     /// Empty unless the job has asked for it.
     public fileprivate(set) var encoderInput: [UInt8] = []
   }
@@ -71,7 +71,7 @@ public struct Reading: Sendable {
       if case .tooSlow = one.failure { break }
     }
     for at in pictures.indices where isIndexed && pictures[at].exclusion != nil {
-      pictures[at].descriptions = []
+      pictures[at].description = nil
     }
     frameCount = UInt32(clamping: count)
     if pictures.isEmpty, failure == nil { failure = .crashed }
@@ -197,20 +197,12 @@ extension Reading.Picture {
     size = (Int(given.width), Int(given.height))
     storedSize = (given.storedWidth, given.storedHeight)
     exclusion = Exclusion(rawValue: given.exclusion)
-    if job.models.isEmpty || (job.request.choice == .indexed && exclusion != nil) {
-      descriptions = []
-      return
-    }
+    guard let model = job.model, job.request.choice != .indexed || exclusion == nil else { return }
     try require(given.canvas.count == PictureReader.canvasBytes)
-    try require(given.outputs.count == job.models.reduce(0) { $0 + $1.codeBits })
-    let canvas = GrayImage(canvas: given.canvas[...])
-    var outputs = given.outputs.map(Float.init(bitPattern:))[...]
-    descriptions = job.models.map { model in
-      defer { outputs.removeFirst(model.codeBits) }
-      return model.description(
-        canvas: canvas, outputs: Array(outputs.prefix(model.codeBits)),
-        isNearlyConstant: given.isNearlyConstant)
-    }
+    try require(given.outputs.count == model.codeBits)
+    description = model.description(
+      canvas: GrayImage(canvas: given.canvas[...]),
+      outputs: given.outputs.map(Float.init(bitPattern:)), isNearlyConstant: given.isNearlyConstant)
   }
 }
 

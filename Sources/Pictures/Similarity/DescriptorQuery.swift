@@ -2,7 +2,7 @@
 public struct DescriptorQuery: Sendable {
   /// [view][48]. The first view is the unchanged picture.
   let views: [Int8]
-  private(set) var content: [Int8]
+  let content: [Int8]
 
   var viewCount: Int { views.count / Descriptor.appearanceBytes }
 
@@ -15,13 +15,6 @@ public struct DescriptorQuery: Sendable {
   /// The descriptor of the unchanged picture.
   public var descriptor: Descriptor {
     Descriptor(appearance: views[..<Descriptor.appearanceBytes], content: content)
-  }
-
-  /// The same views for another code space.
-  public func withContent(of other: Descriptor) -> DescriptorQuery {
-    var query = self
-    query.content = Array(other.values[Descriptor.appearanceBytes...])
-    return query
   }
 
   /// - Parameters:

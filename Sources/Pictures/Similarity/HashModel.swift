@@ -53,17 +53,8 @@ public struct HashModel: Sendable {
   /// Whether a picture's canvas gets the same code and descriptor as the picture itself.
   public var readsCanvas: Bool { ModelInput.canvasSide % side == 0 }
 
-  /// The network's answer to a fixed synthetic picture. A program that gets another answer than the
-  /// model's publisher would make codes that others cannot find. Runs the network.
-  public var probe: [Int8] {
-    let side = ModelInput.canvasSide
-    let rings = (0..<side * side).map { at in
-      let (x, y) = (at % side - 50, at / side - 70)
-      return UInt16((x * x + 2 * y * y) / 16 % 256)
-    }
-    let picture = GrayImage(width: side, height: side, bitsPerSample: 8, samples: rings)
-    return description(of: picture).descriptor.values
-  }
+  /// How a stored code names this model.
+  public var id: UInt64 { UInt64(version.prefix(16), radix: 16) ?? 0 }
 
   /// Reads a safetensors file. Blocks the calling thread.
   public init(path: String) throws(HashModelError) {

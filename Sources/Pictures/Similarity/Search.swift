@@ -23,8 +23,8 @@ public struct Search: Sendable {
     public var hasNothingAlike = false
   }
 
-  /// The pictures of each code space, with the query by the model of that space.
-  private let sets: [(pictures: DescriptorSet, query: DescriptorQuery)]
+  private let pictures: DescriptorSet
+  private let query: DescriptorQuery
   private let scope: SearchScope
 
   /// Head and guard see this many of the nearest pictures of each ranking.
@@ -33,10 +33,11 @@ public struct Search: Sendable {
   private static let shortlistUnits = 32
 
   public init(
-    _ sets: [(pictures: DescriptorSet, query: DescriptorQuery)],
-    in scope: SearchScope = SearchScope()
+    _ pictures: DescriptorSet, for query: DescriptorQuery, in scope: SearchScope = SearchScope()
   ) {
-    (self.sets, self.scope) = (sets, scope)
+    self.pictures = pictures
+    self.query = query
+    self.scope = scope
   }
 
   /// Scans all pictures, so do not call it on an event loop.
@@ -46,20 +47,16 @@ public struct Search: Sendable {
   public func nearest(
     _ limit: Int, oneFor unit: ResultUnit, encoded: Encoded? = nil, isGuarded: Bool = true
   ) -> Result {
-    let scans = sets.map { Scan($0.pictures, $0.query, encoded, scope) }
+    let scan = Scan(pictures, query, encoded, scope)
     func robust() -> Result {
-      Result(
-        matches: unit.first(
-          limit, of: scans.flatMap { $0.nearest(.descriptors, limit, unit).map($0.match) }.sorted())
-      )
+      let matches = scan.nearest(.descriptors, limit, unit).map(scan.match)
+      return Result(matches: unit.first(limit, of: matches.sorted()))
     }
     guard let encoded, limit > 0 else { return robust() }
-    let entries = scans.flatMap { scan in
-      let lists = [Scan.Order.fused, .embeddedByDescriptors].flatMap {
-        scan.nearest($0, max(limit, Self.shortlistUnits), unit, pictures: Self.shortlist)
-      }
-      return Set(lists).sorted().compactMap(scan.embeddedMatch)
+    let lists = [Scan.Order.fused, .embeddedByDescriptors].flatMap {
+      scan.nearest($0, max(limit, Self.shortlistUnits), unit, pictures: Self.shortlist)
     }
+    let entries = Set(lists).sorted().compactMap(scan.embeddedMatch)
     if entries.isEmpty { return robust() }
     var sample = PictureSample(entries.map { ($0.embedding, $0.descriptor, $0.match.patient) })
     var matches = entries.map(\.match)
@@ -72,7 +69,7 @@ public struct Search: Sendable {
           h * (Float(matches[at].descriptorDistance) + Match.descriptorOffset).squareRoot()
       }
     }
-    let others = scans.flatMap { $0.nearest(.withoutEmbedding, limit, unit).map($0.match) }
+    let others = scan.nearest(.withoutEmbedding, limit, unit).map(scan.match)
     var result: Result
     if isGuarded, QueryGuard.objects(to: matches, in: sample) {
       result = robust()
@@ -82,7 +79,7 @@ public struct Search: Sendable {
       result = Result(
         matches: unit.first(limit, of: Self.merged(others, into: matches)), usesEmbeddings: true)
     }
-    let nearest = scans.map(\.nearestEmbedding).min() ?? 0
+    let nearest = scan.nearestEmbedding
     result.nearestEmbedding = nearest
     // A picture that waits for its embedding may be alike.
     result.hasNothingAlike =

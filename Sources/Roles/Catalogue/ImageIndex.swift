@@ -14,10 +14,8 @@ import Similarity
 /// It has a thread of its own, because its engine blocks. An index in memory must be discarded
 /// after an error. One in a database throws `IndexDatabaseFailed` and stays usable.
 package actor ImageIndex {
-  /// In the order of preference.
-  package nonisolated let codeSpaces: [String]
-  /// The encoder whose embeddings it keeps, or 0.
-  package nonisolated let encoder: UInt64
+  /// The model of the queries, and the encoder whose embeddings the index keeps, or 0.
+  private let coding: Coding
   /// Nil if the index is in memory.
   package nonisolated let tables: SharedTables?
   private let thread = SerialThread()
@@ -30,10 +28,9 @@ package actor ImageIndex {
     thread.asUnownedSerialExecutor()
   }
 
-  package init(codeSpaces: [String], encoder: UInt64 = 0, in database: IndexDatabase? = nil) {
-    precondition(!codeSpaces.isEmpty, "an index for no code space")
-    (self.codeSpaces, self.encoder) = (codeSpaces, encoder)
-    tables = database.map { SharedTables($0, codeSpaces: codeSpaces, encoder: encoder) }
+  package init(coding: Coding, in database: IndexDatabase? = nil) {
+    self.coding = coding
+    tables = database.map { SharedTables($0, coding: coding) }
   }
 
   deinit { thread.stop() }
@@ -42,7 +39,7 @@ package actor ImageIndex {
     get throws {
       if let opened { return opened }
       let catalogue = SQLCatalogue(
-        try tables.map(PostgreSQLEngine.init) ?? EmbeddedEngine(spaces: codeSpaces.count))
+        try tables.map(PostgreSQLEngine.init) ?? EmbeddedEngine())
       opened = catalogue
       return catalogue
     }
@@ -165,16 +162,16 @@ package actor ImageIndex {
       traits: Traits(image.tags?.dicom ?? DicomTags()).rawValue)
     let pictures = OpenedPictures(
       record, id, at: place, owner: try engine.hash([record.collectionName.owner]),
-      codeSpaces: codeSpaces, encoder: encoder, opener: openers.1)
+      codeSpace: coding.codeSpace, encoder: coding.encoder, opener: openers.1)
     entry.failures = pictures.failures
-    guard !pictures.entries.isEmpty, try engine.insert(pictures.entries, space: pictures.space)
-    else {
+    guard !pictures.entries.isEmpty, try engine.insert(pictures.entries) else {
       entry.failures += pictures.entries.count
       return entry
     }
     entry.flags.insert(.searchable)
-    guard encoder != 0 else { return entry }
-    if record.coding.encoder != encoder {
+    if record.coding.model != coding.model { entry.flags.insert(.toRecode) }
+    guard coding.encoder != 0 else { return entry }
+    if record.coding.encoder != coding.encoder {
       entry.flags.insert(.toEmbed)
     } else if !record.withheld, record.pictures.contains(where: { !$0.sealedEmbedding.isEmpty }) {
       labels = image.tags?.labels(sharedBy: record.pictures) ?? []
@@ -197,7 +194,7 @@ package actor ImageIndex {
   package func pictures(meeting condition: Condition) throws -> SearchedPictures {
     let series = condition.admitsAll ? nil : try committed().engine.numbers(meeting: condition)
     return SearchedPictures(
-      codeSpaces: codeSpaces, source: try engine.candidates,
+      source: try engine.candidates,
       scope: SearchScope(
         series: series, planes: condition.planes, doubted: condition.doubted.rawValue))
   }
@@ -211,9 +208,7 @@ package actor ImageIndex {
 
   /// The key slices that have a label of this key, in the order of their ids, which are random. It
   /// stops when there are enough for a head.
-  package func labelledPictures(of key: String, without owners: Set<String>) throws -> (
-    LabelLedger.Stamp, [LabelledPicture]
-  )? {
+  package func labelledPictures(of key: String) throws -> (LabelLedger.Stamp, [LabelledPicture])? {
     guard let stamp = labelStamps[key] else { return nil }
     var (pictures, numbers, last): ([LabelledPicture], [String: Int], [UInt8]) = ([], [:], [])
     while pictures.count < Head.maximumPictures {
@@ -224,7 +219,6 @@ package actor ImageIndex {
       guard let next = page.last?.id else { break }
       last = next.bytes
       for case (let id?, let value) in page where pictures.count < Head.maximumPictures {
-        if !owners.isEmpty, try owners.contains(committed().file(id)?.owner ?? "") { continue }
         let label = numbers[value] ?? numbers.count
         numbers[value] = label
         for entry in try engine.pictures(of: id) {
@@ -292,11 +286,9 @@ package actor ImageIndex {
 
 extension ImageIndex {
   package init(for models: ModelSet, in database: IndexDatabase? = nil) {
-    self.init(codeSpaces: models.searchedSpaces, encoder: models.encoder?.id ?? 0, in: database)
+    let coding = Coding(
+      codeSpace: models.model.codeSpace, model: models.model.id, encoder: models.encoder?.id ?? 0)
+    self.init(coding: coding, in: database)
   }
 
-  /// Whether it has the descriptors and embeddings of these models.
-  package nonisolated func suits(_ models: ModelSet) -> Bool {
-    codeSpaces == models.searchedSpaces && encoder == models.encoder?.id ?? 0
-  }
 }

@@ -22,9 +22,7 @@ protocol IndexEngine: AnyObject {
   func numbers(meeting condition: Condition) throws -> SeriesSet
 
   /// Returns false if there is no room.
-  ///
-  /// - Parameter space: the place of their code space in the index's list.
-  func insert(_ pictures: [DescriptorSet.Entry], space: Int) throws -> Bool
+  func insert(_ pictures: [DescriptorSet.Entry]) throws -> Bool
   /// - Parameter isKnown: false if the catalogue does not have the image.
   func removePictures(of image: ImageID, isKnown: Bool) throws
   func pictures(of image: ImageID) throws -> [DescriptorSet.Entry]
@@ -32,8 +30,8 @@ protocol IndexEngine: AnyObject {
   var candidates: CandidateSource { get }
 }
 
-/// Returns for each code space the pictures that a search must compare.
-typealias CandidateSource = @Sendable (CandidateQuery) async throws -> [DescriptorSet]
+/// Returns the pictures that a search must compare.
+typealias CandidateSource = @Sendable (CandidateQuery) async throws -> DescriptorSet
 
 struct CandidateQuery: Sendable {
   let descriptor: DescriptorQuery

@@ -18,6 +18,8 @@ package struct IndexProgress: Codable, Sendable {
     package var unreadableRecords = 0
     /// The records that cannot be opened, by the site of their owner.
     package var unopened: [String: Int] = [:]
+    /// Images with the codes of another model than the index's.
+    package var toRecode = 0
     /// Images that wait for the index's encoder.
     package var toEmbed = 0
     /// Whether images were left out, because too many of them cannot be decrypted.
@@ -99,6 +101,7 @@ struct ImageEntry {
     static let pack = Flags(rawValue: 4)
     static let toEmbed = Flags(rawValue: 8)
     static let unopened = Flags(rawValue: 16)
+    static let toRecode = Flags(rawValue: 32)
   }
 
   /// Of the record. An unchanged one is not indexed again.
@@ -122,6 +125,7 @@ struct ImageEntry {
     }
     if flags.contains(.withoutPictures) { counts.withoutPictures += sign * files }
     if flags.contains(.pack) { counts.packs += sign }
+    if flags.contains(.toRecode) { counts.toRecode += sign }
     if flags.contains(.toEmbed) { counts.toEmbed += sign }
     if flags.contains(.unopened) { counts.unopened[site, default: 0] += sign }
     if counts.unopened[site] == 0 { counts.unopened[site] = nil }

@@ -12,7 +12,7 @@ import Similarity
 /// the masters.
 public final class ImageOwner: Sendable {
   let identity: Identity
-  let models: ModelSource
+  let models: ModelSet
   let keys: KeySource
   let master: ServiceClient
   let limits: ImageOwnerLimits
@@ -30,6 +30,10 @@ public final class ImageOwner: Sendable {
   /// Changes for single files of packs take turns, because they replace the same records.
   let packEdits = AdmissionGate(name: "changes of packs", places: 1, bytes: 1, queueLimit: 256)
   let readers: ReaderPool
+  /// Signalled when there may be images to embed.
+  let newImages = Wakeup()
+  /// According to the masters' last count.
+  let backlog = Locked(Backlog())
   /// The images that re-coding does not try again.
   let unreadable = Locked<Set<[UInt8]>>([])
   /// Counts the passes that spread labels, so that a concurrent upload notices them.
@@ -44,7 +48,7 @@ public final class ImageOwner: Sendable {
 
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
-    models: ModelSource, readers: ReaderPool, keys: KeySource, master: ServiceClient,
+    models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
     pseudonymises: Bool = true, audit: (any AuditTrail)? = nil,
@@ -114,12 +118,14 @@ public final class ImageOwner: Sendable {
     router.unary(ImageOwnerMethods.ownerStatus) { [self] _, context in
       var reply = await status.reply(context)
       // 'upload --wait' needs a count from after its uploads.
-      if !reply.master.isEmpty, models.set.encoder != nil {
+      if !reply.master.isEmpty {
         let counts = try? await master.unary(
           MasterCloudMethods.countCodes, Empty(), CallOptions(within: context, atMost: .seconds(2)))
-        if let counts { models.update(counts: counts.counts) } else { reply.master = "" }
+        if let counts { updateBacklog(counts.counts) } else { reply.master = "" }
       }
-      reply.imagesToEmbed = models.backlog?.imagesToEmbed ?? 0
+      let left = backlog.withLock { $0 }
+      reply.imagesToRecode = left.imagesToRecode
+      reply.imagesToEmbed = left.imagesToEmbed
       return reply
     }
   }

@@ -3,7 +3,6 @@ import DaemonSupport
 import ImagePipeline
 import Logging
 import Messages
-import ModelRollout
 import Monitoring
 import PictureReading
 import RPC
@@ -22,23 +21,23 @@ extension NodeDaemon {
     let pseudonymises = try file.boolean("pseudonymise", default: true)
     let trainingSettings = try TrainingSettings(file, stateDirectory: settings.stateDirectory)
     try file.finish()
-    @Sendable func load() throws -> (ModelSource, summary: String) {
-      let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
+    @Sendable func load() throws -> (ModelSet, summary: String) {
+      let models = try ModelSet(modelPath: modelPath, encoderPath: encoderPath)
       try ReaderPool.check()
       return (models, models.summary)
     }
     return NodeDaemon(.imageOwner, settings, loading: load) { node, router, models in
       let (leader, anyMaster) = node.clients(of: masters)
-      let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
+      let keys = try await node.keys(sealedWith: sealKey)
+      try await models.checkCodeSpace(with: keys)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)
       // The command line and the gateway send four files at a time.
-      await readers.prepare(4, with: models.set.stored)
+      await readers.prepare(4, with: models.model)
       let owner = ImageOwner(
         identity: node.identity,
         certificateExpiresAtMilliseconds: {
           node.certificates.identity.expiresAtMilliseconds
-        }, models: models, readers: readers, keys: try await node.keys(sealedWith: sealKey),
-        master: leader,
+        }, models: models, readers: readers, keys: keys, master: leader,
         anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
         audit: node.audit, logger: node.logger)
       owner.register(on: &router)
@@ -50,10 +49,8 @@ extension NodeDaemon {
         trainingSettings, owner: owner, identity: node.certificates.identity,
         coordinator: coordinator, workers: node.workers)
       training.register(on: &router)
-      follower.register(on: &router) { try await training.evaluate(modelPath: $0) }
       return OwnerServices(
-        owner: owner, training: training, coordinator: coordinator, follower: follower,
-        readers: readers,
+        owner: owner, training: training, coordinator: coordinator, readers: readers,
         workers: node.workers)
     }
   }
@@ -63,7 +60,6 @@ private struct OwnerServices: NodeService {
   let owner: ImageOwner
   let training: SiteTraining
   let coordinator: CoordinatorRoute
-  let follower: ModelFollower
   let readers: ReaderPool
   let workers: Workers
 
@@ -72,7 +68,6 @@ private struct OwnerServices: NodeService {
 
   func start() async {
     owner.start(on: workers)
-    follower.start(on: workers)
     await training.start()
   }
 

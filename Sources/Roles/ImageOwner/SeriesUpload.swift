@@ -23,7 +23,7 @@ struct SeriesUpload: Sendable {
     owner.uploads.begin()
     defer {
       owner.uploads.end()
-      if owner.models.set.encoder != nil { owner.models.work.signal() }
+      if owner.models.encoder != nil { owner.newImages.signal() }
     }
     // For all files in plain text and encrypted, and for those that are being read.
     let memory = try await owner.imagesInWork.enter(
@@ -67,7 +67,7 @@ struct SeriesUpload: Sendable {
   private func sealer(for collection: String) async throws -> PackSealer {
     try PackSealer(
       ImageSealer(
-        owner: owner.identity.node, models: owner.models.set,
+        owner: owner.identity.node, model: owner.models.model,
         keys: await owner.ring(with: collection), pseudonymises: owner.pseudonymises,
         entropy: owner.entropy))
   }

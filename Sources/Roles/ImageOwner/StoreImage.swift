@@ -23,7 +23,7 @@ extension ImageOwner {
     uploads.begin()
     defer {
       uploads.end()
-      if models.set.encoder != nil { models.work.signal() }
+      if models.encoder != nil { newImages.signal() }
     }
     let (file, pass) = try await receive(header, from: call)
     defer { pass.leave() }
@@ -106,7 +106,7 @@ extension ImageOwner {
     async throws -> SealedImage
   {
     let sealer = ImageSealer(
-      owner: identity.node, models: models.set, keys: try await ring(with: collection),
+      owner: identity.node, model: models.model, keys: try await ring(with: collection),
       pseudonymises: pseudonymises, entropy: entropy)
     let reading = try await readers.read(file.file, sealer.job, for: caller)
     guard file.isDeflated else {

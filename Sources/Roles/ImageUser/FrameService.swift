@@ -99,13 +99,13 @@ struct FrameService {
     throw RPCError(.invalidArgument, "name an image by its 16 bytes, or a kept query")
   }
 
-  /// Refuses withheld patients and false records.
+  /// Refuses withheld patients.
   func open(_ id: ImageID, _ context: CallContext) async throws -> ImageUser.Opened {
     let recent = user.recentFiles.withLock { $0.file(id) }
     // The masters check grants and consent for each frame, also if the file is here.
     let isHere = if case .whole = recent { true } else { false }
-    var opened = try await user.fetch(id, 0, withFile: !isHere, isForOneFrame: true, context)
-    guard !opened.sealed.withheld, opened.match?.isFalse != true else {
+    var opened = try await user.fetch(id, 0, withFile: !isHere, context)
+    guard !opened.sealed.withheld else {
       throw RPCError(.noSuchImage, "this case is no longer available")
     }
     if case .large(let earlier) = recent, case .large(let file) = opened.file {

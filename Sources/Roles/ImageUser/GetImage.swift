@@ -14,8 +14,6 @@ extension ImageUser {
     var file = PlainFile.whole([])
     /// Released after the file has been sent.
     var memory: AdmissionPass?
-    /// Nil if this daemon has not checked the record since its start.
-    var match: RecordMatch?
   }
 
   func getImage(_ call: ServerCall<GetImageRequest, GetImageHeader>) async throws {
@@ -70,45 +68,22 @@ extension ImageUser {
 
   /// Fetches an image's record and, if requested, its original file.
   func fetch(
-    _ imageID: ImageID, _ maximumAgeMilliseconds: UInt64, withFile: Bool,
-    isForOneFrame: Bool = false, _ context: CallContext
+    _ imageID: ImageID, _ maximumAgeMilliseconds: UInt64, withFile: Bool, _ context: CallContext
   ) async throws -> Opened {
     let batch = try await SealedBatch(
       [imageID], maximumAgeMilliseconds, withFiles: withFile, for: self, context)
-    var opened = try await open(batch.records[0], batch.images.first, isForOneFrame: isForOneFrame)
+    var opened = try await open(batch.records[0], batch.images.first)
     opened.memory = batch.memory
     return opened
   }
 
-  /// Decrypts a record. If the image is given, decrypts it too and compares the two.
-  func open(_ sealed: ImageRecord, _ image: SealedBatch.Image?, isForOneFrame: Bool = false)
-    async throws -> Opened
-  {
-    var sealed = sealed
-    // Otherwise a master could make a record look false.
-    if let number = sealed.packedFile?.number { sealed.pictures.removeAll { $0.frame != number } }
+  /// Decrypts a record, and the image if it is given.
+  func open(_ sealed: ImageRecord, _ image: SealedBatch.Image?) async throws -> Opened {
     let opener = await ImageOpener(for: sealed, keys: keys)
     let record = try opener.open(sealed)
-    guard let image else {
-      return Opened(record: record, sealed: sealed, match: checks.result(for: sealed))
-    }
-    let file: PlainFile
-    do {
-      file = try await opener.file(
-        of: record, sealed: image.bytes, from: image.source, wholeFileBytes: limits.wholeFileBytes)
-    } catch {
-      // Only the owner can seal a file that is not the one in its tags.
-      if error as? PipelineError == .digestMismatch {
-        _ = try await checks.check(sealed, file: .whole([]), keys: keys)
-      }
-      throw error
-    }
-    // The check reads up to 64 frames, and this site's own owners hold its keys anyway.
-    if case .large = file, isForOneFrame, Identity.site(of: record.owner) == site {
-      return Opened(record: record, sealed: sealed, file: file, match: checks.result(for: sealed))
-    }
-    return Opened(
-      record: record, sealed: sealed, file: file,
-      match: try await checks.check(sealed, file: file, keys: keys))
+    guard let image else { return Opened(record: record, sealed: sealed) }
+    let file = try await opener.file(
+      of: record, sealed: image.bytes, from: image.source, wholeFileBytes: limits.wholeFileBytes)
+    return Opened(record: record, sealed: sealed, file: file)
   }
 }

@@ -10,8 +10,6 @@ import Similarity
 actor HeadKeeper {
   private struct Fit {
     let stamp: LabelLedger.Stamp
-    /// The owners whose pictures were left out.
-    let suspects: Set<String>
     let result: Result<Head, Head.TooFewLabels>
   }
 
@@ -26,25 +24,19 @@ actor HeadKeeper {
   /// - Parameter waits: also for the heads that have a predecessor. The wait is short.
   /// - Returns: the heads, with pooled ones in the place of the site's own, and a status for each
   ///   key.
-  func current(of index: ImageIndex, _ models: ModelSet, suspects: Set<String>, waits: Bool = false)
-    async
+  func current(of index: ImageIndex, _ models: ModelSet, waits: Bool = false) async
     -> (heads: [Head], statuses: [HeadStatus])
   {
-    let pooled = models.pooledHeads.map(\.head)
-    guard let encoder = models.encoder, encoder.id == index.encoder else {
-      fits = [:]
-      return ([], [])
-    }
+    let pooled = models.pooledHeads
+    guard let encoder = models.encoder else { return ([], []) }
     let deadline = ContinuousClock.now + Self.patience
     while true {
       let stamps = await index.labelStamps.filter { key, _ in !pooled.contains { $0.key == key } }
-      fits = fits.filter {
-        $1.stamp.withdrawals == stamps[$0]?.withdrawals && $1.suspects == suspects
-      }
+      fits = fits.filter { $1.stamp.withdrawals == stamps[$0]?.withdrawals }
       let due = stamps.keys.filter { fits[$0]?.stamp != stamps[$0] }.sorted()
       if !due.isEmpty, !isFitting, .now >= nextFit {
         isFitting = true
-        Task { await fit(due, of: index, spread: encoder.configuration.spread, suspects: suspects) }
+        Task { await fit(due, of: index, spread: encoder.configuration.spread) }
       }
       let isWorthWaiting =
         due.contains { waits || fits[$0] == nil } && (isFitting || nextFit < deadline)
@@ -66,22 +58,17 @@ actor HeadKeeper {
     }
   }
 
-  private func fit(_ keys: [String], of index: ImageIndex, spread: Double, suspects: Set<String>)
-    async
-  {
+  private func fit(_ keys: [String], of index: ImageIndex, spread: Double) async {
     let start = ContinuousClock.now
     // A fit takes seconds, so it must not hold a thread that calls share.
     let thread = SerialThread()
     defer { thread.stop() }
     for key in keys {
-      guard let (stamp, pictures) = try? await index.labelledPictures(of: key, without: suspects)
-      else {
-        continue
-      }
+      guard let (stamp, pictures) = try? await index.labelledPictures(of: key) else { continue }
       let result = await withTaskExecutorPreference(thread) {
         await Self.head(key, pictures, spread)
       }
-      fits[key] = Fit(stamp: stamp, suspects: suspects, result: result)
+      fits[key] = Fit(stamp: stamp, result: result)
     }
     (isFitting, nextFit) = (false, .now + start.duration(to: .now) * 4)
   }

@@ -14,7 +14,7 @@ import Similarity
 /// Decrypted images are never written to disk, and queries only sealed.
 public final class ImageUser: Sendable {
   let identity: Identity
-  let models: ModelSource
+  let models: ModelSet
   let keys: KeySource
   let master: ServiceClient
   let reads: MasterReads
@@ -35,7 +35,6 @@ public final class ImageUser: Sendable {
   let conversions = AdmissionGate(
     name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)
   let index: PictureIndex
-  let checks: RecordChecks
   private let audit: (any AuditTrail)?
   private let headKeeper = HeadKeeper()
   let recentFiles = Locked(RecentFiles())
@@ -49,7 +48,7 @@ public final class ImageUser: Sendable {
   ///   memory.
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
-    models: ModelSource, readers: ReaderPool, keys: KeySource, master: ServiceClient,
+    models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil, shelf: Shelf,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     database: IndexDatabase? = nil,
@@ -74,10 +73,6 @@ public final class ImageUser: Sendable {
       name: "images in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
     self.audit = audit
-    checks = RecordChecks(
-      site: identity.site, models: models, readers: readers,
-      path: indexPath.map { $0.parentFolder + "/suspects" },
-      audit: audit, logger: logger)
     interceptors = [SiteGate(identity)]
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
@@ -93,7 +88,7 @@ public final class ImageUser: Sendable {
     var wasSound = true
     workers.start(Worker("index", every: .seconds(5))) { [self] in
       recentFiles.withLock { $0.removeExpired() }
-      _ = await heads(of: index.current(timeout: .seconds(3600)), models.set)
+      _ = await heads(of: index.current(timeout: .seconds(3600)))
       // Only this daemon can tell that a stolen master or owner has overwritten records.
       let problem = await index.unopenedText(of: site)
       if exchange(&wasSound, with: problem == nil), let problem {
@@ -119,7 +114,7 @@ public final class ImageUser: Sendable {
   public func purge(through logIndex: UInt64) async throws -> [String] {
     let remarks = try await index.purge()
     let snapshot = await index.snapshot
-    _ = await heads(of: snapshot, models.set)
+    _ = await heads(of: snapshot)
     recentFiles.withLock { $0 = RecentFiles() }
     guard snapshot.isComplete else {
       throw RPCError(.catalogueBehind, "the catalogue is being filled")
@@ -133,12 +128,11 @@ public final class ImageUser: Sendable {
   }
 
   /// See ``HeadKeeper``. During the initial fill there are no heads.
-  func heads(of snapshot: PictureIndex.Snapshot, _ models: ModelSet, waits: Bool = false) async
+  func heads(of snapshot: PictureIndex.Snapshot, waits: Bool = false) async
     -> (heads: [Head], statuses: [HeadStatus])
   {
     guard snapshot.isComplete else { return ([], []) }
-    return await headKeeper.current(
-      of: snapshot.index, models, suspects: checks.suspects, waits: waits)
+    return await headKeeper.current(of: snapshot.index, models, waits: waits)
   }
 
   /// Age limit for reads from any master while there is no leader.
@@ -200,8 +194,8 @@ public final class ImageUser: Sendable {
       var reply = await status.reply(context)
       // The status should not lag behind an upload that has just ended.
       if !reply.master.isEmpty {
-        let (set, snapshot) = (models.set, await index.current(timeout: .seconds(1)))
-        if set.encoder != nil { reply.heads = await heads(of: snapshot, set, waits: true).statuses }
+        let snapshot = await index.current(timeout: .seconds(1))
+        if models.encoder != nil { reply.heads = await heads(of: snapshot, waits: true).statuses }
       }
       if reply.problem.isEmpty { reply.problem = await index.outage }
       if reply.problem.isEmpty { reply.problem = await index.unopenedText(of: site) ?? "" }

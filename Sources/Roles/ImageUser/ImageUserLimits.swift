@@ -14,7 +14,7 @@ public struct ImageUserLimits: Sendable {
 
   public init() {}
 
-  /// Number of results of a query that are decrypted, checked or sent at the same time.
+  /// Number of results of a query that are decrypted or sent at the same time.
   static let resultsInWork = 3
   /// Largest number of results in a request.
   static let maximumCount: UInt32 = 1000

@@ -18,6 +18,7 @@ actor PictureIndex {
     /// Number of stored images according to the masters, except those without a picture.
     var storedImages: UInt64
     var unreadablePictures: UInt64
+    var imagesToRecode: Int
     var imagesToEmbed: Int
     /// Why the last update failed. Empty if it succeeded.
     var problem = ""
@@ -37,7 +38,7 @@ actor PictureIndex {
       StreamChangesRequest, Duration, _ take: @Sendable (ImageChanges) async throws -> Void
     ) async throws -> Void
 
-  private let models: ModelSource
+  private let models: ModelSet
   private let keys: KeySource
   private let sources: [Source]
   private let file: ChangeFile?
@@ -73,12 +74,12 @@ actor PictureIndex {
   ///   - database: it replaces the file.
   ///   - sources: the first one is the leader. The others are used if it does not answer.
   init(
-    models: ModelSource, keys: KeySource, path: String?, database: IndexDatabase?,
+    models: ModelSet, keys: KeySource, path: String?, database: IndexDatabase?,
     sources: [Source], logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
     self.database = database
-    latest = Filling(index: ImageIndex(for: models.set, in: database))
+    latest = Filling(index: ImageIndex(for: models, in: database))
     do {
       // The file of an earlier configuration would outlive erasures.
       if database != nil, let path { try Files.removeTree(path) }
@@ -124,8 +125,7 @@ actor PictureIndex {
       index: searched.index, images: searched.counts.searchable,
       isComplete: outage.isEmpty && (isComplete || previous != nil), storedImages: searchableImages,
       unreadablePictures: latest.counts.unreadablePictures,
-      imagesToEmbed: searched.index.encoder == models.set.encoder?.id ?? 0
-        ? searched.counts.toEmbed : searched.counts.searchable,
+      imagesToRecode: searched.counts.toRecode, imagesToEmbed: searched.counts.toEmbed,
       problem: problem.isEmpty && previous != nil ? Self.catchingUp : problem)
   }
 
@@ -140,6 +140,7 @@ actor PictureIndex {
   func describe(in reply: inout NodeStatusReply) {
     reply.indexedImages = UInt64(latest.counts.searchable)
     reply.storedImages = searchableImages
+    reply.imagesToRecode = UInt64(snapshot.imagesToRecode)
     reply.imagesToEmbed = UInt64(snapshot.imagesToEmbed)
     reply.indexCompleteMilliseconds = completedAtMilliseconds
     reply.indexProblem = problem
@@ -208,10 +209,6 @@ actor PictureIndex {
 
   /// Continues where the database is.
   private func adoptDatabase() async throws {
-    if !latest.index.suits(models.set) {
-      if isComplete { previous = latest }
-      latest = Filling(index: ImageIndex(for: models.set, in: database))
-    }
     adopt(try await latest.index.refresh())
   }
 
@@ -250,7 +247,6 @@ actor PictureIndex {
       if problem == exchange(&outage, with: "") { problem = "" }
     }
     if latest.progress.wouldOpenMore(with: keys.ring) { mustListAgain = true }
-    if !latest.index.suits(models.set) { mustListAgain = true }
     // If the leader was unreachable, first read from the other masters. They have most of the
     // changes.
     let wasAway = !problem.isEmpty && problem != Self.catchingUp
@@ -367,7 +363,7 @@ actor PictureIndex {
     }
     if message.startsAgain {
       if isComplete { previous = latest }
-      latest = Filling(index: ImageIndex(for: models.set))
+      latest = Filling(index: ImageIndex(for: models))
       (isComplete, completedAtMilliseconds) = (false, 0)
     }
     let (index, next) = (latest.index, message.position ?? ChangePosition())

@@ -11,13 +11,8 @@ extension ImageUser {
 
   /// Everything that a search needs to know about the query picture.
   struct AnalysedQuery: Sendable {
-    var codes: [MaskedCode] = []
-    var translations: [Translation] = []
-    /// By the model of each searched space, in the order of preference.
-    var descriptors: [(codeSpace: String, descriptor: Descriptor)] = []
+    var codes: [MaskedCode]
     var views: DescriptorQuery
-    /// Those that have analysed it.
-    var models: ModelSet
     /// Nil without an encoder, and for a search that omits it.
     var embedding: Embedding?
     /// Nil without an embedding.
@@ -27,11 +22,6 @@ extension ImageUser {
     /// Of the picture as it is displayed.
     var size: (width: Int, height: Int)
 
-    /// The index may still have a space that the daemon has left. Only appearance counts there.
-    func descriptor(in codeSpace: String) -> DescriptorQuery {
-      let own = descriptors.first { $0.codeSpace == codeSpace }?.descriptor
-      return views.withContent(of: own ?? views.descriptor.withoutContent)
-    }
   }
 
   func queryImages(_ call: QueryCall) async throws {
@@ -105,12 +95,11 @@ extension ImageUser {
   )
     async throws -> AnalysedQuery
   {
-    let set = models.set
-    let encoder = header.byCode || header.robust ? nil : set.encoder
+    let encoder = header.byCode || header.robust ? nil : models.encoder
     let job = ReadJob(
       header.frameNumber == 0 ? .middle : .listed,
       frames: header.frameNumber == 0 ? [] : [header.frameNumber - 1],
-      models: set.searched, previewSide: previewSide, withEncoderInputs: encoder != nil)
+      model: models.model, previewSide: previewSide, withEncoderInputs: encoder != nil)
     let reading = try await readers.read(file, job, for: caller)
     let picture = try reading.picture
     let area = try header.region.map { try RegionQuery.Area($0, of: picture.size) }
@@ -118,29 +107,21 @@ extension ImageUser {
     if let encoder {
       encoded = try await readers.encode(picture.encoderInput, with: encoder, for: caller)
     }
-    let first = picture.descriptions[0]
-    var query = try await offload { [encoded] in
+    guard let description = picture.description else { throw Unreadable.crashed }
+    let masker = CodeMasker(codeSpace: models.model.codeSpace, keys: keys.ring)
+    let codes = try masker.all(description.code)
+    return try await offload { [encoded] in
       AnalysedQuery(
+        codes: codes,
         // Only a comparison of descriptors needs the changed views.
-        views: header.byCode ? DescriptorQuery(first.descriptor) : DescriptorQuery(first),
-        models: set,
+        views: header.byCode
+          ? DescriptorQuery(description.descriptor) : DescriptorQuery(description),
         embedding: encoded?.embedding,
         region: encoded.flatMap { encoded in
           area.map { RegionQuery($0, of: picture.size, in: encoded) }
         },
-        remarks: first.remarks, preview: reading.preview, size: picture.size)
+        remarks: description.remarks, preview: reading.preview, size: picture.size)
     }
-    for (model, description) in zip(set.searched, picture.descriptions) {
-      let space = model.codeSpace
-      query.codes += try CodeMasker(codeSpace: space, keys: keys.ring).all(description.code)
-      query.descriptors.append((space, description.descriptor))
-      guard let numbers = set.translations[space] else { continue }
-      let values = numbers.reduce(into: [UInt8]()) { $0.append(bigEndian: $1) }
-      query.translations.append(Translation(codeSpace: space, values: values))
-    }
-    // A measured translation cannot be compared with the masters' default.
-    if query.translations.count < 2 { query.translations = [] }
-    return query
   }
 }
 

@@ -52,13 +52,10 @@ extension Ranking.Candidate {
     self.init(image: id, distance: Int(result.distance), record: record)
     guard record.isPack else { return }
     func distance(_ picture: SearchablePicture) -> Int {
-      for own in codes {
-        for code in picture.codes
-        where code.codeSpace == own.codeSpace && code.indexKeyVersion == own.indexKeyVersion {
-          return (code.code ^ own.code).nonzeroBitCount
-        }
-      }
-      return .max
+      guard let code = picture.code,
+        let own = codes.first(where: { $0.indexKeyVersion == code.indexKeyVersion })
+      else { return .max }
+      return (code.code ^ own.code).nonzeroBitCount
     }
     guard let number = record.pictures.min(by: { distance($0) < distance($1) })?.frame,
       let file = ImageID(record.files.first { $0.number == number }?.imageID ?? [])
@@ -70,6 +67,8 @@ extension Ranking.Candidate {
 extension ImageUser {
   /// How long a query waits for the masters' latest changes.
   private static let catchUpTimeout = Duration.seconds(5)
+  /// The same for a search by codes, which needs only the counts of the index.
+  private static let countTimeout = Duration.milliseconds(500)
   /// Number of candidates beyond the requested results.
   private static let spares = 32
   /// Number of records that the masters rank by code during the initial fill.
@@ -83,9 +82,12 @@ extension ImageUser {
     var ranking = Ranking()
     ranking.summary.remarks = analysed.remarks
     if header.byCode {
-      let spares = checks.hasSuspects ? Self.spares : 0
-      let records = try await nearestByCode(
-        analysed, min(Self.preselected, Int(header.count) + spares), header, context)
+      // The masters cannot find the codes of another model. The index knows how many there are.
+      async let latest = self.index.current(timeout: Self.countTimeout)
+      let records = try await nearestByCode(analysed, Int(header.count), header, context)
+      let snapshot = await latest
+      ranking.summary.imagesToRecode = UInt64(snapshot.imagesToRecode)
+      if !snapshot.isComplete { ranking.summary.problem = snapshot.problem }
       ranking.summary.byCode = true
       ranking.candidates = records.compactMap { Ranking.Candidate($0, nearestTo: analysed.codes) }
       return ranking
@@ -103,6 +105,7 @@ extension ImageUser {
     ranking.summary.ownKind = kind
     ranking.summary.storedImages = max(snapshot.storedImages, UInt64(snapshot.images))
     ranking.summary.rankedImages = UInt64(snapshot.images)
+    ranking.summary.imagesToRecode = UInt64(snapshot.imagesToRecode)
     ranking.summary.unreadablePictures = snapshot.unreadablePictures
     ranking.summary.problem = snapshot.problem
     if snapshot.isComplete {
@@ -118,7 +121,7 @@ extension ImageUser {
     // The records that are nearest by code replace the index during its initial fill or an outage.
     let records = try await nearestByCode(analysed, Self.preselected, header, context)
     let changes = records.compactMap(\.record).map { ImageChange(imageID: $0.imageID, record: $0) }
-    let index = ImageIndex(for: analysed.models)
+    let index = ImageIndex(for: models)
     let progress = try await index.apply(ImageChanges(changes: changes), keys: keys.ring)
     ranking.summary.rankedImages = UInt64(progress?.counts.searchable ?? 0)
     (ranking.index, ranking.isCurrent) = (index, ranking.summary.problem.isEmpty)
@@ -141,8 +144,7 @@ extension ImageUser {
         pictures.scope.omittedPatient = own.patient
       }
     }
-    // After a change of the encoder, the index has the former one's embeddings for a while.
-    let encoder = analysed.models.encoder.flatMap { $0.id == index.encoder ? $0 : nil }
+    let encoder = models.encoder
     var head = try await head(for: analysed, header, snapshot)
     // Only the encoder compares regions.
     if header.region != nil, head?.ranksByDescriptors == true { head = nil }
@@ -153,14 +155,14 @@ extension ImageUser {
     }
     let count = Int(header.count) + Self.spares
     let search = try await pictures.search(
-      for: analysed.descriptor, encoded?.embedding, count: count, of: unit)
+      for: analysed.views, encoded?.embedding, count: count, of: unit)
     let result = try await offload { search.nearest(count, oneFor: unit, encoded: encoded) }
     var matches = result.matches
-    if let region = analysed.region, result.usesEmbeddings {
+    if let region = analysed.region, let encoder, result.usesEmbeddings {
       let candidates = try await offload {
         search.nearest(RegionQuery.candidates, oneFor: .picture, encoded: encoded, isGuarded: false)
       }
-      let sorted = try await RegionRanking(user: self, region: region, encoder: index.encoder)
+      let sorted = try await RegionRanking(user: self, region: region, encoder: encoder.id)
         .sorted(candidates.matches, header, context)
       matches = unit.first(count, of: sorted + matches)
     } else if header.region != nil {
@@ -199,7 +201,7 @@ extension ImageUser {
       try await !index.series(meeting: own, limit: 1).isEmpty
     else { return nil }
     let search = try await index.pictures(meeting: own).search(
-      for: query.analysed.descriptor, encoded?.embedding, count: 1, of: .picture)
+      for: query.analysed.views, encoded?.embedding, count: 1, of: .picture)
     let match = try await offload {
       search.nearest(1, oneFor: .picture, encoded: encoded, isGuarded: false).matches.first
     }
@@ -216,7 +218,7 @@ extension ImageUser {
     guard !header.withoutHead, !header.robust, query.embedding != nil || !header.head.isEmpty else {
       return nil
     }
-    let (heads, statuses) = await heads(of: snapshot, query.models)
+    let (heads, statuses) = await heads(of: snapshot)
     if header.head.isEmpty, let embedding = query.embedding {
       return try await offload {
         Head.choose(among: heads, for: embedding, preferring: Label.diagnosis)
@@ -238,7 +240,7 @@ extension ImageUser {
   ) async throws -> [SearchResult] {
     let request = SearchImagesRequest(
       codes: query.codes, count: UInt32(count),
-      maximumAgeMilliseconds: header.maximumAgeMilliseconds, translations: query.translations)
+      maximumAgeMilliseconds: header.maximumAgeMilliseconds)
     return try await reads.ask(
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context
     ) { master in

@@ -97,9 +97,7 @@ struct ResultRelay: Sendable {
       if known.isPartial {
         // It stays if the shadows cannot be read.
         (item.result.owner, item.result.tags) = (known.file.owner, known.file.tags)
-      } else if number < described.count, known.file.problem.isEmpty,
-        !user.checks.isSuspect(owner: known.file.owner)
-      {
+      } else if number < described.count, known.file.problem.isEmpty {
         (item.result.owner, item.result.tags) = (known.file.owner, known.file.tags)
         item.source = .catalogue
       }
@@ -155,8 +153,8 @@ struct ResultRelay: Sendable {
     }
   }
 
-  /// Nil if the image was removed, or ranked by a false or unconfirmed record. If it cannot be
-  /// fetched or decrypted, the result contains the problem.
+  /// Nil if the image was removed. If it cannot be fetched or decrypted, the result contains the
+  /// problem.
   private func answer(for item: Item) async throws -> Answer? {
     var result = item.result
     let candidate = ranking.candidates[item.number]
@@ -173,7 +171,6 @@ struct ResultRelay: Sendable {
         }
         let opened = try await user.open(record, image)
         (result.owner, result.tags) = (opened.record.owner, opened.record.tags)
-        guard try await isCredible(opened, candidate.image) else { return nil }
         if header.withPreviews {
           result.preview = Preview(
             try await user.picture(of: opened, candidate.frame, side: Preview.side))
@@ -200,19 +197,6 @@ struct ResultRelay: Sendable {
     if case .sealed(let record, _) = item.source { return try await user.open(record, nil).record }
     let id = ranking.candidates[item.number].image
     return try await user.fetch(id, header.maximumAgeMilliseconds, withFile: false, context).record
-  }
-
-  /// Fetches the original of a suspect record that has not been checked.
-  private func isCredible(_ opened: ImageUser.Opened, _ id: ImageID) async throws -> Bool {
-    var match = opened.match
-    if match == nil, user.checks.isSuspect(opened.sealed, byCode: header.byCode) {
-      let whole = try await user.fetch(id, header.maximumAgeMilliseconds, withFile: true, context)
-      whole.memory?.leave()
-      match = whole.match
-    }
-    guard let match, match != .matches else { return true }
-    let isUnproven = match == .unreadable && user.checks.isSuspect(owner: opened.sealed.owner)
-    return match != .otherPicture && !isUnproven && !header.byCode
   }
 
   /// Reasons of UNAVAILABLE errors that concern one image, not the masters as a whole.

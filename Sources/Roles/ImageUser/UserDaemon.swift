@@ -4,7 +4,6 @@ import DaemonSupport
 import ImagePipeline
 import Logging
 import Messages
-import ModelRollout
 import Monitoring
 import PictureReading
 import RPC
@@ -18,6 +17,10 @@ extension NodeDaemon {
     let sealKey = try file.sealKey(defaultIn: settings.stateDirectory)
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
+    let headPaths = try file.has("pooled_heads") ? file.strings("pooled_heads") : []
+    guard headPaths.allSatisfy({ $0.hasPrefix("/") }) else {
+      throw file.invalid("pooled_heads", "each path must begin with /")
+    }
     let limits = try ImageUserLimits(file)
     let summaryLabels = Set(try file.has("summary_labels") ? file.strings("summary_labels") : [])
     let pageURL = try file.optionalOrigin("page_url")
@@ -30,8 +33,9 @@ extension NodeDaemon {
         url: url, site: "\(settings.cluster)/\(Identity.site(of: settings.node))")
     }
     try file.finish()
-    @Sendable func load() throws -> (ModelSource, summary: String) {
-      let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
+    @Sendable func load() throws -> (ModelSet, summary: String) {
+      let models = try ModelSet(
+        modelPath: modelPath, encoderPath: encoderPath, headPaths: headPaths)
       try ReaderPool.check()
       return (models, models.summary)
     }
@@ -39,10 +43,10 @@ extension NodeDaemon {
     return NodeDaemon(.imageUser, settings, loading: load, checking: check) {
       node, router, models in
       let (leader, anyMaster) = node.clients(of: masters)
-      let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
-      let readers = ReaderPool(workers: limits.workers, logger: node.logger)
-      await readers.prepare(1, with: models.set.searched, encoder: models.set.encoder)
       let keys = try await node.keys(sealedWith: sealKey)
+      try await models.checkCodeSpace(with: keys)
+      let readers = ReaderPool(workers: limits.workers, logger: node.logger)
+      await readers.prepare(1, with: models.model, encoder: models.encoder)
       let shelf = try await offload {
         try Shelf(stateDirectory: settings.stateDirectory, keys: keys, logger: node.logger)
       }
@@ -56,15 +60,13 @@ extension NodeDaemon {
         summaryLabels: summaryLabels,
         pageURL: pageURL, audit: node.audit, logger: node.logger)
       user.register(on: &router)
-      follower.register(on: &router)
-      return UserService(user: user, follower: follower, readers: readers, workers: node.workers)
+      return UserService(user: user, readers: readers, workers: node.workers)
     }
   }
 }
 
 private struct UserService: NodeService {
   let user: ImageUser
-  let follower: ModelFollower
   let readers: ReaderPool
   let workers: Workers
 
@@ -73,7 +75,6 @@ private struct UserService: NodeService {
 
   func start() {
     user.start(on: workers)
-    follower.start(on: workers)
   }
 
   func collect(into metrics: inout MetricsPage) { readers.collect(into: &metrics) }

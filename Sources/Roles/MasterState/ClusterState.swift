@@ -389,10 +389,10 @@ package actor ClusterState: ReplicatedStateMachine {
         isAlarm: gone.contains { !$0.wasRemoved }))
   }
 
-  /// Returns the nearest images over all given codes, ordered by rank, then by id. After a
+  /// Returns the nearest images over all given codes, ordered by distance, then by id. After a
   /// start it waits until the index is filled.
   package func search(
-    _ codes: [CodeQuery], count: Int, in isOpen: @Sendable (CollectionName) -> Bool
+    _ codes: [MaskedCode], count: Int, in isOpen: @Sendable (CollectionName) -> Bool
   )
     async throws -> [Hit]
   {
@@ -405,7 +405,7 @@ package actor ClusterState: ReplicatedStateMachine {
       }
       try Task.checkCancellation()
     }
-    var best: [ImageID: CodeQuery.Rank] = [:]
+    var best: [ImageID: Int] = [:]
     for code in codes {
       // Another state may have been installed meanwhile.
       guard index.isWhole else { return try await search(codes, count: count, in: isOpen) }
@@ -416,13 +416,13 @@ package actor ClusterState: ReplicatedStateMachine {
     let nearest = best.sorted { $0.value == $1.value ? $0.key < $1.key : $0.value < $1.value }
       .prefix(count)
     var hits: [Hit] = []
-    for (number, (id, rank)) in nearest.enumerated() {
+    for (number, (id, distance)) in nearest.enumerated() {
       if number % Self.readAtOnce == Self.readAtOnce - 1 { await Task.yield() }
       // The image may have been removed or moved meanwhile.
       guard let image = try machine.imageTable.image(id.bytes), !image.record.isRemoved,
         isOpen(image.record.collectionName)
       else { continue }
-      hits.append(Hit(record: image.record, distance: rank.distance))
+      hits.append(Hit(record: image.record, distance: distance))
     }
     return hits
   }

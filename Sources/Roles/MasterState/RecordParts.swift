@@ -34,14 +34,12 @@ struct RecordParts {
 extension SearchablePicture {
   /// The versions of the collection's key that its sealed parts name after their format version.
   var keyVersions: [UInt32] {
-    [sealedDescriptor, secondDescriptor, sealedRegions, sealedEmbedding].compactMap {
+    [sealedDescriptor, sealedRegions, sealedEmbedding].compactMap {
       UInt32(bigEndian: $0, at: 1)
     }
   }
 
   var withoutEmbedding: SearchablePicture {
-    SearchablePicture(
-      frame: frame, codes: codes, sealedDescriptor: sealedDescriptor,
-      secondDescriptor: secondDescriptor)
+    SearchablePicture(frame: frame, code: code, sealedDescriptor: sealedDescriptor)
   }
 }

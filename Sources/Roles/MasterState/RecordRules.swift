@@ -12,7 +12,6 @@ package enum RecordRules {
   static let maximumTagsBytes = 64 << 10
   static let maximumWrappedKeyBytes = 256
   static let maximumPictures = 64
-  static let maximumCodesOfPicture = 2
   static let descriptorVersion: UInt8 = 1
   static let descriptorBytes = 113
   static let regionsBytes = 2145
@@ -172,19 +171,9 @@ package enum RecordRules {
   }
 
   private static func check(_ picture: SearchablePicture) throws(RPCError) {
-    guard picture.codes.count <= maximumCodesOfPicture,
-      Set(picture.codes.map(\.codeSpace)).count == picture.codes.count
-    else {
-      throw RPCError(
-        .invalidArgument,
-        "a picture may have \(maximumCodesOfPicture) codes, each in another code space")
-    }
-    for code in picture.codes { try check(code) }
-    guard picture.secondDescriptor.isEmpty || picture.codes.count == 2 else {
-      throw RPCError(.invalidArgument, "a second descriptor needs a second code")
-    }
-    for descriptor in [picture.sealedDescriptor, picture.secondDescriptor] where !descriptor.isEmpty
-    {
+    if let code = picture.code { try check(code) }
+    let descriptor = picture.sealedDescriptor
+    if !descriptor.isEmpty {
       guard descriptor.count == descriptorBytes else {
         throw RPCError(
           .invalidArgument,
@@ -237,7 +226,7 @@ package enum RecordRules {
       }
     guard let record = carried else { return true }
     return ImageID(record.imageID) != nil && record.sealedBytes <= UInt64(Int64.max)
-      && record.pictures.allSatisfy { $0.codes.allSatisfy { (try? check($0)) != nil } }
+      && record.pictures.compactMap(\.code).allSatisfy { (try? check($0)) != nil }
   }
 
   // MARK: Keys and code spaces of the cluster
@@ -260,7 +249,7 @@ package enum RecordRules {
   }
 
   package static func needs(of record: ImageRecord) -> [KeyNeed] {
-    let codes = record.pictures.flatMap(\.codes)
+    let codes = record.pictures.compactMap(\.code)
     let sealed = record.pictures.flatMap(\.keyVersions)
     let needs: [KeyNeed] =
       codes.map { .codeSpace($0.codeSpace) }

@@ -16,11 +16,8 @@ struct SearchIndex {
     var indexKeyVersion: UInt32
     var bits: UInt32
     var collection: CollectionName
-    /// The space of the picture's other code, or empty. A search that prefers it skips this index.
-    var otherSpace: String
 
-    init(_ code: MaskedCode, beside otherSpace: String, in collection: CollectionName) {
-      self.otherSpace = otherSpace
+    init(_ code: MaskedCode, in collection: CollectionName) {
       self.collection = collection
       codeSpace = code.codeSpace
       indexKeyVersion = code.indexKeyVersion
@@ -61,12 +58,8 @@ struct SearchIndex {
       preconditionFailure("a committed image id has \(record.imageID.count) bytes")
     }
     var counts: [Space: Int] = [:]
-    let codes = record.visiblePictures.flatMap { picture in
-      picture.codes.map { ($0, picture.codes) }
-    }
-    for (code, all) in codes {
-      let other = all.first { $0.codeSpace != code.codeSpace }?.codeSpace ?? ""
-      let space = Space(code, beside: other, in: record.collectionName)
+    for code in record.visiblePictures.compactMap(\.code) {
+      let space = Space(code, in: record.collectionName)
       let number = counts[space, default: 0]
       counts[space] = number + 1
       if number == indices[space, default: []].count {
@@ -80,20 +73,18 @@ struct SearchIndex {
     }
   }
 
-  /// Merges the images nearest to one code into `best`, which holds the best rank of each image.
+  /// Merges the images nearest to one code into `best`, which holds each smallest distance.
   func addNearest(
-    to query: CodeQuery, count: Int, in isOpen: (CollectionName) -> Bool,
-    to best: inout [ImageID: CodeQuery.Rank]
+    to code: MaskedCode, count: Int, in isOpen: (CollectionName) -> Bool,
+    to best: inout [ImageID: Int]
   ) throws {
     precondition(isWhole, "the index is searched before it is filled")
     let searched = indices.filter { space, _ in
-      space == Space(query.code, beside: space.otherSpace, in: space.collection)
-        && !query.preferredSpaces.contains(space.otherSpace) && isOpen(space.collection)
+      space == Space(code, in: space.collection) && isOpen(space.collection)
     }
     for index in searched.values.joined() {
-      for hit in try index.nearest(to: query.code.code, limit: count) {
-        let rank = query.rank(of: hit.distance)
-        if rank < best[hit.id, default: (.max, .max)] { best[hit.id] = rank }
+      for hit in try index.nearest(to: code.code, limit: count) {
+        best[hit.id] = min(hit.distance, best[hit.id] ?? .max)
       }
     }
   }

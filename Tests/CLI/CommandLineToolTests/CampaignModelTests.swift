@@ -41,10 +41,10 @@ import Testing
     #expect(failure?.message.contains("stages[0].\(key) ") == true)
   }
 
-  @Test func theRecordHasTheCodewordsOfTheTerms() throws {
+  @Test func theFileHasTheCodewordsOfTheTerms() throws {
     let model = try model()
     let file = try model.file(parameters: model.firstParameters(parent: nil), stage: 0, parent: nil)
-    #expect(try CandidateModel(file, name: "m").record.codewords == [5, 2])
+    #expect(try ModelFile(safetensors: file).metadata[ModelField.codewords] == "5,2")
   }
 
   @Test func aSuccessorInheritsFromTheModelThatTheTermsName() throws {

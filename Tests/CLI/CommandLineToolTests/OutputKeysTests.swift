@@ -106,7 +106,8 @@ import Testing
     #expect(
       ClusterReport.line(of: daemon).keys == [
         "type", "role", "address", "state", "node", "version", "master", "model_version",
-        "code_space", "encoder", "encoder_version", "images_to_embed", "image_key_version",
+        "code_space", "encoder", "encoder_version", "images_to_recode", "images_to_embed",
+        "image_key_version",
         "index_key_version", "certificate_expires_milliseconds", "problem", "workers",
       ])
     var user = ClusterReport.Daemon(role: .imageUser, address: "h:1")

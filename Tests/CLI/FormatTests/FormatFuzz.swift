@@ -77,9 +77,6 @@ final class FormatFuzz {
       let values = (0..<shape.reduce(1, *)).map { Float($0 % 7) / 100 }
       head.add(Tensor(shape: shape, elements: values), named: name, precision: .half)
     }
-    var record = ModelRecord()
-    (record.model, record.bytes, record.bits) = (sha256([]).hex, 1, 8)
-    record.distances = .init(repeating: 0.5, count: 9)
     let encoder = """
       {"model_type": "dinov2", "hidden_size": 32, "num_attention_heads": 2, "mlp_ratio": 1,
        "num_hidden_layers": 1, "patch_size": 28, "image_size": 224, "layer_norm_eps": 1e-6}
@@ -87,7 +84,6 @@ final class FormatFuzz {
     return [
       (try network.safetensors(), { try HashNetwork(safetensors: $0) }),
       (try head.encoded(), { try PooledHead(file: $0) }),
-      (try record.encoded(), { try ModelRecord(json: $0) }),
       text(encoder) {
         guard case .object(let keys) = try JSONValue(parsing: $0) else { return nil }
         return try EncoderConfiguration(keys).shapes

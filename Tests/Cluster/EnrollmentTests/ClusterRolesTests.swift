@@ -52,11 +52,6 @@ import Testing
     gateway web uploader: StoreImage StoreSeries
     reader admin operator: UserStatus
     gateway: Similar
-    mo mu: FollowModels
-    mo mu officer: GetModelRecord GetModelFile
-    officer: PublishModel ActivateModel RollBackModel RetireSpace
-    admin operator officer auditor: ModelStatus
-    admin officer: OfferModel CopyModel MeasureModel AcceptModel
     gateway uploader: CheckInstances
     uploader: DiscardRefused SyncDay SendInstance
     uploader: RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages

@@ -38,7 +38,7 @@ import Testing
 
   @Test func theLargestLabelsFitTheLimitOfTheMasters() throws {
     let sealer = ImageSealer(
-      owner: "mo-1", models: try ModelSet(TestImages.model()), keys: TestImages.keys())
+      owner: "mo-1", model: try TestImages.model(), keys: TestImages.keys())
     let sealed = try sealer.seal(image(labels(51, bytes: 1024)))
     #expect((51 << 10...64 << 10).contains(sealed.record.sealedIdentity.count))
   }

@@ -15,7 +15,7 @@ import Testing
   var opener: ImageOpener { ImageOpener(keys: keys) }
 
   init() throws {
-    let sealer = ImageSealer(owner: "mo-1", models: ModelSet(try TestImages.model()), keys: keys)
+    let sealer = ImageSealer(owner: "mo-1", model: try TestImages.model(), keys: keys)
     sealed = try sealer.seal(PlainImage(bytes: TestImages.png(), path: "a.png", labels: []))
     other = try sealer.seal(PlainImage(bytes: TestImages.png(1), path: "b.png", labels: []))
   }
@@ -33,7 +33,7 @@ import Testing
 
   @Test func opensImagesFromBeforeAKeyRotation() throws {
     let old = try ImageSealer(
-      owner: "mo-1", models: ModelSet(TestImages.model()), keys: TestImages.keys(imageVersions: 1)
+      owner: "mo-1", model: TestImages.model(), keys: TestImages.keys(imageVersions: 1)
     ).seal(PlainImage(bytes: TestImages.png16(), path: "a.png", labels: []))
     #expect(old.record.imageKeyVersion == 1)
     #expect(sealed.record.imageKeyVersion == 2)

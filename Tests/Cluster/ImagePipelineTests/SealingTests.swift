@@ -18,7 +18,7 @@ import Testing
     _ bytes: [UInt8], path: String = "a.png", labels: [Label] = [], owner: String = "mo-1",
     keys: KeyRing = TestImages.keys()
   ) throws -> SealedImage {
-    try ImageSealer(owner: owner, models: ModelSet(model), keys: keys)
+    try ImageSealer(owner: owner, model: model, keys: keys)
       .seal(try PlainImage(bytes: bytes, path: path, labels: labels))
   }
 
@@ -104,7 +104,7 @@ import Testing
     let picture = try ImageDecoder.decode(file).image
     let description = model.description(of: picture)
     #expect(outside.firstRange(of: description.descriptor.bytes) == nil)
-    let (plain, codes) = (description.code, sealed.record.pictures.flatMap(\.codes))
+    let (plain, codes) = (description.code, sealed.record.pictures.compactMap(\.code))
     #expect(codes.count == 1)
     #expect(codes[0].code != plain.bits)
     #expect(codes[0].bits == 16)

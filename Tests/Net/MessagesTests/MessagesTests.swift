@@ -17,7 +17,7 @@ import Testing
           indexKeyVersion: UInt32(truncatingIfNeeded: entropy.next()), bits: 64,
           code: entropy.next())
         return SearchablePicture(
-          frame: UInt32(frame), codes: [code], sealedDescriptor: entropy.bytes(113))
+          frame: UInt32(frame), code: code, sealedDescriptor: entropy.bytes(113))
       },
       wrappedDataKey: entropy.bytes(Int(entropy.uniform(below: 80))),
       sealedTags: entropy.bytes(Int(entropy.uniform(below: 3000))),

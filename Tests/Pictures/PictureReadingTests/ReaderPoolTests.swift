@@ -15,7 +15,7 @@ import Testing
   private let hostile = TestImages.png()
   private let honest = TestImages.jpeg
 
-  init() throws { job = ReadJob(.middle, models: [try TestImages.model()], previewSide: 16) }
+  init() throws { job = ReadJob(.middle, model: try TestImages.model(), previewSide: 16) }
 
   @Test func aReaderOpensNoKeyFileAndNoSocket() async throws {
     let calls = [
@@ -80,15 +80,14 @@ import Testing
     #expect(reader.states.count == 1)
   }
 
-  @Test func aReaderAgreesWithTheModelAfterEachRollout() async throws {
+  @Test func aReaderAgreesWithTheModelOfEachJob() async throws {
     let log = CapturedLog()
     let pool = ReaderPool(program: readerProgram, workers: 1, logger: log.logger)
     let image = try PictureFile(honest).frame(0).measured
-    for seeds in [[1], [1, 2], [3], [4, 5], [2, 1], [6, 4]] as [[UInt64]] {
-      let models = try seeds.map { try TestImages.model(seed: $0, side: 40) }
-      let found = try await pool.read(honest, ReadJob(.indexed, models: models), for: nil).picture
-      #expect(
-        found.descriptions.map(\.descriptor) == models.map { $0.description(of: image).descriptor })
+    for seed: UInt64 in [1, 2, 1] {
+      let model = try TestImages.model(seed: seed, side: 40)
+      let found = try await pool.read(honest, ReadJob(.indexed, model: model), for: nil).picture
+      #expect(found.description?.descriptor == model.description(of: image).descriptor)
     }
     #expect(log.lines.isEmpty)
   }

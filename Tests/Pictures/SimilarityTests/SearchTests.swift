@@ -49,12 +49,12 @@ extension DescriptorSet {
   fileprivate func search(_ place: Double, _ embedding: Embedding, isGuarded: Bool = true)
     -> Search.Result
   {
-    Search([(self, DescriptorQuery(Pictures.descriptor(at: place)))]).nearest(
+    Search(self, for: DescriptorQuery(Pictures.descriptor(at: place))).nearest(
       10, oneFor: .patient, encoded: .init(embedding, spread: 1), isGuarded: isGuarded)
   }
 
   func nearest(_ limit: Int, oneFor unit: ResultUnit, to query: DescriptorQuery) -> [Match] {
-    Search([(self, query)]).nearest(limit, oneFor: unit).matches
+    Search(self, for: query).nearest(limit, oneFor: unit).matches
   }
 }
 
@@ -76,7 +76,7 @@ extension DescriptorSet {
       let p = Float(descriptor.distance(to: entry.descriptor))
       return ((e * e + 1e-5) * (p + 20).squareRoot(), entry.image)
     }.sorted(by: <).prefix(20)
-    let matches = Search([(table.pictures, DescriptorQuery(descriptor))]).nearest(
+    let matches = Search(table.pictures, for: DescriptorQuery(descriptor)).nearest(
       20, oneFor: .patient, encoded: .init(embedding, spread: 1), isGuarded: false
     ).matches
     #expect(matches.map(\.image) == expected.map(\.1))
@@ -131,7 +131,7 @@ extension DescriptorSet {
           patient: example.patient, embedding: example.embedding))
     }
     let query = Search.Encoded(pictures.embedding(at: 0.3, label: 4), spread: 1, head: head)
-    let matches = Search([(set, DescriptorQuery(Pictures.descriptor(at: 0)))])
+    let matches = Search(set, for: DescriptorQuery(Pictures.descriptor(at: 0)))
       .nearest(10, oneFor: .patient, encoded: query).matches
     #expect(matches.map { $0.patient % 6 } == Array(repeating: 4, count: 10))
     // A copy of a stored picture comes first, even if the head takes it for another class.
@@ -140,7 +140,7 @@ extension DescriptorSet {
     set[7].descriptor = Pictures.descriptor(at: 0.1)
     let copy = Search.Encoded(
       try #require(Embedding(values: values)), spread: 1, head: head)
-    let found = Search([(set, DescriptorQuery(Pictures.descriptor(at: 0.06)))])
+    let found = Search(set, for: DescriptorQuery(Pictures.descriptor(at: 0.06)))
       .nearest(10, oneFor: .patient, encoded: copy, isGuarded: false).matches
     #expect(found.first?.patient == 7)
   }
@@ -179,7 +179,7 @@ extension DescriptorSet {
     let forged = pictures.embedding(at: 0, kind: 2)
     for number in [1, 3, 5, 7, 9] { set[number].embedding = pictures.embedding(at: 0, kind: 2) }
     set[5].embedding = forged
-    let search = Search([(set, DescriptorQuery(Pictures.descriptor(at: 0.1)))])
+    let search = Search(set, for: DescriptorQuery(Pictures.descriptor(at: 0.1)))
     func wrong(_ head: Head?) -> [UInt64] {
       search.nearest(
         10, oneFor: .patient, encoded: .init(forged, spread: 1, head: head), isGuarded: false

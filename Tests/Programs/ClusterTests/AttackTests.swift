@@ -86,41 +86,6 @@ import Testing
     }
   }
 
-  @Test func aPictureUnderAnothersCodeIsDroppedAndItsOwnerReported() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
-      let thief = try Thief(of: cluster.state("mo-1"), in: cluster)
-      let sealer = ImageSealer(
-        owner: "mo-1", models: ModelSet(try HashModel(path: TestCluster.modelPath)),
-        keys: try await thief.keys())
-      let paths = try cluster.files(in: await cluster.phantoms(8))
-      let images = try paths.map {
-        try sealer.seal(PlainImage(bytes: contents(of: $0), path: $0, labels: []))
-      }
-      let codes = images[0].record.pictures[0].codes
-      var forged = try #require(
-        images.first { ($0.record.pictures[0].codes[0].code ^ codes[0].code).nonzeroBitCount > 4 })
-      forged.record.pictures[0].codes = codes
-      for image in [images[0], forged] {
-        _ = try await thief.atLeader { master in
-          let call = try await thief.channel(to: master).open(
-            MasterCloudMethods.putImage, Thief.options)
-          try await call.send(PutImageHeader(record: image.record))
-          try await call.send(bulk: image.bytes)
-          try await call.finishSending()
-          return try await call.receiveOnly()
-        }
-      }
-      let (admin, honest) = (cluster.admin, [images[0].record.imageID.hex])
-      #expect(
-        try await admin.ids("query", paths[0], "--by-code", "--out", cluster.directory.path("out"))
-          == honest)
-      #expect(try await admin.ids("query", paths[0], "--by-code") == honest)
-      let alarms = try await admin.lines("audit", "--alarms").filter { $0["type"]?.text == "entry" }
-      #expect(alarms.map { $0["image_ids"]?.texts } == [[forged.record.imageID.hex]])
-      #expect(alarms.first?["detail"]?.text?.hasPrefix("mo-1 stored a code") == true)
-    }
-  }
-
   @Test func aStolenNodeKeyIsRefusedEverywhereAndTheNewKeyWorks() async throws {
     try await TestCluster.run(slaves: 3) { cluster in
       let before = try await cluster.upload(cluster.phantoms(2))

@@ -16,7 +16,7 @@ let campaignTerms = """
 /// A whole campaign with real daemons and trainers. `make check WHAT=federation` has the real
 /// network.
 extension EndToEndTests {
-  @Test func aCampaignSurvivesCrashesAndALeaveAndItsModelIsPublished() async throws {
+  @Test func aCampaignSurvivesCrashesAndALeaveAndItsModelIsExported() async throws {
     let options = ["--owners", "4", "--masters", "1", "--coordinator"]
     try await TestCluster.run(slaves: 3, options: options) { cluster in
       let officer = cluster.admin
@@ -53,11 +53,6 @@ extension EndToEndTests {
       let out = cluster.directory.path("export")
       let export = try await officer.lines("campaign", "export", "t", "--out", out)[0]
       #expect(try #require(export["digest"]?.text) == rounds.last?["digest"]?.text)
-      let published = try await officer.lines(
-        "model", "publish", "\(out)/model.safetensors", "--data", cluster.directory.path("mo-1"),
-        "--attack-queries", "0", "--current", TestCluster.modelPath)
-      #expect(published.last?["version"]?.text == export["version"]?.text)
-      #expect(published.contains { $0["pictures"]?.text == "members" })
       let audit = try await officer.lines("audit")
       #expect(audit.contains { $0["action"]?.text == "joined campaign" })
 

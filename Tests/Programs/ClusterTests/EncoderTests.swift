@@ -9,7 +9,7 @@ import Testing
 
 /// Encoders and heads with real daemons.
 extension EndToEndTests {
-  @Test func anEncoderIsRolledOutUnderQueries() async throws {
+  @Test func anEncoderIsChangedAndChangedBack() async throws {
     try await TestCluster.run(slaves: 3) { cluster in
       let ids = try await cluster.upload(try await cluster.phantoms(4))
       let path = try #require(ids.keys.min())
@@ -18,16 +18,15 @@ extension EndToEndTests {
         #expect(lines.first { $0["image_id"] != nil }?["image_id"]?.text == ids[path])
         return lines.compactMap { $0["encoder"]?.text }.first
       }
-      var version = ""
-      for seed: UInt64 in [1, 2] {
-        let model = try TestEncoder.model(seed: seed)
-        version = try await cluster.rollOut(cluster.directory.write("\(seed).file", model.file))
-        try await cluster.eventually { try await encoder() == "test-\(seed)" }
+      for seed: UInt64 in [1, 2, 1] {
+        let file = try cluster.directory.write("\(seed).file", TestEncoder.model(seed: seed).file)
+        try await cluster.restart("mu-1", setting: "encoder", to: "'\(file)'")
+        try await cluster.eventually { try await cluster.backlogs("images_to_embed") == [0, 4] }
+        #expect(try await cluster.follow(["sfmedir status"]).text.contains("different encoders"))
+        try await cluster.restart("mo-1", setting: "encoder", to: "'\(file)'")
+        try await cluster.eventually { try await cluster.backlogs("images_to_embed") == [0, 0] }
+        #expect(try await encoder() == "test-\(seed)")
       }
-      try await cluster.restart("mu-1")
-      try await cluster.eventually { try await encoder() == "test-2" }
-      try await cluster.admin.lines("model", "rollback", version)
-      try await cluster.eventually { try await encoder() == "test-1" }
     }
   }
 
@@ -70,7 +69,8 @@ extension EndToEndTests {
       #expect(head.pictures == examples.count)
       #expect(zip(head.weights.values, pooled).map(-).length < 0.02 * pooled.length)
 
-      try await cluster.rollOut(folder.path("out/head.safetensors"))
+      try await cluster.restart(
+        "mu-1", setting: "pooled_heads", to: "['\(folder.path("out/head.safetensors"))']")
       let query = try folder.write("query.png", TestEncoder.tinted(500))
       #expect(try await cluster.admin.lines("query", query).last?["head"]?.text == "stain")
       #expect(try await cluster.require(["sfmedir status"]).contains("campaign h; 3 classes"))
@@ -98,17 +98,5 @@ extension EndToEndTests {
     #expect(ended.status == status, "\(String(decoding: ended.errors, as: UTF8.self))")
     let kept = try FileManager.default.contentsOfDirectory(atPath: folder.path("out"))
     #expect(kept == (status == 0 ? ["encoder"] : []))
-  }
-}
-
-extension TestCluster {
-  /// Publishes, accepts and activates an encoder or a head. Returns its version.
-  @discardableResult
-  fileprivate func rollOut(_ path: String) async throws -> String {
-    let version = try #require(await admin.lines("model", "publish", path).last?["version"]?.text)
-    try await admin.lines("model", "accept", version, "--yes")
-    let current = try await admin.lines("model", "activate", version).last
-    #expect(current?["following"]?.texts?.contains("mu-1") == true)
-    return version
   }
 }

@@ -210,8 +210,7 @@ final class Thief: Sendable {
     var replies: [UInt8] = []
     do {
       // Some replies never end.
-      let isWatch = [HealthMethods.watch.name, ModelRegistryMethods.followModels.name].contains(
-        method.name)
+      let isWatch = method.name == HealthMethods.watch.name
       let call = try await channel(to: node).open(
         method, CallOptions(timeout: isWatch ? .milliseconds(200) : .seconds(30)))
       try await call.sendLast(request(fields.filter { request([$0: $1]) != nil }) ?? .init())

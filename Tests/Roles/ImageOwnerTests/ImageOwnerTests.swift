@@ -2,12 +2,14 @@ import Base
 import DaemonSupport
 import Enrollment
 import ImageCipher
+import ImageEncoder
 import ImagePipeline
 import ImageTestSupport
 import Imaging
 import Keys
 import Messages
 import RPC
+import Similarity
 import TestScheduling
 import Testing
 
@@ -24,7 +26,7 @@ final class OwnerFixture: Sendable {
   /// - Parameter network: nil for a fake master.
   init(
     network: TestNetwork? = nil, keys: KeyRing = TestImages.keys(), rules: [CollectionRule] = [],
-    change: (inout ImageOwnerLimits) -> Void = { _ in }
+    models: ModelSet? = nil, change: (inout ImageOwnerLimits) -> Void = { _ in }
   ) throws {
     let network = try network ?? TestNetwork()
     self.network = network
@@ -33,7 +35,7 @@ final class OwnerFixture: Sendable {
     change(&limits)
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, "mo-1"),
-      certificateExpiresAtMilliseconds: { 42 }, models: ModelSource(try TestImages.model()),
+      certificateExpiresAtMilliseconds: { 42 }, models: try models ?? ModelSet(TestImages.model()),
       readers: network.readers(workers: limits.workers), keys: network.keySource(keys),
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
@@ -44,6 +46,14 @@ final class OwnerFixture: Sendable {
     (server, client) = try network.serve(.imageOwner, "mo-1", interceptors: owner.interceptors) {
       owner.register(on: &$0)
     }
+  }
+
+  /// The same owner after a restart with other files. It serves no calls.
+  func restarted(with model: HashModel, encoder: EncoderModel? = nil) -> ImageOwner {
+    ImageOwner(
+      identity: owner.identity, certificateExpiresAtMilliseconds: { 42 },
+      models: ModelSet(model, encoder: encoder), readers: owner.readers, keys: owner.keys,
+      master: owner.master, limits: owner.limits, logger: owner.logger)
   }
 
   /// Stops all servers. Checks first that no call has left any work, memory or call to the master.
@@ -192,7 +202,7 @@ final class OwnerFixture: Sendable {
     let record = try #require(fixture.master.images().values.first).record
     #expect(record.imageKeyVersion == 3)
     #expect(try DataKeyWrap.keyVersion(of: record.wrappedDataKey) == 3)
-    #expect(record.pictures.flatMap(\.codes).map(\.indexKeyVersion) == [2])
+    #expect(record.pictures.compactMap(\.code).map(\.indexKeyVersion) == [2])
     await fixture.stop()
   }
 
@@ -212,7 +222,7 @@ final class OwnerFixture: Sendable {
     }
     let model = try TestImages.model()
     let plain = model.description(of: try ImageDecoder.decode(file).image)
-    #expect(received.record.pictures.flatMap(\.codes).allSatisfy { $0.code != plain.code.bits })
+    #expect(received.record.pictures.compactMap(\.code).allSatisfy { $0.code != plain.code.bits })
     #expect(bytes.firstRange(of: plain.descriptor.bytes) == nil)
     await fixture.stop()
   }

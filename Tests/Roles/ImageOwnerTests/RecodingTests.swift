@@ -1,7 +1,8 @@
 import Base
 import Enrollment
-import ImagePipeline
+import ImageCipher
 import ImageTestSupport
+import Imaging
 import Keys
 import Messages
 import RPC
@@ -11,6 +12,7 @@ import TestSupport
 import Testing
 
 @testable import ImageOwner
+@testable import ImagePipeline
 
 /// New models, with a real master.
 @Suite(.calls) struct RecodingTests {
@@ -26,15 +28,20 @@ import Testing
     }
   }
 
-  /// Re-codes, checks all records as a user would, and returns the number of changed images.
-  private func recode(to set: ModelSet, expecting models: HashModel...) async throws -> Int {
-    owner.models.replace(with: set)
-    let (done, left) = try await owner.recode(to: set)
+  /// Re-codes after a restart, checks all records, and returns the number of changed images.
+  private func recode(to model: HashModel) async throws -> Int {
+    let (done, left) = try await fixture.restarted(with: model).recode()
     #expect(left == 0)
     for (id, file) in zip(ids, files) {
       let record = try await owner.record(id, .background())
-      #expect(record.coding == Coding(sorting: models.map(\.origin)))
-      #expect(try RecordMatch(record, file: file, models: set, keys: owner.keys.ring) == .matches)
+      #expect(record.coding == Coding(codeSpace: model.codeSpace, model: model.id))
+      let expected = model.description(of: try PictureFile(file).frame(0).measured)
+      let stored = try PlainPicture(
+        record.pictures[0], in: #require(ImageID(id)), of: record.collectionName,
+        opener: DescriptorOpener(owner.keys.ring))
+      let masker = CodeMasker(codeSpace: model.codeSpace, keys: owner.keys.ring)
+      #expect(try stored.code.code == masker.current(expected.code).code)
+      #expect(stored.descriptor.starts(with: expected.descriptor.bytes))
     }
     return done
   }
@@ -46,56 +53,50 @@ import Testing
   @Test func eachModelFetchesAnImageOnceEvenIfItIsWithheld() async throws {
     _ = try await fixture.ask(
       ImageOwnerMethods.withholdPatient, .init(patient: "7", withheld: true))
-    // The second model is a rollback.
+    // The second model is the original one.
     for model in try [TestImages.model(seed: 8), TestImages.model()] {
-      #expect(try await recode(to: ModelSet(model), expecting: model) == 2)
+      #expect(try await recode(to: model) == 2)
     }
     let odd = try TestImages.model(seed: 8, side: 48)
-    #expect(try await recode(to: ModelSet(odd), expecting: odd) == 2)
+    #expect(try await recode(to: odd) == 2)
     #expect(fetches == [3, 3])
     await fixture.stop()
   }
 
-  @Test func aSecondSpaceIsAddedSurvivesNewKeysAndRemainsAfterRetirement() async throws {
-    let (old, new) = try (TestImages.model(), TestImages.model(seed: 8, codeSpace: "new"))
-    #expect(owner.models.backlog == nil)
-    _ = try await owner.recode(to: owner.models.set)
-    var set = ModelSet(new)
-    owner.models.replace(with: set)
-    #expect(owner.models.backlog?.imagesWithoutCode == 2)
-    #expect(try await recode(to: set, expecting: old, new) == 2)
-
+  @Test func anotherCodeSpaceSurvivesNewKeysAndIsLeftAgain() async throws {
+    let other = try TestImages.model(seed: 8, codeSpace: "new")
+    #expect(try await recode(to: other) == 2)
     try await fixture.network.publish(
       TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
     #expect(try await owner.rewrap() == 2)
-    (set.current, set.second, set.searchesSecond) = (old, new, true)
-    owner.models.replace(with: set)
-    _ = try await fixture.store(TestImages.png(1))
-    #expect(try await recode(to: set, expecting: old, new) == 0)
+    #expect(try await recode(to: other) == 0)
+    #expect(try await recode(to: TestImages.model()) == 2)
+    await fixture.stop()
+  }
 
-    set = ModelSet(new)
-    set.retiredSpaces = [old.codeSpace]
-    let before = fetches
-    #expect(try await recode(to: set, expecting: new) == 3)
-    #expect(fetches == before)
+  @Test func theStatusCountsTheImagesOfAnotherModel() async throws {
+    #expect(try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty()).imagesToRecode == 0)
+    #expect(try await recode(to: TestImages.model(seed: 8)) == 2)
+    #expect(try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty()).imagesToRecode == 2)
     await fixture.stop()
   }
 
   @Test func theBackgroundWaitsForUploadsAndPassesADamagedRecord() async throws {
+    #expect(try await recode(to: TestImages.model(seed: 8)) == 2)
     try await owner.update(owner.record(ids[0], .background()), .background()) { record in
       var damaged = record
       damaged.wrappedDataKey[20] ^= 1
       return damaged
     }
-    owner.models.replace(with: ModelSet(try TestImages.model(seed: 8)))
+
     owner.uploads.begin()
     let workers = Workers(clock: ManualClock(), logger: CapturedLog().logger)
     owner.start(on: workers)
-    await TestSupport.eventually { owner.models.backlog != nil }
+    await TestSupport.eventually { owner.backlog.withLock { $0.images } > 0 }
     for index in 1...3 { _ = try await fixture.store(TestImages.png(index)) }
-    #expect(owner.models.backlog?.imagesToRecode == 2)
+    #expect(owner.backlog.withLock { $0.imagesToRecode } == 2)
     owner.uploads.end()
-    await TestSupport.eventually { owner.models.backlog?.imagesToRecode == 1 }
+    await TestSupport.eventually { owner.backlog.withLock { $0.imagesToRecode } == 1 }
     await workers.stop()
     await fixture.stop()
   }

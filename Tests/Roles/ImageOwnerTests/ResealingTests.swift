@@ -116,8 +116,8 @@ import Testing
   @Test func rewrappedImagesEmbeddingsAndCodesNeedOnlyTheNewKeys() async throws {
     var ids = try await [store(0), store(1, into: "research")]
     let encoder = try TestEncoder.model()
-    fixture.owner.models.replace(with: ModelSet(try TestImages.model(), encoder: encoder))
-    #expect(try await fixture.owner.recode(to: fixture.owner.models.set) == (2, 0))
+    let owner = fixture.restarted(with: try TestImages.model(), encoder: encoder)
+    #expect(try await owner.recode() == (2, 0))
     try await remove(ids[1])
     try await fixture.network.publish(
       TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
@@ -132,10 +132,9 @@ import Testing
       let (found, file) = (try await record(id), TestImages.png(index))
       let image = try ImageDecoder.decode(file).image
       #expect(try await original(id, keys: keys) == file)
-      #expect(try RecordMatch(found, file: file, models: ModelSet(model), keys: keys) == .matches)
       let masker = CodeMasker(codeSpace: model.codeSpace, keys: keys)
       #expect(
-        try found.pictures[0].codes[0].code
+        try found.pictures[0].code?.code
           == masker.current(model.description(of: image).code).code)
       if index == 2 { continue }
       let place = SealedDescriptor.Place(

@@ -139,9 +139,7 @@ import Testing
       TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
     try await owner.keys.refresh()
     #expect(try await owner.rewrap() == 40)
-    let set = ModelSet(try TestImages.model(seed: 8))
-    owner.models.replace(with: set)
-    #expect(try await owner.recode(to: set).done == 1)
+    #expect(try await fixture.restarted(with: TestImages.model(seed: 8)).recode().done == 1)
     let pack = try await records()[0]
     #expect(pack.imageKeyVersion == 2 && pack.withheld && pack.visibleFiles == 39)
     #expect(try await keySlice(number, of: pack) == files[Int(number)])

@@ -276,7 +276,8 @@ import Testing
 
   @Test func burntInTextIsNotedWithoutPseudonymisation() async throws {
     let sealer = ImageSealer(
-      owner: "mo-1", models: fixture.owner.models.set, keys: TestImages.keys(), pseudonymises: false
+      owner: "mo-1", model: fixture.owner.models.model, keys: TestImages.keys(),
+      pseudonymises: false
     )
     let file = try PlainImage(bytes: slice(1, [.modality: "US"]).file(), path: "a.dcm", labels: [])
     #expect(try sealer.seal(file, into: "default").tags.burntInText)
@@ -425,18 +426,9 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func sixtyFourFramesAreIndexedAndEachIsChecked() async throws {
-    var (record, _, file) = try await fetch(store(slice(frames: 70)).imageID)
+  @Test func sixtyFourFramesAreIndexed() async throws {
+    let (record, _, _) = try await fetch(store(slice(frames: 70)).imageID)
     #expect(record.pictures.count == 64 && record.pictures.last?.frame == 69)
-    record.pictures = [record.pictures[0], record.pictures[63]]
-    let (model, keys) = (fixture.owner.models.set.current, TestImages.keys())
-    #expect(try RecordMatch(record, file: file, models: ModelSet(model), keys: keys) == .matches)
-    let verdict = try RecordMatch(
-      record, Reading(.tooSlow(seconds: 10)), models: ModelSet(model), keys: keys)
-    #expect(verdict == .unreadable && !verdict.isFalse)
-    file[(file.count - 256)...].reverse()
-    #expect(
-      try RecordMatch(record, file: file, models: ModelSet(model), keys: keys) == .otherPicture)
     await fixture.stop()
   }
 }

@@ -16,9 +16,9 @@ import Testing
   private let fixture: UserFixture
   private let encoder: EncoderModel
 
-  init() async throws {
-    (fixture, encoder) = (try UserFixture(), try TestEncoder.model())
-    try await fixture.use(encoder)
+  init() throws {
+    encoder = try TestEncoder.model()
+    fixture = try UserFixture(models: ModelSet(TestImages.model(), encoder: encoder))
   }
 
   /// Replaces the embedding in a record with that of another file.
@@ -30,7 +30,7 @@ import Testing
     let (id, key) = try record.sealingKey(in: TestImages.keys())
     record.pictures[0].sealedEmbedding =
       PlainPicture(
-        frame: 0, coded: [], encoder: encoder.id, embedding: seen.embedding.bytes, regions: []
+        frame: 0, encoder: encoder.id, embedding: seen.embedding.bytes, regions: []
       ).sealed(in: id, owner: owner, under: key, entropy: SystemEntropy()).sealedEmbedding
   }
 
@@ -41,7 +41,8 @@ import Testing
       ids.append(try await fixture.store(TestImages.png(index), encoder: used))
     }
     for (own, waiting) in [(encoder, 2), (other, 3), (nil, 0)] as [(EncoderModel?, UInt64)] {
-      try await fixture.use(own)
+      let fixture = try UserFixture(
+        network: fixture.network, models: ModelSet(TestImages.model(), encoder: own))
       for (index, id) in ids.enumerated() {
         let (summary, results) = try await fixture.search(TestImages.png(index))
         #expect(results.count == 4 && results[0].imageID == id.bytes)
@@ -50,6 +51,7 @@ import Testing
         #expect(summary.remarks.contains(.noEncoder) == (own == nil))
       }
       #expect(try await fixture.search(TestImages.png()) { $0.robust = true }.summary.encoder == "")
+      await fixture.server.shutdown(graceMilliseconds: 100)
     }
     await fixture.stop()
   }
@@ -84,18 +86,6 @@ import Testing
     fixture.master.delete(ids[0])
     #expect(try await search().head?.pictures != 60, "not even once")
     while try await search().head?.pictures != 59 {}
-    await fixture.stop()
-  }
-
-  @Test func aFalseEmbeddingIsReportedAndWithheld() async throws {
-    let honest = try await fixture.store(TestImages.png(0), encoder: encoder)
-    let other = try await fixture.store(TestImages.png(1), owner: "mo-2", encoder: encoder)
-    let liar = try await fixture.store(TestImages.png(2), owner: "mo-2", encoder: encoder) {
-      try await claim(embeddingOf: TestImages.png(7), in: &$0, owner: "mo-2")
-    }
-    let found = try await fixture.query(TestImages.png(7)).filter { !$0.file.isEmpty }
-    #expect(Set(found.map(\.result.imageID)) == [honest.bytes, other.bytes])
-    #expect(fixture.network.audit.alarms.flatMap(\.images) == [liar.bytes])
     await fixture.stop()
   }
 

@@ -157,7 +157,7 @@ import Testing
     fixture.master.alterChanges { Array($0.prefix(1)) }
     // An image of another code space, which the masters cannot find by code.
     fixture.master.alter(ids[5]) {
-      $0.record.pictures[0].codes[0].codeSpace = "other"
+      $0.record.pictures[0].code?.codeSpace = "other"
     }
     let (summary, results) = try await fixture.search(TestImages.png(3))
     #expect(fixture.master.searches.count == 1)

@@ -93,34 +93,6 @@ import Testing
     await fixture.stop()
   }
 
-  @Test(arguments: [true, false]) func forgedRecordsAreReportedOnceAndDroppedFromResults(
-    byCode: Bool
-  ) async throws {
-    let fixture = try UserFixture(network: network)
-    let victim = try await network.fetch(fixture.store(TestImages.png(0))).record
-    var forged: [[UInt8]] = []
-    for index in 1...2 {
-      let id = try await fixture.store(TestImages.png(index), owner: "mo-2") { record in
-        if byCode {
-          record.pictures[0].codes[0].code ^= 0xff
-        } else {
-          try copy(0..<64, of: victim, to: &record)
-        }
-      }
-      forged.append(id.bytes)
-    }
-    #expect(await indexed(fixture) == 3)
-    // After one false record, searches check all results of its owner.
-    _ = try await fixture.get(forged[0])
-    for _ in 0..<2 {
-      let results = try await fixture.search(TestImages.png(0)) { $0.byCode = byCode }.results
-      #expect(results.map(\.imageID) == [victim.imageID])
-    }
-    #expect(network.audit.alarms.flatMap(\.images) == forged)
-    #expect(network.audit.alarms.allSatisfy { $0.detail.hasPrefix("mo-2 ") })
-    await fixture.stop()
-  }
-
   @Test func aCopiedPatientTokenHidesNoPictureOfAnotherOwner() async throws {
     let fixture = try UserFixture(network: network)
     let victim = try await network.fetch(fixture.store(TestImages.png(0), patient: "A")).record

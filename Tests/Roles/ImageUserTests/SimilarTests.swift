@@ -30,7 +30,7 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func casesAreOfDifferentPatientsAndNeverOfTheQueryOrWithheldOrFalse() async throws {
+  @Test func casesAreOfDifferentPatientsAndNeverOfTheQueryOrWithheld() async throws {
     let fixture = try UserFixture(network: await .withRealMaster())
     try await fixture.store(scan(1, patient: 1, [.studyUID: "1.9"]))
     // The query's picture under another id, and a further picture of that patient.
@@ -39,7 +39,6 @@ import Testing
     try await fixture.withhold(patientOf: fixture.store(scan(3, patient: 3)))
     try await fixture.store(scan(4, patient: 4))
     try await fixture.store(scan(5, patient: 4), owner: "mo-2")
-    try await fixture.store(scan(6, patient: 5)) { $0.pictures[0].codes[0].code ^= 0xFFFF }
     let cases = try await fixture.cases(like: scan(0, patient: 1))
     #expect(cases.map(\.tags.dicom?.patientID) == ["ID-4"])
     for index in 10..<21 { try await fixture.store(scan(index, patient: index)) }

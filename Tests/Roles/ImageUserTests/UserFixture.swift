@@ -8,6 +8,7 @@ import ImageTestSupport
 import Keys
 import Messages
 import RPC
+import Similarity
 import TestSupport
 import Testing
 
@@ -31,7 +32,7 @@ final class UserFixture: Sendable {
   ///   - network: nil for a fake master.
   init(
     keys: KeyRing = TestImages.keys(), indexPath: String? = nil, network: TestNetwork? = nil,
-    node: String = "mu-1", folder: TemporaryDirectory? = nil,
+    node: String = "mu-1", folder: TemporaryDirectory? = nil, models: ModelSet? = nil,
     change: (inout ImageUserLimits) -> Void = { _ in }
   ) throws {
     self.network = try network ?? TestNetwork()
@@ -43,7 +44,7 @@ final class UserFixture: Sendable {
     let source = self.network.keySource(keys)
     let user = ImageUser(
       identity: try self.network.identity(.imageUser, node),
-      certificateExpiresAtMilliseconds: { 42 }, models: ModelSource(try TestImages.model()),
+      certificateExpiresAtMilliseconds: { 42 }, models: try models ?? ModelSet(TestImages.model()),
       readers: self.network.readers(workers: limits.workers), keys: source,
       master: ServiceClient(
         over: [try self.network.masterChannel(as: .imageUser, node)],
@@ -85,26 +86,17 @@ final class UserFixture: Sendable {
     return (fixture, ids)
   }
 
-  /// Uses an encoder from now on.
-  func use(_ encoder: EncoderModel?) async throws {
-    user.models.replace(with: ModelSet(try TestImages.model(), encoder: encoder))
-    await TestSupport.eventually {
-      let snapshot = await self.user.index.current(timeout: .seconds(300))
-      return snapshot.isComplete && snapshot.index.encoder == encoder?.id ?? 0
-    }
-  }
-
   /// Stores an image as an owner would.
   @discardableResult
   func store(
     _ bytes: [UInt8], name: String = "a.png", patient: String? = nil,
     labels: KeyValuePairs<String, String> = [:],
     keys: KeyRing = TestImages.keys(), owner: String = "mo-1", into collection: String = "default",
-    models: ModelSet? = nil, encoder: EncoderModel? = nil,
+    model: HashModel? = nil, encoder: EncoderModel? = nil,
     forge: (inout ImageRecord) async throws -> Void = { _ in }
   ) async throws -> ImageID {
     let sealer = ImageSealer(
-      owner: owner, models: try models ?? ModelSet(TestImages.model()), keys: keys)
+      owner: owner, model: try model ?? TestImages.model(), keys: keys)
     let labels = [Label](labels) + [Label(key: "patient", value: patient ?? "")]
     var sealed = try sealer.seal(
       PlainImage(bytes: bytes, path: name, labels: labels), into: collection)

@@ -38,7 +38,7 @@ extension UserFixture {
     }
     let file = TestFiles.ct(frames: frames, side: 512, number: 1)
     let sealer = ImageSealer(
-      owner: "mo-1", models: try ModelSet(TestImages.model()), keys: TestImages.keys(),
+      owner: "mo-1", model: try TestImages.model(), keys: TestImages.keys(),
       pseudonymises: false)
     let id = try await fixture.put(sealer.seal(PlainImage(bytes: file, path: "a.dcm", labels: [])))
     // All stripes are destroyed but the header's, and those of the seventh frame.

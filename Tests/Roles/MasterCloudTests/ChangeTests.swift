@@ -89,7 +89,7 @@ struct ChangingState {
     (record.imageID, record.owner) = (Self.id(number), "mo-1")
     record.pictures = (0..<pictures).map { frame in
       SearchablePicture(
-        frame: UInt32(frame), codes: [MaskedCode(test: UInt64(number))], entropy: entropy,
+        frame: UInt32(frame), code: MaskedCode(test: UInt64(number)), entropy: entropy,
         hasRegions: true)
     }
     let epoch = epochs[number]!
@@ -100,7 +100,7 @@ struct ChangingState {
     ])
     images[record.imageID] = record.pictures.map {
       SearchablePicture(
-        frame: $0.frame, codes: $0.codes, sealedDescriptor: $0.sealedDescriptor,
+        frame: $0.frame, code: $0.code, sealedDescriptor: $0.sealedDescriptor,
         sealedEmbedding: $0.sealedEmbedding, encoder: $0.encoder)
     }
   }

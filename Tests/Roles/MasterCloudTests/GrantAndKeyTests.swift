@@ -69,7 +69,7 @@ import Testing
     #expect(await usage() == [1])
     let request = image.resealing {
       $0.imageKeyVersion = 2
-      $0.pictures[0].codes[0].indexKeyVersion = 2
+      $0.pictures[0].code?.indexKeyVersion = 2
     }
     for _ in 0..<2 { #expect(await reseal(request) == nil) }
     #expect(await reseal(image.resealing()) == .recordChanged)

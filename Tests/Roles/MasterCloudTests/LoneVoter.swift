@@ -10,8 +10,7 @@ import Raft
 extension ClusterState {
   /// Searches all collections.
   func search(_ codes: [MaskedCode], count: Int) async throws -> [Hit] {
-    try await search(CodeQuery.all(in: SearchImagesRequest(codes: codes)), count: count) { _ in true
-    }
+    try await search(codes, count: count) { _ in true }
   }
 
   /// Applies commands as log entries of one term.

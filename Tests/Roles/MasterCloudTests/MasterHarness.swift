@@ -377,9 +377,9 @@ extension MaskedCode {
 }
 
 extension SearchablePicture {
-  init(frame: UInt32, codes: [MaskedCode], entropy: SeededEntropy, hasRegions: Bool = false) {
+  init(frame: UInt32, code: MaskedCode, entropy: SeededEntropy, hasRegions: Bool = false) {
     self.init()
-    (self.frame, self.codes) = (frame, codes)
+    (self.frame, self.code) = (frame, code)
     // The versions of the format and of the key.
     sealedDescriptor = [1, 0, 0, 0, 1] + entropy.bytes(108)
     if hasRegions { embed(entropy) }
@@ -396,14 +396,14 @@ extension SearchablePicture {
 struct TestImage: Sendable {
   var record = ImageRecord()
   var sealed: [UInt8]
-  var code: UInt64 { record.pictures[0].codes[0].code }
+  var code: UInt64 { record.pictures[0].code?.code ?? 0 }
 
   init(seed: UInt64, bytes: Int, code: UInt64 = 0) {
     let entropy = SeededEntropy(seed: seed)
     sealed = entropy.bytes(bytes)
     record.imageID = entropy.bytes(16)
     record.pictures = [
-      SearchablePicture(frame: 0, codes: [MaskedCode(test: code)], entropy: entropy)
+      SearchablePicture(frame: 0, code: MaskedCode(test: code), entropy: entropy)
     ]
     record.wrappedDataKey = entropy.bytes(65)
     record.imageKeyVersion = 1

@@ -188,8 +188,8 @@ import Testing
       record.owner = "mo-\(oneOrTwo())"
       if oneOrTwo() == 2 { record.collection = "research" }
       record.imageKeyVersion = UInt32(oneOrTwo())
-      record.pictures[0].codes[0].indexKeyVersion = UInt32(oneOrTwo())
-      record.pictures[0].codes[0].model = UInt64(oneOrTwo())
+      record.pictures[0].code?.indexKeyVersion = UInt32(oneOrTwo())
+      record.pictures[0].code?.model = UInt64(oneOrTwo())
       let choices =
         try await commands(record, thresholdKey: oneOrTwo()) + [
           begin(record, thresholdKey: oneOrTwo())

@@ -21,7 +21,7 @@ import Testing
     var image = TestImage(seed: seed, bytes: 500)
     image.record.pictures = codes.enumerated().map { frame, code in
       SearchablePicture(
-        frame: UInt32(frame), codes: [MaskedCode(test: code)],
+        frame: UInt32(frame), code: MaskedCode(test: code),
         entropy: SeededEntropy(seed: seed * 100 + UInt64(frame)), hasRegions: hasRegions)
     }
     return image
@@ -137,8 +137,8 @@ import Testing
       return await rpcError { [image] in try await image.put(on: harness.owner) }
     }
     let changes: [(Reason, (inout ImageRecord) -> Void)] = [
-      (.unknownCodeSpace, { $0.pictures[0].codes[0].codeSpace = "eyes-2" }),
-      (.unknownKeyVersion, { $0.pictures[0].codes[0].indexKeyVersion = 2 }),
+      (.unknownCodeSpace, { $0.pictures[0].code?.codeSpace = "eyes-2" }),
+      (.unknownKeyVersion, { $0.pictures[0].code?.indexKeyVersion = 2 }),
       (.unknownKeyVersion, { $0.imageKeyVersion = 0 }),
       (.unknownKeyVersion, { $0.collection = "invented" }),
       (.unknownKeyVersion, { $0.imageKeyVersion = .max }),
@@ -158,7 +158,7 @@ import Testing
       $0 = .master(versions: 2, codeSpaces: ["radiology-1", "eyes-2"])
     }
     let error = await put {
-      $0.pictures[0].codes.append(MaskedCode(test: 0, codeSpace: "eyes-2", keyVersion: 2))
+      $0.pictures[0].code = MaskedCode(test: 0, codeSpace: "eyes-2", keyVersion: 2)
     }
     #expect(error == nil)
     clock.advance(seconds: 10)

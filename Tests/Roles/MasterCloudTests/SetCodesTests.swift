@@ -11,9 +11,8 @@ import Testing
 @testable import MasterState
 
 extension TestImage {
-  func recoding(_ codes: MaskedCode...) -> RecodedImage {
-    var picture = SearchablePicture(frame: 0, codes: codes, entropy: SeededEntropy(seed: 99))
-    if codes.count == 2 { picture.secondDescriptor = picture.sealedDescriptor }
+  func recoding(_ code: MaskedCode) -> RecodedImage {
+    let picture = SearchablePicture(frame: 0, code: code, entropy: SeededEntropy(seed: 99))
     return RecodedImage(imageID: id, previousDigest: record.revision, pictures: [picture])
   }
 }
@@ -38,10 +37,8 @@ extension TestImage {
     return try await harness.user.collect(MasterCloudMethods.streamChanges, request).last
   }
 
-  private func found(_ codes: [MaskedCode], _ translations: [Translation] = []) async throws
-    -> [[UInt8]]
-  {
-    let request = SearchImagesRequest(codes: codes, count: 9, translations: translations)
+  private func found(_ codes: [MaskedCode]) async throws -> [[UInt8]] {
+    let request = SearchImagesRequest(codes: codes, count: 9)
     return try await harness.user.collect(MasterCloudMethods.searchImages, request).compactMap(
       \.record?.imageID)
   }
@@ -49,15 +46,13 @@ extension TestImage {
   @Test func newCodesReachReadersAndTheIndexOnce() async throws {
     let (one, two) = try await (harness.store(TestImage(1)), harness.store(TestImage(2)))
     var read = try await changes(after: nil)
-    for expected: Set<String> in [["new", ""], []] {
-      #expect(try await skipped(one.recoding(old, new), two.recoding(new)) == 0)
+    for expected: [String] in [["new", "new"], []] {
+      #expect(try await skipped(one.recoding(new), two.recoding(new)) == 0)
       read = try await changes(after: read)
-      let spaces = read?.changes.map {
-        $0.record?.pictures[0].codes.dropFirst().first?.codeSpace ?? ""
-      }
-      #expect(Set(spaces ?? []) == expected)
+      let spaces = read?.changes.map { $0.record?.coding.codeSpace ?? "" }
+      #expect(spaces == expected)
     }
-    #expect(try await found([old]) == [one.id])
+    #expect(try await found([old]).isEmpty)
     #expect(try await found([new]).count == 2)
     let earlier = try await harness.master.state.read { try $0.supersededTable.superseded(one.id) }
     #expect(earlier?.pictures == one.record.pictures)
@@ -96,17 +91,4 @@ extension TestImage {
     #expect(try await found([new]) == [images[0].id])
   }
 
-  @Test func aSearchUsesThePreferredSpaceAndTranslatedDistances() async throws {
-    let both = try await harness.store(TestImage(1))
-    let onlyOld = try await harness.store(TestImage(seed: 2, bytes: 100, code: 1))
-    _ = try await skipped(both.recoding(old, MaskedCode(test: 7, codeSpace: "new")))
-    #expect(try await found([old, new]) == [both.id, onlyOld.id])
-    #expect(try await found([new, old]) == [onlyOld.id, both.id])
-    var flat = Translation(codeSpace: "new", values: Array(repeating: 0, count: 34))
-    #expect(try await found([new, old], [flat]) == [both.id, onlyOld.id])
-    flat.values[0] = 1
-    for bad in [flat, Translation(codeSpace: "new")] {
-      #expect(await rpcError { try await found([new, old], [bad]) }?.code == .invalidArgument)
-    }
-  }
 }

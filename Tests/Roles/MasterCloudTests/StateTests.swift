@@ -192,7 +192,7 @@ import Testing
     late.proposedAtMilliseconds = .max
     let hostile = [
       late, commit { $0.sealedBytes = .max }, commit { $0.imageID = [1] },
-      commit { $0.pictures[0].codes[0].bits = 200 }, commit { $0.pictures[0].codes[0].code = .max },
+      commit { $0.pictures[0].code?.bits = 200 }, commit { $0.pictures[0].code?.code = .max },
     ]
     let outcomes = try await state.apply([begin] + hostile, first: 1)
     #expect(outcomes.map { $0.status == 0 } == [true, false, false, false, false, false])

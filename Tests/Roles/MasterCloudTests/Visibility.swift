@@ -56,7 +56,7 @@ extension Channel {
       return try await collect(MasterCloudMethods.fetchImage, request).flatMap(\.records).map(
         \.imageID)
     case .search:
-      let request = SearchImagesRequest(codes: image.record.pictures[0].codes, count: 100)
+      let request = SearchImagesRequest(codes: image.record.pictures.compactMap(\.code), count: 100)
       return try await collect(MasterCloudMethods.searchImages, request).compactMap(
         \.record?.imageID)
     case .list:

@@ -117,6 +117,9 @@ public final class FakeMaster: Sendable {
         records: records.filter { request.selection == .token($0.tokens?.study ?? []) })
     }
     registerChanges(in: &router)
+    router.unary(MasterCloudMethods.countCodes) { [self] _, _ in
+      .init(counts: images().values.map { CodingCount(coding: $0.record.coding, images: 1) })
+    }
     router.unary(MasterCloudMethods.clusterStatus) { [self] _, _ in
       try await counted(MasterCloudMethods.clusterStatus) {
         try await obstacles(MasterCloudMethods.clusterStatus)
@@ -222,7 +225,7 @@ public final class FakeMaster: Sendable {
     of request: SearchImagesRequest
   ) -> [(distance: Int, id: ImageID, stored: Stored)] {
     images().compactMap { id, stored in
-      let distances = stored.record.pictures.flatMap(\.codes).flatMap { code in
+      let distances = stored.record.pictures.compactMap(\.code).flatMap { code in
         request.codes.compactMap { asked -> Int? in
           guard asked.codeSpace == code.codeSpace, asked.bits == code.bits,
             asked.indexKeyVersion == code.indexKeyVersion

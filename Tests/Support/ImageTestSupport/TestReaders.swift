@@ -2,7 +2,6 @@ import Enrollment
 import ImagePipeline
 import Keys
 import Logging
-import Messages
 import PictureReading
 import TestSupport
 
@@ -21,13 +20,5 @@ extension ImageSealer {
     -> SealedImage
   {
     try seal(file, PictureReader.read(file.bytes, job), into: collection)
-  }
-}
-
-extension RecordMatch {
-  /// Reads the file in this process.
-  public init(_ record: ImageRecord, file: [UInt8], models: ModelSet, keys: KeyRing) throws {
-    let reading = try Self.job(for: record, models: models).map { try PictureReader.read(file, $0) }
-    self = try reading.map { try Self(record, $0, models: models, keys: keys) } ?? .matches
   }
 }

@@ -159,9 +159,11 @@ def four_sites(train, test, daemons):
     wait(lambda: any(line.get("outcome") == "checked"
                      for line in sfmedir("campaign", "status", "heads")))
     sfmedir("campaign", "export", "heads", "--out", ".")
-    version = sfmedir("model", "publish", "head.safetensors")[-1]["version"]
-    sfmedir("model", "accept", version, "--yes")
-    sfmedir("model", "activate", version)
+    config = pathlib.Path("sfmedir-dev/config/mu-1.toml")
+    head = pathlib.Path("head.safetensors").resolve()
+    config.write_text(f'pooled_heads = ["{head}"]\n' + config.read_text())
+    sfmedir("dev", "restart", "mu-1")
+    wait(lambda: any(line.get("index_complete_milliseconds") for line in sfmedir("status")))
     measure("head of four sites", test, stored)
     compare(pathlib.Path("head.safetensors").read_bytes(), pooled_weights(train, classes))
 

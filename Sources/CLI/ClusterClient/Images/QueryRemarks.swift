@@ -48,10 +48,15 @@ package enum QueryRemarks {
           + "images were compared"
       )
     }
+    if summary.imagesToRecode > 0 {
+      lines.append(
+        "the search may have missed \(Units.count(summary.imagesToRecode, "image")) with the codes"
+          + " of another model; see 'sfmedir status'")
+    }
     if summary.imagesToEmbed > 0 {
       lines.append(
         "\(Units.count(summary.imagesToEmbed, "image")) without an embedding so far;"
-          + " the ranking improves when they have one")
+          + " the ranking improves when their owner has embedded them with the same encoder")
     }
     if summary.unreadablePictures > 0 {
       lines.append(

@@ -257,6 +257,10 @@ struct ClusterReport: Sendable {
         for line in status.searchLines { output.print(printable(line)) }
       }
     }
+    let withModels = daemons.filter(\.role.hasEncoder).compactMap(\.status)
+    for line in withModels.dropFirst().flatMap({ withModels[0].differences(from: $0) }) {
+      output.print(output.styled(printable(line), .yellow))
+    }
     for daemon in daemons {
       for worker in daemon.otherFailingWorkers {
         let line = "job '\(worker.name)' of \(daemon.name) \(worker.state)"

@@ -8,9 +8,21 @@ extension Role {
   var hasEncoder: Bool { self == .imageOwner || self == .imageUser }
 }
 
-/// What `status` says about a daemon's encoder and heads.
+/// What `status` says about a daemon's model, encoder and heads.
 extension NodeStatusReply {
-  var searchLines: [String] {
+  var searchLines: [String] { recodingLines + encoderLines }
+
+  private var recodingLines: [String] {
+    guard imagesToRecode > 0 else { return [] }
+    let images = Units.count(imagesToRecode, "image")
+    if role == Role.imageOwner.rawValue { return ["model of \(node): \(images) to re-code"] }
+    return [
+      "model of \(node): searches may miss \(images) with the codes of another model;"
+        + " an owner is still re-coding, or has another model file"
+    ]
+  }
+
+  private var encoderLines: [String] {
     guard !encoderName.isEmpty else {
       return [
         "encoder of \(node): none, so searches are less accurate; see 'sfmedir admin model "
@@ -24,8 +36,17 @@ extension NodeStatusReply {
       + heads.map { "head \($0.key) of \(node): \($0.text)" }
   }
 
+  /// Names each kind of file in which two daemons differ.
+  func differences(from other: NodeStatusReply) -> [String] {
+    let settings = [("model", \Self.modelVersion), ("encoder", \Self.encoderVersion)]
+    return settings.filter { self[keyPath: $1] != other[keyPath: $1] }.map { setting, _ in
+      "\(node) and \(other.node) have different \(setting)s; set '\(setting)' to the same file"
+    }
+  }
+
   func addSearchFacts(to line: inout JSONObject) {
     (line["encoder"], line["encoder_version"]) = (.string(encoderName), .string(encoderVersion))
+    line["images_to_recode"] = JSONValue(imagesToRecode)
     line["images_to_embed"] = JSONValue(imagesToEmbed)
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }

@@ -4,7 +4,6 @@ import Campaigns
 import ClusterClient
 import Messages
 import ModelCommands
-import ModelRollout
 import RPC
 import Terminal
 
@@ -37,9 +36,7 @@ extension Terms {
   /// The file of the registered model with which the training begins.
   func parent(in cluster: ClusterConnection) async throws -> [UInt8]? {
     guard case .model(let version) = beginsWith else { return nil }
-    do { return try await RegistryClient(cluster.keyControl()).file(startingWith: version) } catch {
-      throw CommandFailure(error, during: "fetching the model \(version)")
-    }
+    throw CommandFailure(.badInput, "the file of the model \(version) is not known")
   }
 }
 

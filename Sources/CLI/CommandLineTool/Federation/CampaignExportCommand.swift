@@ -4,16 +4,15 @@ import Campaigns
 import ClusterClient
 import Messages
 import ModelCommands
-import ModelRollout
 import RPC
 import Terminal
 
 struct CampaignExportCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "export",
-    abstract: "Write the trained model and the draft of its record.",
+    abstract: "Write the trained model.",
     discussion: """
-      Writes model.safetensors and record.json for 'sfmedir admin model publish'. For a stage that \
+      Writes model.safetensors. For a stage that \
       is not finished, the model lacks the newest round, which the members have not judged. A \
       campaign for a head writes head.safetensors, if the head has won their cross-validation.
 
@@ -21,7 +20,7 @@ struct CampaignExportCommand: ClusterCommand {
         sfmedir admin campaign export tumours-1 --out trained
         sfmedir admin campaign export tumours-1 --out so-far --stage clean
 
-      JSON: one line {"type":"export"} with path, record, version, stage, finished, digest (of the \
+      JSON: one line {"type":"export"} with path, version, stage, finished, digest (of the \
       parameters).
       """)
 
@@ -57,19 +56,16 @@ struct CampaignExportCommand: ClusterCommand {
     let parent = try await terms.parent(in: coordinator.cluster)
     let file = try model.file(
       parameters: ParameterBytes.decode(bytes) ?? [], stage: place, parent: parent)
-    let origin = ModelOrigin(campaign, terms, stage: place, file: file, parent: parent)
-    let (path, record) = ("\(out)/model.safetensors", "\(out)/\(ModelOrigin.fileName)")
-    let draft = try origin.encoded()
+    let (path, version) = ("\(out)/model.safetensors", sha256(file).hex)
     try Files.createDirectories(out, mode: 0o700)
     try write(file, to: path)
-    try Files.write(draft, to: record)
     output.emit([
-      "type": "export", "path": .string(path), "record": .string(record),
-      "version": .string(origin.model), "stage": .string(chosen),
+      "type": "export", "path": .string(path),
+      "version": .string(version), "stage": .string(chosen),
       "finished": .bool(place < finished), "digest": .string(sha256(bytes).hex),
     ])
     let remark = place < finished ? "" : " (not finished)"
-    output.print("\(path): stage \(chosen)\(remark), version \(origin.model.prefix(16))")
+    output.print("\(path): stage \(chosen)\(remark), version \(version.prefix(16))")
     if terms.modelGoesTo == .consortium {
       output.print("the terms keep this model within the consortium")
     }
@@ -83,12 +79,10 @@ struct CampaignExportCommand: ClusterCommand {
 
   private func write(head file: [UInt8], _ output: Output) throws -> ExitStatus {
     let (path, version) = ("\(out)/head.safetensors", sha256(file).hex)
-    let checked = try CheckedSearchModel(file: file)
     try Files.createDirectories(out, mode: 0o700)
     try write(file, to: path)
     output.emit(["type": "export", "path": .string(path), "version": .string(version)])
-    output.print(printable(checked?.summary ?? ""))
-    output.print("next: sfmedir admin model publish \(path)")
+    output.print("wrote \(path)")
     return .success
   }
 
@@ -107,32 +101,5 @@ struct CampaignExportCommand: ClusterCommand {
       }
       return bytes
     }
-  }
-}
-
-extension ModelOrigin {
-  fileprivate init(
-    _ campaign: CampaignDescription, _ terms: Terms, stage: Int, file: [UInt8], parent: [UInt8]?
-  ) {
-    var records = campaign.rounds.filter {
-      $0.stage <= stage && [.applied, .rolledBack, .checked].contains($0.result)
-    }
-    // The members have not judged this round, so the model lacks it.
-    if records.last?.result == .applied { records.removeLast() }
-    let closing = records.last { $0.stage == stage && $0.result == .checked }
-    let rounds = records.filter { $0.result == .applied }.map {
-      Round(
-        members: $0.counted, weight: Double($0.weight), norm: Double(bitPattern: $0.norm),
-        clipped: Double($0.clipped) / Double(max(1, $0.counted.count)), objections: $0.objectors)
-    }
-    let pictures = zip(terms.classes, campaign.pictures).map { ($0.name, Int(clamping: $1)) }
-    let figures = closing?.clean.map {
-      ModelRecord.Figures(
-        pictures: Int(clamping: $0.queries), clean: $0.value, attacked: closing?.attacked?.value)
-    }
-    self.init(
-      model: sha256(file).hex, parent: parent.map { sha256($0).hex }, campaign: terms.name,
-      terms: terms.digest.hex, rounds: rounds, pictures: Dictionary(uniqueKeysWithValues: pictures),
-      figures: figures)
   }
 }

@@ -1,9 +1,7 @@
 import ArgumentParser
 import Base
-import Campaigns
 import DevCluster
 import Enrollment
-import ModelRollout
 import Terminal
 
 struct ModelFetchCommand: ToolCommand {
@@ -16,7 +14,7 @@ struct ModelFetchCommand: ToolCommand {
       model.safetensors. The model must have the layout of DINOv2 or of a plain ViT.
 
       'sfmedir dev up' finds the default file by itself. In a real cluster, set 'encoder' in the \
-      configuration of owners and users, or roll the file out with 'sfmedir admin model publish'.
+      configuration of owners and users (docs/change-the-model.md).
 
       EXAMPLE
         sfmedir admin model fetch
@@ -50,9 +48,12 @@ struct ModelFetchCommand: ToolCommand {
       "type": "encoder", "path": .string(path), "name": .string(model.configuration.name),
       "version": .string(model.version), "size_bytes": JSONValue(model.file.count),
     ])
-    output.print(CheckedSearchModel.encoder(model).summary)
+    let sizes = model.configuration
     output.print(
-      "\(printable(path)): version \(model.version.shortVersion),"
+      "encoder \(printable(sizes.name)): \(sizes.layers) layers of width \(sizes.width),"
+        + " \(sizes.multiplyAdds / 1_000_000) million multiply-adds for a picture")
+    output.print(
+      "\(printable(path)): version \(model.version.prefix(16)),"
         + " \(Units.bytes(UInt64(model.file.count)))"
     )
     return .success

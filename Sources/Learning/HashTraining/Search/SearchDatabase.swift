@@ -93,7 +93,7 @@ struct SearchDatabase: Sendable {
       Search.Encoded(
         $0, spread: networks.spread, head: ranking == .withLabels ? head(for: query) : nil)
     }
-    return Search([(pictures, query.query)], in: scope).nearest(
+    return Search(pictures, for: query.query, in: scope).nearest(
       count, oneFor: unit, encoded: encoded, isGuarded: isGuarded)
   }
 

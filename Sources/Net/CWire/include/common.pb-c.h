@@ -13,7 +13,6 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Sfmedir__V1__Empty Sfmedir__V1__Empty;
 typedef struct Sfmedir__V1__ByteRange Sfmedir__V1__ByteRange;
 typedef struct Sfmedir__V1__MaskedCode Sfmedir__V1__MaskedCode;
-typedef struct Sfmedir__V1__CodeOrigin Sfmedir__V1__CodeOrigin;
 typedef struct Sfmedir__V1__Coding Sfmedir__V1__Coding;
 typedef struct Sfmedir__V1__SearchablePicture Sfmedir__V1__SearchablePicture;
 typedef struct Sfmedir__V1__RecodedImage Sfmedir__V1__RecodedImage;
@@ -127,8 +126,7 @@ struct  Sfmedir__V1__MaskedCode
    */
   uint64_t code;
   /*
-   * Which generation of the code space made a stored code: the first 8 bytes of the SHA-256 of the
-   * model file.
+   * The model that made a stored code: the first 8 bytes of the SHA-256 of its file.
    */
   uint64_t model;
 };
@@ -138,35 +136,18 @@ struct  Sfmedir__V1__MaskedCode
 
 
 /*
- * The fields of a MaskedCode that name its model.
- */
-struct  Sfmedir__V1__CodeOrigin
-{
-  ProtobufCMessage base;
-  char *code_space;
-  uint64_t model;
-};
-#define SFMEDIR__V1__CODE_ORIGIN__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__code_origin__descriptor) \
-    , (char *)protobuf_c_empty_string, 0 }
-
-
-/*
- * The models that made the codes of an image, in the order of their spaces' names.
+ * The models that made the codes and embeddings of an image, as its pictures name them.
  */
 struct  Sfmedir__V1__Coding
 {
   ProtobufCMessage base;
-  size_t n_origins;
-  Sfmedir__V1__CodeOrigin **origins;
-  /*
-   * As in its pictures.
-   */
+  char *code_space;
+  uint64_t model;
   uint64_t encoder;
 };
 #define SFMEDIR__V1__CODING__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__coding__descriptor) \
-    , 0,NULL, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*
@@ -179,11 +160,7 @@ struct  Sfmedir__V1__SearchablePicture
    * Counts from 0. Files with one picture have 0.
    */
   uint32_t frame;
-  /*
-   * At most one for each code space.
-   */
-  size_t n_codes;
-  Sfmedir__V1__MaskedCode **codes;
+  Sfmedir__V1__MaskedCode *code;
   /*
    * 113 bytes (docs/formats/descriptor.md): the appearance, and the tokens of patient and study.
    * For users.
@@ -193,10 +170,6 @@ struct  Sfmedir__V1__SearchablePicture
    * 2145 bytes or none: the patch tokens of a key slice. Masters return them only by FetchRegions.
    */
   ProtobufCBinaryData sealed_regions;
-  /*
-   * 113 bytes or none: like sealed_descriptor, for the space of the second code.
-   */
-  ProtobufCBinaryData second_descriptor;
   /*
    * 801 bytes for a key slice, else none (docs/formats/encoder.md).
    */
@@ -209,7 +182,7 @@ struct  Sfmedir__V1__SearchablePicture
 };
 #define SFMEDIR__V1__SEARCHABLE_PICTURE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__searchable_picture__descriptor) \
-    , 0, 0,NULL, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
+    , 0, NULL, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
 
 
 /*
@@ -540,9 +513,6 @@ void   sfmedir__v1__byte_range__init
 /* Sfmedir__V1__MaskedCode methods */
 void   sfmedir__v1__masked_code__init
                      (Sfmedir__V1__MaskedCode         *message);
-/* Sfmedir__V1__CodeOrigin methods */
-void   sfmedir__v1__code_origin__init
-                     (Sfmedir__V1__CodeOrigin         *message);
 /* Sfmedir__V1__Coding methods */
 void   sfmedir__v1__coding__init
                      (Sfmedir__V1__Coding         *message);
@@ -586,7 +556,6 @@ extern const ProtobufCEnumDescriptor    sfmedir__v1__slave_condition__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__empty__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__byte_range__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__masked_code__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__code_origin__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__recoded_image__descriptor;

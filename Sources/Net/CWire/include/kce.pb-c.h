@@ -11,7 +11,6 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "common.pb-c.h"
 #include "keys.pb-c.h"
-#include "models.pb-c.h"
 #include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__JoinRequest Sfmedir__V1__JoinRequest;
@@ -349,16 +348,10 @@ struct  Sfmedir__V1__KeyStoreState
   Sfmedir__V1__BackupRecord *last_backup;
   size_t n_releases;
   Sfmedir__V1__Release **releases;
-  Sfmedir__V1__ModelCatalog *catalog;
-  /*
-   * In the order of the catalog's models. Each is JSON.
-   */
-  size_t n_model_records;
-  ProtobufCBinaryData *model_records;
 };
 #define SFMEDIR__V1__KEY_STORE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_state__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, 0,NULL, NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, 0,NULL }
 
 
 /* Sfmedir__V1__JoinRequest methods */

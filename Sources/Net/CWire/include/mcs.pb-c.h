@@ -18,7 +18,6 @@ typedef struct Sfmedir__V1__HasImagesRequest Sfmedir__V1__HasImagesRequest;
 typedef struct Sfmedir__V1__HasImagesReply Sfmedir__V1__HasImagesReply;
 typedef struct Sfmedir__V1__CheckExcludedRequest Sfmedir__V1__CheckExcludedRequest;
 typedef struct Sfmedir__V1__CheckExcludedReply Sfmedir__V1__CheckExcludedReply;
-typedef struct Sfmedir__V1__Translation Sfmedir__V1__Translation;
 typedef struct Sfmedir__V1__SearchImagesRequest Sfmedir__V1__SearchImagesRequest;
 typedef struct Sfmedir__V1__SearchResult Sfmedir__V1__SearchResult;
 typedef struct Sfmedir__V1__FetchImageRequest Sfmedir__V1__FetchImageRequest;
@@ -190,30 +189,11 @@ struct  Sfmedir__V1__CheckExcludedReply
     , 0,NULL, {0,NULL} }
 
 
-/*
- * Makes the distances of two code spaces comparable.
- */
-struct  Sfmedir__V1__Translation
-{
-  ProtobufCMessage base;
-  char *code_space;
-  /*
-   * For each distance from 0 to the code's length, 2 bytes in network order. The numbers do not
-   * fall.
-   */
-  ProtobufCBinaryData values;
-};
-#define SFMEDIR__V1__TRANSLATION__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__translation__descriptor) \
-    , (char *)protobuf_c_empty_string, {0,NULL} }
-
-
 struct  Sfmedir__V1__SearchImagesRequest
 {
   ProtobufCMessage base;
   /*
-   * One code for each pair of code space and key version that the user can compute. A picture is
-   * compared in the first of these spaces in which it has a code.
+   * The code of the query under each version of K_IDX that the user has.
    */
   size_t n_codes;
   Sfmedir__V1__MaskedCode **codes;
@@ -222,15 +202,10 @@ struct  Sfmedir__V1__SearchImagesRequest
    * Not 0: any master may answer, if its state is at most this old.
    */
   uint64_t maximum_age_milliseconds;
-  /*
-   * A space without one has 65535 * distance / length.
-   */
-  size_t n_translations;
-  Sfmedir__V1__Translation **translations;
 };
 #define SFMEDIR__V1__SEARCH_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__search_images_request__descriptor) \
-    , 0,NULL, 0, 0, 0,NULL }
+    , 0,NULL, 0, 0 }
 
 
 struct  Sfmedir__V1__SearchResult
@@ -1145,9 +1120,6 @@ void   sfmedir__v1__check_excluded_request__init
 /* Sfmedir__V1__CheckExcludedReply methods */
 void   sfmedir__v1__check_excluded_reply__init
                      (Sfmedir__V1__CheckExcludedReply         *message);
-/* Sfmedir__V1__Translation methods */
-void   sfmedir__v1__translation__init
-                     (Sfmedir__V1__Translation         *message);
 /* Sfmedir__V1__SearchImagesRequest methods */
 void   sfmedir__v1__search_images_request__init
                      (Sfmedir__V1__SearchImagesRequest         *message);
@@ -1280,7 +1252,6 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__has_images_request__descrip
 extern const ProtobufCMessageDescriptor sfmedir__v1__has_images_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__translation__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__search_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__search_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_request__descriptor;

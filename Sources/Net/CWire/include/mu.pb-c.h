@@ -446,10 +446,14 @@ struct  Sfmedir__V1__QuerySummary
    * Empty unless the query is a stored image.
    */
   ProtobufCBinaryData image_id;
+  /*
+   * The images with the codes of another model than the user's. The search may have missed them.
+   */
+  uint64_t images_to_recode;
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
-    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL} }
+    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0 }
 
 
 typedef enum {

@@ -24,8 +24,7 @@ typedef struct Sfmedir__V1__ReaderReply Sfmedir__V1__ReaderReply;
  */
 typedef enum _Sfmedir__V1__FrameChoice {
   /*
-   * The bulk is a model file. The reader keeps it, and forgets the models that are not named, or
-   * its former encoder.
+   * The bulk is a model file. The reader keeps it instead of its former model or encoder.
    */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED = 0,
   /*
@@ -61,10 +60,9 @@ struct  Sfmedir__V1__ReaderRequest
   size_t n_frames;
   uint32_t *frames;
   /*
-   * The versions of the models that run on each frame.
+   * Whether the model runs on each frame.
    */
-  size_t n_models;
-  char **models;
+  protobuf_c_boolean with_model;
   /*
    * Not 0: the reply's bulk is the first frame for people, fitted into a square of this side.
    */
@@ -88,7 +86,7 @@ struct  Sfmedir__V1__ReaderRequest
 };
 #define SFMEDIR__V1__READER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_request__descriptor) \
-    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
+    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Sfmedir__V1__ReaderFrame
@@ -113,7 +111,7 @@ struct  Sfmedir__V1__ReaderFrame
   ProtobufCBinaryData canvas;
   protobuf_c_boolean is_nearly_constant;
   /*
-   * The outputs of all models, as the bits of float32 values.
+   * The outputs of the model, as the bits of float32 values.
    */
   size_t n_outputs;
   uint32_t *outputs;

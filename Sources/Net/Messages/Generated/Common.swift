@@ -59,64 +59,45 @@ public struct MaskedCode: WireMessage, Equatable {
   }
 }
 
-public struct CodeOrigin: WireMessage, Equatable {
+public struct Coding: WireMessage, Equatable {
   public var codeSpace: String = ""
   public var model: UInt64 = 0
-
-  public init() {}
-  public init(
-    codeSpace: String = "", model: UInt64 = 0
-  ) {
-    self.codeSpace = codeSpace
-    self.model = model
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CodeOrigin>) { sfmedir__v1__code_origin__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__CodeOrigin, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&codeSpace, &c.code_space)
-    try a.copy(&model, &c.model)
-  }
-}
-
-public struct Coding: WireMessage, Equatable {
-  public var origins: [CodeOrigin] = []
   public var encoder: UInt64 = 0
 
   public init() {}
   public init(
-    origins: [CodeOrigin] = [], encoder: UInt64 = 0
+    codeSpace: String = "", model: UInt64 = 0, encoder: UInt64 = 0
   ) {
-    self.origins = origins
+    self.codeSpace = codeSpace
+    self.model = model
     self.encoder = encoder
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Coding>) { sfmedir__v1__coding__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__Coding, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&origins, &c.origins, &c.n_origins)
+    try a.copy(&codeSpace, &c.code_space)
+    try a.copy(&model, &c.model)
     try a.copy(&encoder, &c.encoder)
   }
 }
 
 public struct SearchablePicture: WireMessage, Equatable {
   public var frame: UInt32 = 0
-  public var codes: [MaskedCode] = []
+  public var code: MaskedCode?
   public var sealedDescriptor: [UInt8] = []
   public var sealedRegions: [UInt8] = []
-  public var secondDescriptor: [UInt8] = []
   public var sealedEmbedding: [UInt8] = []
   public var encoder: UInt64 = 0
 
   public init() {}
   public init(
-    frame: UInt32 = 0, codes: [MaskedCode] = [], sealedDescriptor: [UInt8] = [],
-    sealedRegions: [UInt8] = [], secondDescriptor: [UInt8] = [], sealedEmbedding: [UInt8] = [],
-    encoder: UInt64 = 0
+    frame: UInt32 = 0, code: MaskedCode? = nil, sealedDescriptor: [UInt8] = [],
+    sealedRegions: [UInt8] = [], sealedEmbedding: [UInt8] = [], encoder: UInt64 = 0
   ) {
     self.frame = frame
-    self.codes = codes
+    self.code = code
     self.sealedDescriptor = sealedDescriptor
     self.sealedRegions = sealedRegions
-    self.secondDescriptor = secondDescriptor
     self.sealedEmbedding = sealedEmbedding
     self.encoder = encoder
   }
@@ -124,10 +105,9 @@ public struct SearchablePicture: WireMessage, Equatable {
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchablePicture>) { sfmedir__v1__searchable_picture__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__SearchablePicture, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&frame, &c.frame)
-    try a.copy(&codes, &c.codes, &c.n_codes)
+    try a.copy(&code, &c.code)
     try a.copy(&sealedDescriptor, &c.sealed_descriptor)
     try a.copy(&sealedRegions, &c.sealed_regions)
-    try a.copy(&secondDescriptor, &c.second_descriptor)
     try a.copy(&sealedEmbedding, &c.sealed_embedding)
     try a.copy(&encoder, &c.encoder)
   }

@@ -329,8 +329,6 @@ public struct KeyStoreState: WireMessage, Equatable {
   public var voters: [String] = []
   public var erasures: [Erasure] = []
   public var purge: PurgeRound?
-  public var catalog: ModelCatalog?
-  public var modelRecords: [[UInt8]] = []
   public var lastBackup: BackupRecord?
   public var releases: [Release] = []
 
@@ -340,8 +338,7 @@ public struct KeyStoreState: WireMessage, Equatable {
     keys: [KnownKey] = [], grants: [Grant] = [], members: [MemberRecord] = [],
     revocations: [Revocation] = [], decisions: [Decision] = [], alarms: [Alarm] = [],
     voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil,
-    catalog: ModelCatalog? = nil, modelRecords: [[UInt8]] = [], lastBackup: BackupRecord? = nil,
-    releases: [Release] = []
+    lastBackup: BackupRecord? = nil, releases: [Release] = []
   ) {
     self.cluster = cluster
     self.changedAtMilliseconds = changedAtMilliseconds
@@ -355,8 +352,6 @@ public struct KeyStoreState: WireMessage, Equatable {
     self.voters = voters
     self.erasures = erasures
     self.purge = purge
-    self.catalog = catalog
-    self.modelRecords = modelRecords
     self.lastBackup = lastBackup
     self.releases = releases
   }
@@ -375,8 +370,6 @@ public struct KeyStoreState: WireMessage, Equatable {
     try a.copy(&voters, &c.voters, &c.n_voters)
     try a.copy(&erasures, &c.erasures, &c.n_erasures)
     try a.copy(&purge, &c.purge)
-    try a.copy(&catalog, &c.catalog)
-    try a.copy(&modelRecords, &c.model_records, &c.n_model_records)
     try a.copy(&lastBackup, &c.last_backup)
     try a.copy(&releases, &c.releases, &c.n_releases)
   }

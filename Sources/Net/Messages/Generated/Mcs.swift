@@ -120,40 +120,18 @@ public struct CheckExcludedReply: WireMessage, Equatable {
   }
 }
 
-public struct Translation: WireMessage, Equatable {
-  public var codeSpace: String = ""
-  public var values: [UInt8] = []
-
-  public init() {}
-  public init(
-    codeSpace: String = "", values: [UInt8] = []
-  ) {
-    self.codeSpace = codeSpace
-    self.values = values
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Translation>) { sfmedir__v1__translation__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__Translation, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&codeSpace, &c.code_space)
-    try a.copy(&values, &c.values)
-  }
-}
-
 public struct SearchImagesRequest: WireMessage, Equatable {
   public var codes: [MaskedCode] = []
   public var count: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
-  public var translations: [Translation] = []
 
   public init() {}
   public init(
-    codes: [MaskedCode] = [], count: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
-    translations: [Translation] = []
+    codes: [MaskedCode] = [], count: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0
   ) {
     self.codes = codes
     self.count = count
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
-    self.translations = translations
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchImagesRequest>) { sfmedir__v1__search_images_request__init(c) }
@@ -161,7 +139,6 @@ public struct SearchImagesRequest: WireMessage, Equatable {
     try a.copy(&codes, &c.codes, &c.n_codes)
     try a.copy(&count, &c.count)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
-    try a.copy(&translations, &c.translations, &c.n_translations)
   }
 }
 

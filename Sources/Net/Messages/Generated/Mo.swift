@@ -822,6 +822,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var encoderVersion: String = ""
   public var imagesToEmbed: UInt64 = 0
   public var heads: [HeadStatus] = []
+  public var imagesToRecode: UInt64 = 0
 
   public init() {}
   public init(
@@ -830,7 +831,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     problem: String = "", codeSpace: String = "", indexedImages: UInt64 = 0,
     storedImages: UInt64 = 0, indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "",
     encoderName: String = "", encoderVersion: String = "", imagesToEmbed: UInt64 = 0,
-    heads: [HeadStatus] = []
+    heads: [HeadStatus] = [], imagesToRecode: UInt64 = 0
   ) {
     self.node = node
     self.role = role
@@ -849,6 +850,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.encoderVersion = encoderVersion
     self.imagesToEmbed = imagesToEmbed
     self.heads = heads
+    self.imagesToRecode = imagesToRecode
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -870,6 +872,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&encoderVersion, &c.encoder_version)
     try a.copy(&imagesToEmbed, &c.images_to_embed)
     try a.copy(&heads, &c.heads, &c.n_heads)
+    try a.copy(&imagesToRecode, &c.images_to_recode)
   }
 }
 

@@ -409,13 +409,15 @@ public struct QuerySummary: WireMessage, Equatable {
   public var preview: Preview?
   public var encoder: String = ""
   public var imageID: [UInt8] = []
+  public var imagesToRecode: UInt64 = 0
 
   public init() {}
   public init(
     byCode: Bool = false, remarks: [PictureRemark] = [], head: HeadStatus? = nil,
     imagesToEmbed: UInt64 = 0, rankedImages: UInt64 = 0, storedImages: UInt64 = 0,
     unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
-    query: ImageTags? = nil, preview: Preview? = nil, encoder: String = "", imageID: [UInt8] = []
+    query: ImageTags? = nil, preview: Preview? = nil, encoder: String = "", imageID: [UInt8] = [],
+    imagesToRecode: UInt64 = 0
   ) {
     self.byCode = byCode
     self.remarks = remarks
@@ -430,6 +432,7 @@ public struct QuerySummary: WireMessage, Equatable {
     self.preview = preview
     self.encoder = encoder
     self.imageID = imageID
+    self.imagesToRecode = imagesToRecode
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QuerySummary>) { sfmedir__v1__query_summary__init(c) }
@@ -447,6 +450,7 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&preview, &c.preview)
     try a.copy(&encoder, &c.encoder)
     try a.copy(&imageID, &c.image_id)
+    try a.copy(&imagesToRecode, &c.images_to_recode)
   }
 }
 

@@ -17,7 +17,7 @@ public struct FrameChoice: WireEnum {
 public struct ReaderRequest: WireMessage, Equatable {
   public var choice: FrameChoice = FrameChoice(rawValue: 0)
   public var frames: [UInt32] = []
-  public var models: [String] = []
+  public var withModel: Bool = false
   public var previewSide: UInt32 = 0
   public var withEncoderInputs: Bool = false
   public var encoder: String = ""
@@ -26,13 +26,13 @@ public struct ReaderRequest: WireMessage, Equatable {
 
   public init() {}
   public init(
-    choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], models: [String] = [],
+    choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], withModel: Bool = false,
     previewSide: UInt32 = 0, withEncoderInputs: Bool = false, encoder: String = "",
     withValues: Bool = false, isExcerpt: Bool = false
   ) {
     self.choice = choice
     self.frames = frames
-    self.models = models
+    self.withModel = withModel
     self.previewSide = previewSide
     self.withEncoderInputs = withEncoderInputs
     self.encoder = encoder
@@ -44,7 +44,7 @@ public struct ReaderRequest: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__ReaderRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&choice, &c.choice)
     try a.copy(&frames, &c.frames, &c.n_frames)
-    try a.copy(&models, &c.models, &c.n_models)
+    try a.copy(&withModel, &c.with_model)
     try a.copy(&previewSide, &c.preview_side)
     try a.copy(&withEncoderInputs, &c.with_encoder_inputs)
     try a.copy(&encoder, &c.encoder)

@@ -101,7 +101,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case idTaken = "IDTaken"
   /// the owner has as many images or bytes as allowed
   case quotaExceeded = "QuotaExceeded"
-  /// the hash model cannot be used
+  /// the hash model or a pooled head cannot be used
   case noModel = "NoModel"
   /// the query names a label that has no usable head
   case noSuchHead = "NoSuchHead"
@@ -329,32 +329,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case nameTaken = "NameTaken"
   /// the register has no such member
   case noSuchMember = "NoSuchMember"
-  /// no such model is published
-  case unknownModel = "UnknownModel"
-  /// the file or record of a model fails its checks
-  case invalidModel = "InvalidModel"
-  /// the registry's file is missing or damaged
-  case modelFileLost = "ModelFileLost"
-  /// the site has no pictures to measure a model with
-  case noSitePictures = "NoSitePictures"
-  /// the registry has no room
-  case registryFull = "RegistryFull"
-  /// the model lacks classes of the current one
-  case fewerClasses = "FewerClasses"
-  /// another model has been activated meanwhile
-  case notCurrent = "NotCurrent"
-  /// there is no model to go back to
-  case noPreviousModel = "NoPreviousModel"
-  /// the model does not fit the codes of its code space
-  case notAdmitted = "NotAdmitted"
-  /// too many code spaces are in use
-  case tooManySpaces = "TooManySpaces"
-  /// the code space is that of the current model
-  case spaceIsCurrent = "SpaceIsCurrent"
-  /// images or daemons still need the code space
-  case spaceInUse = "SpaceInUse"
-  /// the code space is retired
-  case spaceRetired = "SpaceRetired"
   /// no coordinator has reported to the key control entity
   case noCoordinator = "NoCoordinator"
   /// there is no such campaign
@@ -610,19 +584,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noSuchDecision: .notFound
     case .nameTaken: .alreadyExists
     case .noSuchMember: .notFound
-    case .unknownModel: .notFound
-    case .invalidModel: .failedPrecondition
-    case .modelFileLost: .failedPrecondition
-    case .noSitePictures: .failedPrecondition
-    case .registryFull: .failedPrecondition
-    case .fewerClasses: .failedPrecondition
-    case .notCurrent: .failedPrecondition
-    case .noPreviousModel: .failedPrecondition
-    case .notAdmitted: .failedPrecondition
-    case .tooManySpaces: .failedPrecondition
-    case .spaceIsCurrent: .failedPrecondition
-    case .spaceInUse: .failedPrecondition
-    case .spaceRetired: .failedPrecondition
     case .noCoordinator: .unavailable
     case .noSuchCampaign: .notFound
     case .campaignExists: .alreadyExists
@@ -739,19 +700,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .otherSite: "check image_owner and image_user in the configuration, or ask that site"
     case .nameTaken: "'sfmedir admin member list NAME' shows its key"
     case .noSuchMember: "'sfmedir admin member list' lists the members"
-    case .unknownModel: ""
-    case .invalidModel: "tell an officer, and compare the versions of the programs"
-    case .modelFileLost: ""
-    case .noSitePictures: ""
-    case .registryFull: ""
-    case .fewerClasses: ""
-    case .notCurrent: ""
-    case .noPreviousModel: ""
-    case .notAdmitted: "train it further, or for a code space of its own"
-    case .tooManySpaces: "see 'sfmedir admin model retire --help'"
-    case .spaceIsCurrent: "activate a model of another code space first"
-    case .spaceInUse: "'sfmedir admin model status' shows the progress"
-    case .spaceRetired: ""
     case .noCoordinator: "start sfmedir-coordinator (docs/federation.md)"
     case .noSuchCampaign: "'sfmedir admin campaign status' lists the campaigns"
     case .campaignExists: "change 'name' in the terms"

@@ -10,11 +10,9 @@ extension Database.Row: SQLRow {}
 /// in a list. So any filter is an intersection of sorted lists, which ends when a page is full.
 final class EmbeddedEngine: IndexEngine {
   private let database: Database
-  /// One for each code space.
-  private var tables: [DescriptorTable]
+  private var table = DescriptorTable()
 
-  init(spaces: Int) throws {
-    tables = Array(repeating: DescriptorTable(), count: spaces)
+  init() throws {
     database = try Database.inMemory()
     try database.execute(
       IndexSchema.text(
@@ -95,21 +93,21 @@ final class EmbeddedEngine: IndexEngine {
 
   // MARK: Pictures
 
-  func insert(_ pictures: [DescriptorSet.Entry], space: Int) -> Bool {
-    let count = tables.reduce(pictures.count) { $0 + $1.pictures.count }
+  func insert(_ pictures: [DescriptorSet.Entry]) -> Bool {
+    let count = table.pictures.count + pictures.count
     guard count <= DescriptorTable.maximumCount else { return false }
-    for picture in pictures { tables[space].insert(picture) }
+    for picture in pictures { table.insert(picture) }
     return true
   }
 
   func removePictures(of image: ImageID, isKnown: Bool) {
-    for place in tables.indices where isKnown { tables[place].remove(image) }
+    if isKnown { table.remove(image) }
   }
 
   func pictures(of image: ImageID) -> [DescriptorSet.Entry] {
-    tables.flatMap { $0.entries(of: image) }
+    table.entries(of: image)
   }
 
   /// All pictures as they are now, so the search is exact.
-  var candidates: CandidateSource { { [sets = tables.map(\.pictures)] _ in sets } }
+  var candidates: CandidateSource { { [pictures = table.pictures] _ in pictures } }
 }

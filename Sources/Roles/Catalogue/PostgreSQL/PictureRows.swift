@@ -7,12 +7,12 @@ import Similarity
 enum PictureRows {
   static let parts = 16
   static let definition = """
-    image BYTEA NOT NULL, frame BIGINT NOT NULL, space BIGINT NOT NULL, patient BIGINT NOT NULL,
+    image BYTEA NOT NULL, frame BIGINT NOT NULL, patient BIGINT NOT NULL,
     series BIGINT NOT NULL, plane BIGINT NOT NULL, traits BIGINT NOT NULL,
     descriptor BYTEA NOT NULL, embedding halfvec(\(Embedding.count)),
     appearance halfvec(\(Descriptor.appearanceBytes)) NOT NULL
     """
-  static let columns = "image, frame, space, patient, series, plane, traits, descriptor, embedding"
+  static let columns = "image, frame, patient, series, plane, traits, descriptor, embedding"
 
   /// A search compares this many pictures for each vector, as ``Search`` does.
   private static let shortlist = 1024
@@ -23,14 +23,14 @@ enum PictureRows {
 
   static func part(of image: ImageID) -> Int { Int(image.bytes[0]) % parts }
 
-  static func insertion(of pictures: [DescriptorSet.Entry], space: Int) -> (
+  static func insertion(of pictures: [DescriptorSet.Entry]) -> (
     sql: String, values: [Connection.Value]
   ) {
-    let rows = pictures.map { "(?, ?, ?, ?, ?, ?, ?, ?, ?, \($0.embedding == nil ? "NULL" : "?"))" }
+    let rows = pictures.map { "(?, ?, ?, ?, ?, ?, ?, ?, \($0.embedding == nil ? "NULL" : "?"))" }
     let values = pictures.flatMap { picture in
       let (place, descriptor) = (picture.place, picture.descriptor)
       let numbers = [
-        Int64(picture.frame), Int64(space), Int64(bitPattern: picture.patient), Int64(place.series),
+        Int64(picture.frame), Int64(bitPattern: picture.patient), Int64(place.series),
         Int64(place.plane), Int64(place.traits),
       ]
       return [Connection.Value.bytes(picture.image.bytes)] + numbers.map { .integer($0) } + [
@@ -46,41 +46,38 @@ enum PictureRows {
     )
   }
 
-  static func read(_ row: some SQLRow) -> (space: Int, entry: DescriptorSet.Entry)? {
-    guard let image = ImageID(row.blob(0)), let descriptor = Descriptor(bytes: row.blob(7)) else {
+  static func read(_ row: some SQLRow) -> DescriptorSet.Entry? {
+    guard let image = ImageID(row.blob(0)), let descriptor = Descriptor(bytes: row.blob(6)) else {
       return nil
     }
     let place = SeriesPlace(
-      series: UInt32(truncatingIfNeeded: row.integer(4)),
-      plane: UInt8(truncatingIfNeeded: row.integer(5)),
-      traits: UInt8(truncatingIfNeeded: row.integer(6)))
-    return (
-      Int(row.integer(2)),
-      DescriptorSet.Entry(
-        image: image, frame: UInt32(truncatingIfNeeded: row.integer(1)), descriptor: descriptor,
-        patient: UInt64(bitPattern: row.integer(3)), place: place,
-        embedding: Embedding(bytes: bytes(ofVector: row.blob(8))))
-    )
+      series: UInt32(truncatingIfNeeded: row.integer(3)),
+      plane: UInt8(truncatingIfNeeded: row.integer(4)),
+      traits: UInt8(truncatingIfNeeded: row.integer(5)))
+    return DescriptorSet.Entry(
+      image: image, frame: UInt32(truncatingIfNeeded: row.integer(1)), descriptor: descriptor,
+      patient: UInt64(bitPattern: row.integer(2)), place: place,
+      embedding: Embedding(bytes: bytes(ofVector: row.blob(7))))
   }
 
   /// The pictures that are nearest by embedding, by appearance, and by that of the mirror image.
-  static func candidates(for query: CandidateQuery, spaces: Int, on connection: Connection) throws
-    -> [DescriptorSet]
+  static func candidates(for query: CandidateQuery, on connection: Connection) throws
+    -> DescriptorSet
   {
     let vectors =
       (query.embedding.map { [("embedding", "<=>", vector($0.values[...]))] } ?? [])
       + query.descriptor.distantViews.map { ("appearance", "<->", vector($0)) }
-    var tables = Array(repeating: DescriptorTable(), count: spaces)
+    var table = DescriptorTable()
     let deadline = ContinuousClock.now + .seconds(10)
     for (column, distance, value) in vectors {
       var units: Set<UInt64> = []
       for _ in 0..<maximumRounds {
         let (sql, values) = nearest(column, distance, query, besides: units)
         let found = try connection.all(sql, [value] + values) { read($0) }
-        for case (let space, let entry)? in found where tables.indices.contains(space) {
+        for case let entry? in found {
           units.insert(query.unit == .patient ? entry.patient : UInt64(entry.place.series))
-          if !tables[space].entries(of: entry.image).contains(where: { $0.frame == entry.frame }) {
-            tables[space].insert(entry)
+          if !table.entries(of: entry.image).contains(where: { $0.frame == entry.frame }) {
+            table.insert(entry)
           }
         }
         if query.unit == .picture || units.count >= query.count || found.count < perPart
@@ -90,7 +87,7 @@ enum PictureRows {
         }
       }
     }
-    return tables.map(\.pictures)
+    return table.pictures
   }
 
   /// The parts have different shares of the nearest pictures.

@@ -186,9 +186,9 @@ final class PostgreSQLEngine: IndexEngine {
 
   // MARK: Pictures
 
-  func insert(_ pictures: [DescriptorSet.Entry], space: Int) throws -> Bool {
+  func insert(_ pictures: [DescriptorSet.Entry]) throws -> Bool {
     let part = PictureRows.part(of: pictures[0].image)
-    let (sql, values) = PictureRows.insertion(of: pictures, space: space)
+    let (sql, values) = PictureRows.insertion(of: pictures)
     try connection.query(Self.numbered(sql), values, isReused: pictures.count == 1)
     changes[part, default: (0, 0)].pictures += Int64(pictures.count)
     return true
@@ -208,7 +208,7 @@ final class PostgreSQLEngine: IndexEngine {
     try all(
       "SELECT \(PictureRows.columns) FROM pictures_\(PictureRows.part(of: image)) WHERE image = ?",
       [.blob(image.bytes)]
-    ) { PictureRows.read($0)?.entry }.compactMap { $0 }
+    ) { PictureRows.read($0) }.compactMap { $0 }
   }
 
   var candidates: CandidateSource { { [tables] in try await tables.candidates(for: $0) } }

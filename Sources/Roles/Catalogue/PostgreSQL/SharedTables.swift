@@ -1,4 +1,5 @@
 import Base
+import Messages
 import PostgreSQL
 import RPC
 import Similarity
@@ -8,20 +9,19 @@ import Similarity
 package final class SharedTables: Sendable {
   private let database: IndexDatabase
   private let schema: String
-  private let spaces: Int
   private let idle = Locked<[Connection]>([])
   private let searches = AdmissionGate(
     name: "searches in PostgreSQL", places: 4, bytes: 1, queueLimit: 4096)
 
   /// Changes with the tables, so that another version fills its own.
-  private static let format = 1
+  private static let format = 2
   /// A smaller part is scanned as a whole.
   private static let leastIndexedPictures = 2000
   private static let catalogueTables = ["series", "files", "named", "reports", "images", "labels"]
 
-  init(_ database: IndexDatabase, codeSpaces: [String], encoder: UInt64) {
-    (self.database, spaces) = (database, codeSpaces.count)
-    let models = "\(Self.format) \(encoder) \(codeSpaces)"
+  init(_ database: IndexDatabase, coding: Coding) {
+    self.database = database
+    let models = "\(Self.format) \(coding.model) \(coding.encoder)"
     schema = database.prefix + sha256(Array(models.utf8)).hex.prefix(12)
   }
 
@@ -109,13 +109,13 @@ package final class SharedTables: Sendable {
     return "ALTER TABLE \(table) \(changes.joined(separator: ", "));"
   }
 
-  func candidates(for query: CandidateQuery) async throws -> [DescriptorSet] {
+  func candidates(for query: CandidateQuery) async throws -> DescriptorSet {
     try await searches.run(for: nil) {
       try await offloadToOwnThread { [self] in
         let connection = idle.withLock { $0.popLast() } ?? connect(timeout: .seconds(10))
         defer { idle.withLock { $0.append(connection) } }
         return try translating {
-          try PictureRows.candidates(for: query, spaces: spaces, on: connection)
+          try PictureRows.candidates(for: query, on: connection)
         }
       }
     }

@@ -37,7 +37,6 @@ struct EmbeddingPass: Sendable {
       }
       let isLast = number == records.count - 1
       while !queue.isEmpty, isLast || queue.count >= readers * Self.framesBetweenCommits {
-        guard owner.models.set.encoder?.id == encoder.id else { return done }
         var frames = 0
         let step = queue.prefix(1000).prefix {
           [limit = readers * Self.framesBetweenCommits] work in

@@ -12,6 +12,15 @@ import RPC
 /// The masters know which images are left, so a restarted daemon continues without a state of its
 /// own.
 extension ImageOwner {
+  /// The owner's images whose codes or embeddings are not those of its models.
+  struct Backlog: Sendable {
+    var imagesToRecode: UInt64 = 0
+    var imagesToEmbed: UInt64 = 0
+
+    /// An image that needs both counts twice.
+    var images: UInt64 { imagesToRecode + imagesToEmbed }
+  }
+
   private static let recordsInPage: UInt32 = 100
   /// With one more image of 64 pictures, a call stays below the masters' limit.
   private static let batchBytes = 128 << 10
@@ -20,14 +29,14 @@ extension ImageOwner {
   func startRecoding(on workers: Workers) {
     let backoff = Backoff(first: .seconds(2), longest: .seconds(3600))
     var (stalls, leftBefore, lastUpload) = (0, UInt64.max, uploads.lastEnd)
-    let worker = Worker("re-code", every: .seconds(10), wakeOn: models.work, priority: .utility)
+    let worker = Worker("re-code", every: .seconds(10), wakeOn: newImages, priority: .utility)
     workers.start(worker) { [self] in
       if lastUpload != uploads.lastEnd { try await yieldToUploads() }
       lastUpload = uploads.lastEnd
       let (done, left): (Int, UInt64)
-      do { (done, left) = try await recode(to: models.set) } catch {
+      do { (done, left) = try await recode() } catch {
         // Without known work, a master that is away is no news from here.
-        guard models.backlog?.images ?? 0 > 0 else { return .idle }
+        guard backlog.withLock({ $0.images }) > 0 else { return .idle }
         throw error
       }
       if done > 0 {
@@ -41,17 +50,17 @@ extension ImageOwner {
     }
   }
 
-  /// Tries each image once that needs it. Ends early if the daemon gets other models.
-  func recode(to set: ModelSet) async throws -> (done: Int, left: UInt64) {
+  /// Tries each image once that needs it.
+  func recode() async throws -> (done: Int, left: UInt64) {
     var done = 0
-    for coding in try await countCodes() where set.target(for: coding) != coding {
+    for coding in try await countCodes() where needsCodes(coding) || needsEmbeddings(coding) {
       var request = ListRecordsRequest(selection: .coding(coding), limit: Self.recordsInPage)
-      while models.set.codes(like: set) {
+      while true {
         try await yieldToUploads()
         let page = try await ask(MasterCloudMethods.listRecords, request, .background())
-        if set.target(for: coding).origins != coding.origins {
-          done += try await recode(page.records, to: set)
-        } else if let encoder = set.encoder {
+        if needsCodes(coding) {
+          done += try await recode(page.records)
+        } else if let encoder = models.encoder {
           done += try await EmbeddingPass(owner: self, encoder: encoder).run(page.records)
         }
         try await countCodes()
@@ -61,7 +70,25 @@ extension ImageOwner {
         request.after = last.imageID
       }
     }
-    return (done, models.backlog?.images ?? 0)
+    return (done, backlog.withLock { $0.images })
+  }
+
+  private func needsCodes(_ coding: Coding) -> Bool { coding.model != models.model.id }
+
+  private func needsEmbeddings(_ coding: Coding) -> Bool {
+    models.encoder.map { $0.id != coding.encoder } ?? false
+  }
+
+  func updateBacklog(_ counts: [CodingCount]) {
+    var left = Backlog()
+    for count in counts {
+      guard let coding = count.coding else { continue }
+      // The limit keeps a master's numbers from overflowing the sums.
+      let images = min(count.images, 1 << 40)
+      if needsCodes(coding) { left.imagesToRecode += images }
+      if needsEmbeddings(coding) { left.imagesToEmbed += images }
+    }
+    backlog.withLock { [left] in $0 = left }
   }
 
   /// Waits for a pause between uploads. A stream without pauses slows the work, but does not end
@@ -74,19 +101,18 @@ extension ImageOwner {
   @discardableResult
   func countCodes() async throws -> [Coding] {
     let counts = try await ask(MasterCloudMethods.countCodes, Empty(), .background()).counts
-    models.update(counts: counts)
+    updateBacklog(counts)
     return counts.compactMap(\.coding)
   }
 
   /// Returns how many the masters have taken. An image that fails does not stop the others.
-  private func recode(_ records: [ImageRecord], to set: ModelSet) async throws -> Int {
+  private func recode(_ records: [ImageRecord]) async throws -> Int {
     var images: [RecodedImage] = []
     var failure: Logger.Metadata?
     for record in records where !unreadable.withLock({ $0.contains(record.imageID) }) {
       try await yieldToUploads()
-      guard models.set.codes(like: set) else { return 0 }
       do {
-        images.append(try await recoded(record, to: set))
+        images.append(try await recoded(record))
       } catch {
         if RPCError(answering: error).reason == .noSuchImage { continue }
         if error is Unreadable { unreadable.withLock { _ = $0.insert(record.imageID) } }
@@ -128,12 +154,10 @@ extension ImageOwner {
     }
   }
 
-  private func recoded(_ record: ImageRecord, to set: ModelSet) async throws -> RecodedImage {
-    let recoder = try RecordRecoder(record, models: set, keys: keys.ring, entropy: entropy)
-    return try await recoder.recoded(by: readers) {
-      try await Task.sleep(for: .seconds(1) / limits.recodePerSecond)
-      return try await pictures(of: record)
-    }
+  private func recoded(_ record: ImageRecord) async throws -> RecodedImage {
+    let recoder = try RecordRecoder(record, model: models.model, keys: keys.ring, entropy: entropy)
+    try await Task.sleep(for: .seconds(1) / limits.recodePerSecond)
+    return try await recoder.recoded(by: readers, from: pictures(of: record))
   }
 
   /// Fetches one of this owner's images. The files of a pack are fetched when they are read.

@@ -21,9 +21,9 @@ struct HeadExamples: Sendable {
   /// Reads the owner's records. Withheld patients are left out.
   init(for terms: Terms, _ head: Terms.Head, at owner: ImageOwner) async throws {
     classes = terms.classes.count
-    guard let encoder = owner.models.set.encoder, encoder.version.hasPrefix(head.encoder) else {
+    guard let encoder = owner.models.encoder, encoder.version.hasPrefix(head.encoder) else {
       report.obstacle =
-        "\(owner.identity.node) does not use the encoder \(head.encoder.shortVersion)"
+        "\(owner.identity.node) does not use the encoder \(head.encoder.prefix(16))"
       return
     }
     let numbers = Dictionary(terms.classes.enumerated().map { ($1.name.lowercased(), $0) }) {

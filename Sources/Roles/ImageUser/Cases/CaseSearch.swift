@@ -90,7 +90,7 @@ extension ImageUser {
     var found = CaseSearch.Case(
       candidate: candidate, site: Identity.site(of: opened.record.owner),
       tags: await tagsWithSeriesLabels(opened))
-    if isQuery || opened.sealed.withheld || opened.match?.isFalse != false { return found }
+    if isQuery || opened.sealed.withheld { return found }
     found.thumbnail = try await picture(of: opened, candidate.frame, side: CaseSheet.pictureSide)
     return found
   }

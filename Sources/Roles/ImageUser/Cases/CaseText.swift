@@ -32,6 +32,7 @@ enum CaseText {
       .noEncoder: "Less accurate: no encoder.",
     ]
     notes += summary.remarks.compactMap { texts[$0] }
+    if summary.imagesToRecode > 0 { notes.append("Cases of another model may be missing.") }
     if summary.imagesToEmbed > 0 { notes.append("New pictures were compared only roughly.") }
     if let head = summary.head, !head.byDescriptors {
       notes.append("Ranked with the label \(head.key).")

@@ -17,7 +17,6 @@ final class KeyControlService: Sendable {
     var bulletin = Bulletin()
     var keys: [KnownKey] = []
     var grants: [Grant] = []
-    var codeSpaces: [String] = []
   }
 
   let configuration: KeyControlConfiguration
@@ -58,7 +57,6 @@ final class KeyControlService: Sendable {
     registerMemberMethods(on: &router)
     registerKeyMethods(on: &router)
     registerReportMethods(on: &router)
-    RegistryService(self).register(on: &router)
   }
 
   var now: UInt64 { clock.wallMilliseconds() }
@@ -116,17 +114,13 @@ final class KeyControlService: Sendable {
         voters: state.voters, purge: state.purge, released: state.releases.map(\.node))
       new.coordinator = reports.coordinatorAddress(contents)
       new.owners = contents.ownerKeys(reusing: old.owners)
-      let spaces = contents.codeSpaces(beside: configuration.codeSpaces)
-      if state.keys != published.keys || state.grants != published.grants
-        || spaces != published.codeSpaces
-      {
+      if state.keys != published.keys || state.grants != published.grants {
         new.keysSequence = max(now, old.keysSequence + 1)
       }
       guard new != old else { return }
       new.sequence = max(now, old.sequence + 1)
       try certificates.follow(new)
-      published = Published(
-        bulletin: new, keys: state.keys, grants: state.grants, codeSpaces: spaces)
+      published = Published(bulletin: new, keys: state.keys, grants: state.grants)
     }
   }
 

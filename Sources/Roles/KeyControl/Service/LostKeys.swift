@@ -55,7 +55,7 @@ extension KeyControlService {
         throw RPCError(.invalidArgument, "the recipient key is not an X-Wing public key")
       }
       return FetchKeysReply(
-        keys: sealed, codeSpaces: contents.codeSpaces(beside: configuration.codeSpaces),
+        keys: sealed, codeSpaces: configuration.codeSpaces,
         inventory: try contents.signedInventory(at: now),
         grants: identity.role == .master ? contents.acceptedGrants : [])
     }

@@ -176,16 +176,13 @@ struct ReadCalls: Sendable {
         .invalidArgument,
         "\(request.count) results requested, allowed are 1 to \(Self.maximumResults)")
     }
-    // One code for each code space and version of K_IDX.
+    // One code for each version of K_IDX.
     guard (1...256).contains(request.codes.count) else {
       throw RPCError(.invalidArgument, "a search needs 1 to 256 codes, not \(request.codes.count)")
     }
-    let codes = try CodeQuery.all(in: request)
-    guard
-      Set(request.codes.map { [$0.codeSpace, "\($0.indexKeyVersion)"] }).count
-        == request.codes.count
-    else {
-      throw RPCError(.invalidArgument, "two codes have the same code space and key version")
+    for code in request.codes { try RecordRules.check(code) }
+    guard Set(request.codes.map(\.indexKeyVersion)).count == request.codes.count else {
+      throw RPCError(.invalidArgument, "two codes have the same key version")
     }
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     try await RecordRules.check(request.codes.map { .codeSpace($0.codeSpace) }, against: keys)
@@ -196,7 +193,7 @@ struct ReadCalls: Sendable {
     }
     let access = access(of: call.context.identity)
     let hits = try await queries.run(for: call.context.caller) {
-      try await state.search(codes, count: Int(request.count)) { access.opens($0) }
+      try await state.search(request.codes, count: Int(request.count)) { access.opens($0) }
     }
     call.context.audit(images: hits.map(\.record.imageID))
     for (rank, hit) in hits.enumerated() {

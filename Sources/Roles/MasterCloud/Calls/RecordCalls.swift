@@ -139,7 +139,7 @@ struct RecordCalls: Sendable {
     let set = SetCodes(owner: context.identity.node, images: request.images)
     try RecordRules.check(set)
     context.audit(images: set.images.map(\.imageID))
-    let needs = set.images.flatMap(\.pictures).flatMap(\.codes).flatMap { code -> [KeyNeed] in
+    let needs = set.images.flatMap(\.pictures).compactMap(\.code).flatMap { code -> [KeyNeed] in
       [.codeSpace(code.codeSpace), .version(.index, code.indexKeyVersion)]
     }
     try await RecordRules.check(needs, against: keys)

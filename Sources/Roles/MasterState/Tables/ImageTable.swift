@@ -22,7 +22,7 @@ extension ImageRecord {
   /// The keys with which its owner sealed it.
   package var keys: Set<KeyID> {
     Set(
-      pictures.flatMap(\.codes).map { KeyID(.index, $0.indexKeyVersion) } + [
+      pictures.compactMap(\.code).map { KeyID(.index, $0.indexKeyVersion) } + [
         KeyID(.image(collectionName), imageKeyVersion)
       ] + [siteKey].compactMap { $0 })
   }
@@ -70,9 +70,8 @@ package struct ImageTable: StateTable {
   }
 
   func countCoding(of record: ImageRecord, by step: Int64) throws(DatabaseError) {
-    let coding = record.coding
-    if coding.origins.isEmpty { return }
-    let key: [DatabaseValue] = [.text(record.owner), .blob(coding.encoded())]
+    if record.pictures.first?.code == nil { return }
+    let key: [DatabaseValue] = [.text(record.owner), .blob(record.coding.encoded())]
     try database.query(
       """
       INSERT INTO codings VALUES (?, ?, ?)

@@ -10,7 +10,7 @@ package struct SupersededTable: StateTable {
 
   /// Further changes only extend the time. They must not displace the good record.
   func keepSuperseded(_ record: ImageRecord, at time: UInt64) throws(DatabaseError) {
-    let indexVersion = record.pictures.flatMap(\.codes).map(\.indexKeyVersion).min() ?? 0
+    let indexVersion = record.pictures.compactMap(\.code).map(\.indexKeyVersion).min() ?? 0
     try database.query(
       """
       INSERT INTO superseded VALUES (?, ?, ?, ?, ?, ?, ?, ?)

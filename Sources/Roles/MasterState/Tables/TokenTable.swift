@@ -103,6 +103,6 @@ extension Coding {
   /// Lets an owner find its new images without a scan of all records. Empty without codes.
   package func token(of owner: String) -> [UInt8] {
     // One byte shorter than the tokens that owners choose, so that the two never collide.
-    origins.isEmpty ? [] : Array(sha256(encoded() + [0] + owner.utf8).prefix(15))
+    codeSpace.isEmpty ? [] : Array(sha256(encoded() + [0] + owner.utf8).prefix(15))
   }
 }

@@ -119,7 +119,7 @@ struct SearchRoutes: Sendable {
     let (tags, kind) = (summary.query ?? ImageTags(), summary.ownKind ?? SeriesFilter())
     var remarks = summary.remarks.compactMap { Self.remarks[$0] }
     if summary.imagesToEmbed > 0 { remarks.append("roughly_compared") }
-    if !summary.problem.isEmpty || summary.unreadablePictures > 0
+    if !summary.problem.isEmpty || summary.unreadablePictures > 0 || summary.imagesToRecode > 0
       || summary.rankedImages < summary.storedImages
     {
       remarks.append("incomplete")

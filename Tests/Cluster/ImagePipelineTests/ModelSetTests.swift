@@ -1,0 +1,58 @@
+import Base
+import DeepHash
+import ImagePipeline
+import ImageTestSupport
+import Similarity
+import TestScheduling
+import TestSupport
+import Testing
+
+/// The files that a daemon reads at its start.
+@Suite(.calls) struct ModelSetTests {
+  private let folder: TemporaryDirectory
+
+  init() throws {
+    folder = try TemporaryDirectory("models")
+    let encoder = try TestEncoder.model()
+    try folder.write("model", TestImages.modelFile(bits: 16))
+    try folder.write("encoder", encoder.file)
+    try folder.write("other", TestEncoder.model(seed: 2).file)
+    let facts: JSONObject = [
+      "key": "stain", "campaign": "c", "encoder": .string(encoder.version),
+      "pictures": JSONValue(9), "queries": JSONValue(9),
+    ]
+    var head = SafetensorsWriter(metadata: ["head": facts.line])
+    let rows = [2, Embedding.count]
+    for (name, shape) in [("weights", rows), ("means", rows), ("figures", [3])] {
+      let values = [Float](repeating: 0.5, count: shape.reduce(1, *))
+      head.add(Tensor(shape: shape, elements: values), named: name)
+    }
+    try folder.write("head", head.encoded())
+  }
+
+  /// - Parameter names: of the model, the encoder and the heads.
+  private func read(_ names: [String]) throws -> ModelSet {
+    let paths = names.map { folder.path($0) }
+    return try ModelSet(modelPath: paths[0], encoderPath: paths[1], headPaths: Array(paths[2...]))
+  }
+
+  @Test func matchingFilesAreReadAndTheEncoderMayBeAbsent() throws {
+    #expect(try read(["model", "encoder", "head"]).pooledHeads.map(\.key) == ["stain"])
+    #expect(try read(["model", "absent"]).encoder == nil)
+  }
+
+  @Test(arguments: [
+    (["absent", "encoder"], "cannot read the model"),
+    (["encoder", "encoder"], "/encoder is not a valid model"),
+    (["model", "head"], "/head cannot be used"),
+    (["model", "encoder", "absent"], "/absent cannot be used"),
+    (["model", "encoder", "model"], "/model cannot be used: it is not the file of a head"),
+    (["model", "other", "head"], "/head cannot be used: it needs the encoder"),
+    (["model", "absent", "head"], "but the daemon has none"),
+    (["model", "encoder", "head", "head"], "another head for the label stain"),
+  ])
+  func aBadOrMismatchingFileIsExplained(names: [String], message: String) throws {
+    let error = try #require(throws: (any Error).self) { try read(names) }
+    #expect("\(error)".contains(message))
+  }
+}

@@ -1,0 +1,93 @@
+import Base
+import Foundation
+import ImageTestSupport
+import Testing
+
+/// Owners and users restart with other model files.
+extension EndToEndTests {
+  @Test func ownersAndUsersRestartWithoutTheKeyControlEntity() async throws {
+    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+      let file = "dev/config/mo-1.toml"
+      let command = "seal_key_command = ['/usr/bin/printf', '%032d', '7']\n"
+      try cluster.directory.write(file, text: command + cluster.directory.text(file))
+      try await cluster.restart("mo-1")
+
+      for node in ["kce-1", "mo-1", "mu-1"] { try await cluster.kill(node) }
+      let daemons = try ["mo", "mu"].map {
+        try cluster.start(
+          program: "sfmedir-\($0)", ["--config", cluster.directory.path("dev/config/\($0)-1.toml")])
+      }
+      defer { for daemon in daemons { daemon.killIfRunning() } }
+      let folder = try await cluster.phantoms(1)
+      try await cluster.eventually { try await cluster.admin.status("upload", folder) == 0 }
+      let (path, id) = try #require(await cluster.upload(folder).first)
+      try await cluster.eventually { try await cluster.admin.status("query", path) == 0 }
+      #expect(try await cluster.admin.ids("query", path, "--by-code") == [id])
+      #expect(try await cluster.get(id, like: path).isIdentical)
+    }
+  }
+
+  @Test func aSiteChangesItsModelAndGoesBackWithoutLosingAPicture() async throws {
+    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+      let ids = try await cluster.upload(cluster.phantoms(4))
+      let query = try #require(ids.keys.min())
+      let other = try cluster.directory.write(
+        "other.safetensors", TestImages.modelFile(bits: 32, metadata: ["code_space": "other"]))
+      try await cluster.restart("kce-1", setting: "code_spaces", to: "['radiology-1', 'other']")
+      for model in [other, TestCluster.modelPath] {
+        try await cluster.restart("mu-1", setting: "model", to: "'\(model)'")
+        try await cluster.eventually { try await cluster.backlogs("images_to_recode") == [0, 4] }
+        let status = try await cluster.follow(["sfmedir status"]).text
+        #expect(status.contains("may miss 4 images") && status.contains("different models"))
+        for option in ["", "--by-code"] {
+          let text = try await cluster.follow(["sfmedir query \(query) \(option) 2>&1"]).text
+          #expect(text.contains("may have missed 4 images"))
+        }
+
+        try await cluster.restart("mo-1", setting: "model", to: "'\(model)'")
+        try await cluster.eventually { try await cluster.backlogs("images_to_recode") == [0, 0] }
+        for (path, id) in ids {
+          #expect(try await cluster.admin.ids("query", path).first == id)
+          let lines = try await cluster.admin.lines("query", path, "--by-code")
+          #expect(lines.first { $0["image_id"]?.text == id }?["distance"]?.number == 0)
+        }
+      }
+    }
+  }
+
+  @Test func aDaemonDoesNotStartWithACodeSpaceThatTheClusterLacks() async throws {
+    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+      let other = try cluster.directory.write(
+        "other.safetensors", TestImages.modelFile(bits: 32, metadata: ["code_space": "other"]))
+      for node in ["mo-1", "mu-1"] {
+        try cluster.configure(node, setting: "model", to: "'\(other)'")
+        let restart = try await cluster.run([
+          "dev", "restart", "--dir", cluster.directory.path("dev"), node,
+        ])
+        #expect(restart.status != 0)
+        #expect(try cluster.log(node).contains("add it to 'code_spaces'"))
+      }
+    }
+  }
+}
+
+extension TestCluster {
+  fileprivate func configure(_ node: String, setting key: String, to value: String) throws {
+    let file = "dev/config/\(node).toml"
+    let others = try directory.text(file).split(separator: "\n").filter {
+      !$0.hasPrefix("\(key) =")
+    }
+    try directory.write(file, text: "\(key) = \(value)\n" + others.joined(separator: "\n"))
+  }
+
+  /// Restarts a daemon with one changed setting, whose value is in TOML.
+  func restart(_ node: String, setting key: String, to value: String) async throws {
+    try configure(node, setting: key, to: value)
+    try await restart(node)
+  }
+
+  /// A count in the status of the owner and in that of the user.
+  func backlogs(_ key: String) async throws -> [Int] {
+    try await run(["status"]).lines.compactMap { $0[key]?.number }.map { Int($0) }
+  }
+}
