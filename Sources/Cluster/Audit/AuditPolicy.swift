@@ -120,7 +120,6 @@ enum AuditPolicy {
     TrustMethods.createToken.name: ("made token", .security),
     TrustMethods.listMembers.name: ("listed members", .security),
     TrustMethods.revokeMember.name: ("revoked", .security),
-    TrustMethods.renameMember.name: ("renamed", .security),
     TrustMethods.releaseNode.name: ("released node", .security),
     TrustMethods.listDecisions.name: ("listed decisions", .security),
     TrustMethods.signDecision.name: ("signed", .security),

@@ -1,5 +1,6 @@
 import Audit
 import Base
+import Enrollment
 import Logging
 import RPC
 
@@ -18,14 +19,13 @@ public struct CommonConfiguration: Sendable, Equatable {
   public var shutdownGraceSeconds: Int
   /// The address for GET /metrics; nil: none.
   public var metrics: Address?
-  public var rpc: RPCSettings
   public var audit = AuditSettings()
 
   public init(
     cluster: String, node: String, listen: Address, stateDirectory: String,
     keyControl: Address? = nil, joinFile: String? = nil, logLevel: Logger.Level = .info,
     shutdownGraceSeconds: Int = 20,
-    metrics: Address? = nil, rpc: RPCSettings = RPCSettings()
+    metrics: Address? = nil
   ) {
     self.cluster = cluster
     self.node = node
@@ -36,7 +36,6 @@ public struct CommonConfiguration: Sendable, Equatable {
     self.logLevel = logLevel
     self.shutdownGraceSeconds = shutdownGraceSeconds
     self.metrics = metrics
-    self.rpc = rpc
   }
 
   /// - Parameters:
@@ -59,7 +58,15 @@ public struct CommonConfiguration: Sendable, Equatable {
     // systemd kills a stopping service after 90 seconds by default.
     shutdownGraceSeconds = try file.integer("shutdown_grace_seconds", default: 20, in: 0...80)
     metrics = try file.table("metrics").optionalAddress("listen")
-    rpc = try RPCSettings(file.table("rpc"))
     audit = try AuditSettings(file)
+  }
+
+  /// The server's configuration: address, permissions and traces.
+  public func serverConfiguration(logger: Logger) -> ServerConfiguration {
+    var server = ServerConfiguration(address: listen, cluster: cluster, permissions: .cluster)
+    // Voters must always be able to connect: without their quorum the cluster serves no calls.
+    server.rolesWithReservedConnections = [.master, .witness]
+    server.interceptors = [TracingInterceptor(logger: logger)]
+    return server
   }
 }

@@ -79,7 +79,7 @@ public struct ConfigurationFile: ConfigurationSection {
   }
 }
 
-/// A table of a configuration, such as `[rpc]`, or an element of a list such as `[[slaves]]`.
+/// A table of a configuration, such as `[audit]`, or an element of a list such as `[[slaves]]`.
 public struct ConfigurationTable: ConfigurationSection {
   public let scope: ConfigurationScope
 }
@@ -106,7 +106,7 @@ final class ConfigurationRecord {
 /// A table with its place in the file.
 public struct ConfigurationScope {
   let path: String
-  /// "rpc." for the table `[rpc]`, "slaves[2]." for the third of the tables `[[slaves]]`.
+  /// "audit." for the table `[audit]`, "slaves[2]." for the third of the tables `[[slaves]]`.
   let prefix: String
   let values: [String: ConfigurationValue]
   let record: ConfigurationRecord

@@ -59,8 +59,7 @@ enum DaemonRunner {
     let logger = Logger(label: name) { _ in LineLogHandler(logLevel: configuration.logLevel) }
     return await run(
       logger: logger, manager: ServiceManager(),
-      shutdownGraceSeconds: configuration.shutdownGraceSeconds, rpc: configuration.rpc,
-      start: start)
+      shutdownGraceSeconds: configuration.shutdownGraceSeconds, start: start)
   }
 
   /// Runs until SIGTERM, SIGINT or an error, and returns the exit status.
@@ -70,10 +69,10 @@ enum DaemonRunner {
   /// Signals during the shutdown are ignored.
   static func run(
     logger: Logger, manager: ServiceManager, shutdownGraceSeconds: Int,
-    rpc: RPCSettings = RPCSettings(), keysAreLocked: Bool = SecretBytes.areLocked,
+    keysAreLocked: Bool = SecretBytes.areLocked,
     start: @escaping @Sendable (DaemonContext) async throws -> any RunningDaemon
   ) async -> ExitStatus {
-    let context = DaemonContext(logger: logger, group: rpc.makeEventLoops())
+    let context = DaemonContext(logger: logger, group: EventLoopGroup())
     let stop = context.stop
     Signals.receive([SIGTERM, SIGINT], evenIfIgnored: true) { _ in stop.make() }
     // All SIGHUPs during a reload cause one more reload.

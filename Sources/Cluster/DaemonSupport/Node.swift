@@ -106,15 +106,13 @@ public final class Node: Sendable {
   // MARK: connections
 
   /// Makes channels that authenticate with this node's certificate.
-  ///
-  /// - Parameter limits: the limits, or nil for those of the configuration's table `[rpc]`.
-  public func dialer(limits: ConnectionLimits? = nil) -> Dialer {
-    Dialer(tls: tls, group: group, logger: logger, limits: limits ?? settings.rpc.limits)
+  public func dialer(limits: ConnectionLimits = ConnectionLimits()) -> Dialer {
+    Dialer(tls: tls, group: group, logger: logger, limits: limits)
   }
 
   /// Makes channels that notice soon when their server has gone or is back.
   public var followingDialer: Dialer {
-    var limits = settings.rpc.limits
+    var limits = ConnectionLimits()
     // A revocation must arrive soon after the key control entity is back.
     limits.maximumReconnectMilliseconds = 2000
     (limits.keepaliveMilliseconds, limits.keepaliveTimeoutMilliseconds) = (10_000, 10_000)
@@ -170,11 +168,9 @@ public final class Node: Sendable {
   ) -> (leader: ServiceClient, anyMaster: ServiceClient) {
     let known = MasterList(configured: configured, stateDirectory: settings.stateDirectory)
     let leader = ServiceClient.masters(
-      configured, tls: tls, cluster: settings.cluster, group: group, logger: logger,
-      limits: settings.rpc.limits)
+      configured, tls: tls, cluster: settings.cluster, group: group, logger: logger)
     let anyMaster = ServiceClient.anyMaster(
-      configured, tls: tls, cluster: settings.cluster, group: group, logger: logger,
-      limits: settings.rpc.limits)
+      configured, tls: tls, cluster: settings.cluster, group: group, logger: logger)
     for client in [leader, anyMaster] { client.add(known.learned()) }
     workers.start(Worker("list of masters", every: Self.mastersRefreshInterval)) {
       // The node's status reports masters that do not answer.

@@ -35,7 +35,6 @@ extension PermissionTable {
       TrustMethods.createToken.name: [.officer],
       TrustMethods.listMembers.name: [.officer, .auditor],
       TrustMethods.revokeMember.name: [.officer],
-      TrustMethods.renameMember.name: [.officer],
       TrustMethods.releaseNode.name: [.operator],
       TrustMethods.listDecisions.name: [.officer, .auditor],
       TrustMethods.signDecision.name: [.officer],

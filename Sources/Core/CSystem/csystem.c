@@ -66,13 +66,6 @@ uint32_t sfm_crc32c(uint32_t crc, const void *bytes, size_t count) {
   return sfm_crc32c_portable(crc, bytes, count);
 }
 
-int sfm_fallocate_keep_size(int descriptor, int64_t offset, int64_t length) {
-  int result;
-  do result = fallocate(descriptor, FALLOC_FL_KEEP_SIZE, offset, length);
-  while (result != 0 && errno == EINTR);
-  return result == 0 ? 0 : errno;
-}
-
 int sfm_flock_exclusive(int descriptor) {
   int result;
   do result = flock(descriptor, LOCK_EX | LOCK_NB);

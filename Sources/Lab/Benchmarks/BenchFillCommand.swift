@@ -118,7 +118,7 @@ private struct SyntheticState {
     (rest.pictures, rest.files) = ([], [])
     try database.query(
       """
-      INSERT INTO images SELECT ?1, owner, epoch, ?3, encrypted_threshold, scheme, sealed_bytes
+      INSERT INTO images SELECT ?1, owner, epoch, ?3, encrypted_threshold, sealed_bytes
       FROM images WHERE image_id = ?2
       """, ids + [.blob(rest.encoded())])
     try database.query(

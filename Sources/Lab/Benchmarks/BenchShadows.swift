@@ -7,7 +7,7 @@ import Terminal
 struct BenchShadowsCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "shadows",
-    abstract: "Measure splitting, joining and repair of shadows with both schemes on one core.",
+    abstract: "Measure splitting, joining and repair of shadows on one core.",
     discussion: """
       Default: (r, s) = (3, 5) and (6, 10), with 512 KiB and 64 MiB. All figures include the \
       authentication tags, which are created and verified as a master does. Joins use the last r \
@@ -15,19 +15,16 @@ struct BenchShadowsCommand: ToolCommand {
 
       EXAMPLES
         sfmedir-lab bench shadows --json
-        sfmedir-lab bench shadows --scheme krawczyk -r 3 -s 5 --bytes 524288 --seconds 0.5
+        sfmedir-lab bench shadows -r 3 -s 5 --bytes 524288 --seconds 0.5
 
-      JSON: one line with bai_split_mbps, bai_join_mbps, bai_repair_mbps, krawczyk_split_mbps, \
-      krawczyk_join_mbps, krawczyk_repair_mbps (the slowest cell of each), cells (for each scheme, \
-      threshold, shadows, bytes: split_mbps, split_without_tags_mbps, join_mbps, repair_mbps), \
-      build, version, date, machine. MB are 10^6 bytes of the secret; rates \
-      are those of the median run by wall-clock time.
+      JSON: one line with bai_split_mbps, bai_join_mbps, bai_repair_mbps (the slowest cell of \
+      each), cells (for each threshold, shadows, bytes: split_mbps, split_without_tags_mbps, \
+      join_mbps, repair_mbps), build, version, date, machine. MB are 10^6 bytes of the secret; \
+      rates are those of the median run by wall-clock time.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
 
-  @Option(help: ArgumentHelp("Measure only this scheme: bai or krawczyk.", valueName: "name"))
-  var scheme: String?
   @Option(
     name: .customShort("r"), help: ArgumentHelp("Threshold; requires -s.", valueName: "count"))
   var threshold: Int?
@@ -41,7 +38,6 @@ struct BenchShadowsCommand: ToolCommand {
   var seconds = 1.0
 
   struct Cell {
-    var scheme: any ShadowScheme
     var sharing: Sharing
     var byteCount: Int
   }
@@ -50,10 +46,6 @@ struct BenchShadowsCommand: ToolCommand {
   typealias Rates = KeyValuePairs<String, Double>
 
   func validate() throws {
-    if let scheme, ShadowSchemes.named(scheme) == nil {
-      throw ValidationError(
-        "--scheme must be one of \(ShadowSchemes.names.joined(separator: ", ")), not '\(scheme)'")
-    }
     guard (threshold == nil) == (shadows == nil) else {
       throw ValidationError("-r and -s must be given together")
     }
@@ -61,7 +53,7 @@ struct BenchShadowsCommand: ToolCommand {
       !ThresholdPolicy(liveSlaveCount: 255, spareSlaves: 0).allowed.contains(
         Sharing(threshold: threshold, shadowCount: shadows))
     {
-      throw ValidationError("no scheme supports -r \(threshold) -s \(shadows)")
+      throw ValidationError("no sharing has -r \(threshold) -s \(shadows)")
     }
     guard (1...256 << 20).contains(bytes ?? 1), (0.01...60).contains(seconds) else {
       throw ValidationError("--bytes must be 1 byte to 256 MiB, --seconds 0.01 to 60")
@@ -71,7 +63,7 @@ struct BenchShadowsCommand: ToolCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
     var table = Table([
-      .init("scheme"), .init("r", .right), .init("s", .right), .init("size", .right),
+      .init("r", .right), .init("s", .right), .init("size", .right),
       .init("split MB/s", .right), .init("without tags", .right),
       .init("join MB/s", .right),
       .init("repair MB/s", .right),
@@ -83,12 +75,10 @@ struct BenchShadowsCommand: ToolCommand {
       table.add(Self.row(rates, of: cell))
     }
     var line: JSONObject = [:]
-    for scheme in ShadowSchemes.names {
-      let rates = results.filter { $0.cell.scheme.name == scheme }.flatMap(\.rates)
-      for operation in ["split", "join", "repair"] {
-        if let slowest = rates.filter({ $0.key == operation }).map(\.value).min() {
-          line["\(scheme)_\(operation)_mbps"] = JSONValue(slowest)
-        }
+    let rates = results.flatMap(\.rates)
+    for operation in ["split", "join", "repair"] {
+      if let slowest = rates.filter({ $0.key == operation }).map(\.value).min() {
+        line["bai_\(operation)_mbps"] = JSONValue(slowest)
       }
     }
     line["cells"] = .array(results.map { .object(Self.line($0.rates, of: $0.cell)) })
@@ -104,24 +94,19 @@ struct BenchShadowsCommand: ToolCommand {
         shadows.map { [Sharing(threshold: threshold, shadowCount: $0)] }
       } ?? [Sharing(threshold: 3, shadowCount: 5), Sharing(threshold: 6, shadowCount: 10)]
     let sizes = bytes.map { [$0] } ?? [512 << 10, 64 << 20]
-    return (scheme.map { [$0] } ?? ShadowSchemes.names).compactMap { ShadowSchemes.named($0) }
-      .flatMap { scheme in
-        sharings.flatMap { sharing in
-          sizes.map { Cell(scheme: scheme, sharing: sharing, byteCount: $0) }
-        }
-      }
+    return sharings.flatMap { sharing in sizes.map { Cell(sharing: sharing, byteCount: $0) } }
   }
 
   static func row(_ rates: Rates, of cell: Cell) -> [String] {
     [
-      cell.scheme.name, "\(cell.sharing.threshold)", "\(cell.sharing.shadowCount)",
+      "\(cell.sharing.threshold)", "\(cell.sharing.shadowCount)",
       Units.bytes(UInt64(cell.byteCount)),
     ] + rates.map { Units.fixed($0.value, digits: 0) }
   }
 
   static func line(_ rates: Rates, of cell: Cell) -> JSONObject {
     var line: JSONObject = [
-      "scheme": .string(cell.scheme.name), "threshold": JSONValue(cell.sharing.threshold),
+      "threshold": JSONValue(cell.sharing.threshold),
       "shadows": JSONValue(cell.sharing.shadowCount), "bytes": JSONValue(cell.byteCount),
     ]
     for (operation, rate) in rates { line["\(operation)_mbps"] = JSONValue(rate) }
@@ -129,7 +114,7 @@ struct BenchShadowsCommand: ToolCommand {
   }
 
   private func measure(_ cell: Cell) throws -> Rates {
-    let (scheme, sharing) = (cell.scheme, cell.sharing)
+    let sharing = cell.sharing
     let secret = SystemEntropy().bytes(cell.byteCount)
     guard let imageID = ImageID(SystemEntropy().bytes(ImageID.byteCount)) else {
       preconditionFailure("\(ImageID.byteCount) bytes are not an image id")
@@ -139,7 +124,7 @@ struct BenchShadowsCommand: ToolCommand {
         .megabytesPerSecond(cell.byteCount)
     }
     let layout = try StripeLayout(
-      scheme: scheme, secretByteCount: UInt64(secret.count), threshold: sharing.threshold)
+      secretByteCount: UInt64(secret.count), threshold: sharing.threshold)
     let key = SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: SystemEntropy())
     let codec = ShadowCodec(layout, imageID: imageID, epoch: 1, tagKey: key)
     let stripes = layout.stripes.map { $0..<$0 + 1 }
@@ -154,7 +139,7 @@ struct BenchShadowsCommand: ToolCommand {
     let plain = stripes.map { Array(secret[layout.secretRange(of: $0)]) }
     let bare = rate {
       for bytes in plain {
-        _ = scheme.shares(of: bytes, sharing, imageID: imageID, entropy: SystemEntropy())
+        _ = BaiScheme().shares(of: bytes, sharing, imageID: imageID, entropy: SystemEntropy())
       }
     }
     let tagged = rate { for stripe in stripes { _ = split(stripe) } }

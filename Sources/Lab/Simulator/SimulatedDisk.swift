@@ -371,7 +371,6 @@ private final class SimulatedFile: DiskFile, @unchecked Sendable {
   func truncate(toSizeBytes sizeBytes: UInt64) throws(DiskError) {
     try disk.truncate(node, path, Int(sizeBytes))
   }
-  func preallocate(offset: UInt64, sizeBytes: UInt64) throws(DiskError) {}
   func sizeBytes() throws(DiskError) -> UInt64 { UInt64(disk.size(node)) }
 }
 

@@ -3256,7 +3256,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__explained_shadow__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__explained_shadow__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_descriptors[12] =
 {
   {
     "record",
@@ -3279,18 +3279,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     offsetof(Sfmedir__V1__ExplainImageReply, epoch),
     NULL,
     NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "scheme",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, scheme),
-    NULL,
-    &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
@@ -3417,23 +3405,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
 };
 static const unsigned sfmedir__v1__explain_image_reply__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
-  4,   /* field[4] = good */
-  10,   /* field[10] = last_problem */
-  5,   /* field[5] = losses_survived */
-  12,   /* field[12] = missing */
-  7,   /* field[7] = most_in_a_rack */
-  8,   /* field[8] = most_in_a_zone */
-  6,   /* field[6] = most_on_a_host */
-  9,   /* field[9] = plan */
+  3,   /* field[3] = good */
+  9,   /* field[9] = last_problem */
+  4,   /* field[4] = losses_survived */
+  11,   /* field[11] = missing */
+  6,   /* field[6] = most_in_a_rack */
+  7,   /* field[7] = most_in_a_zone */
+  5,   /* field[5] = most_on_a_host */
+  8,   /* field[8] = plan */
   0,   /* field[0] = record */
-  2,   /* field[2] = scheme */
-  3,   /* field[3] = shadows */
-  11,   /* field[11] = verified */
+  2,   /* field[2] = shadows */
+  10,   /* field[10] = verified */
 };
-static const ProtobufCIntRange sfmedir__v1__explain_image_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__explain_image_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 4, 2 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__explain_image_reply__descriptor =
 {
@@ -3443,10 +3431,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__explain_image_reply__descriptor =
   "Sfmedir__V1__ExplainImageReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ExplainImageReply),
-  13,
+  12,
   sfmedir__v1__explain_image_reply__field_descriptors,
   sfmedir__v1__explain_image_reply__field_indices_by_name,
-  1,  sfmedir__v1__explain_image_reply__number_ranges,
+  2,  sfmedir__v1__explain_image_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__explain_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -451,7 +451,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__begin_upload__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descriptors[7] =
 {
   {
     "record",
@@ -502,18 +502,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "scheme",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CommitUpload, scheme),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "placements",
     6,
     PROTOBUF_C_LABEL_REPEATED,
@@ -553,17 +541,17 @@ static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descript
 static const unsigned sfmedir__v1__commit_upload__field_indices_by_name[] = {
   2,   /* field[2] = encrypted_threshold */
   1,   /* field[1] = epoch */
-  7,   /* field[7] = lost_epoch */
-  5,   /* field[5] = placements */
+  6,   /* field[6] = lost_epoch */
+  4,   /* field[4] = placements */
   0,   /* field[0] = record */
-  6,   /* field[6] = replaces */
-  4,   /* field[4] = scheme */
+  5,   /* field[5] = replaces */
   3,   /* field[3] = threshold_key_version */
 };
-static const ProtobufCIntRange sfmedir__v1__commit_upload__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__commit_upload__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 6, 4 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor =
 {
@@ -573,10 +561,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor =
   "Sfmedir__V1__CommitUpload",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CommitUpload),
-  8,
+  7,
   sfmedir__v1__commit_upload__field_descriptors,
   sfmedir__v1__commit_upload__field_indices_by_name,
-  1,  sfmedir__v1__commit_upload__number_ranges,
+  2,  sfmedir__v1__commit_upload__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__commit_upload__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

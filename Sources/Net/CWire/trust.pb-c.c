@@ -19,12 +19,6 @@ void   sfmedir__v1__member_request__init
   static const Sfmedir__V1__MemberRequest init_value = SFMEDIR__V1__MEMBER_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__rename_member_request__init
-                     (Sfmedir__V1__RenameMemberRequest         *message)
-{
-  static const Sfmedir__V1__RenameMemberRequest init_value = SFMEDIR__V1__RENAME_MEMBER_REQUEST__INIT;
-  *message = init_value;
-}
 void   sfmedir__v1__create_token_request__init
                      (Sfmedir__V1__CreateTokenRequest         *message)
 {
@@ -169,7 +163,7 @@ void   sfmedir__v1__progress_reply__init
   static const Sfmedir__V1__ProgressReply init_value = SFMEDIR__V1__PROGRESS_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__member_record__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__member_record__field_descriptors[10] =
 {
   {
     "name",
@@ -291,24 +285,11 @@ static const ProtobufCFieldDescriptor sfmedir__v1__member_record__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "former_names",
-    11,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__MemberRecord, n_former_names),
-    offsetof(Sfmedir__V1__MemberRecord, former_names),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__member_record__field_indices_by_name[] = {
   7,   /* field[7] = added_by */
   3,   /* field[3] = certificate */
   6,   /* field[6] = expires_at_milliseconds */
-  10,   /* field[10] = former_names */
   5,   /* field[5] = joined_at_milliseconds */
   2,   /* field[2] = key_digest */
   0,   /* field[0] = name */
@@ -320,7 +301,7 @@ static const unsigned sfmedir__v1__member_record__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__member_record__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__member_record__descriptor =
 {
@@ -330,7 +311,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__member_record__descriptor =
   "Sfmedir__V1__MemberRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__MemberRecord),
-  11,
+  10,
   sfmedir__v1__member_record__field_descriptors,
   sfmedir__v1__member_record__field_indices_by_name,
   1,  sfmedir__v1__member_record__number_ranges,
@@ -373,57 +354,6 @@ const ProtobufCMessageDescriptor sfmedir__v1__member_request__descriptor =
   sfmedir__v1__member_request__field_indices_by_name,
   1,  sfmedir__v1__member_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__member_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__rename_member_request__field_descriptors[2] =
-{
-  {
-    "name",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RenameMemberRequest, name),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "new_name",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RenameMemberRequest, new_name),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__rename_member_request__field_indices_by_name[] = {
-  0,   /* field[0] = name */
-  1,   /* field[1] = new_name */
-};
-static const ProtobufCIntRange sfmedir__v1__rename_member_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__rename_member_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RenameMemberRequest",
-  "RenameMemberRequest",
-  "Sfmedir__V1__RenameMemberRequest",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__RenameMemberRequest),
-  2,
-  sfmedir__v1__rename_member_request__field_descriptors,
-  sfmedir__v1__rename_member_request__field_indices_by_name,
-  1,  sfmedir__v1__rename_member_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__rename_member_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__create_token_request__field_descriptors[3] =
@@ -2250,14 +2180,13 @@ const ProtobufCMessageDescriptor sfmedir__v1__progress_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__progress_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[12] =
+static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[11] =
 {
   { "Report", &sfmedir__v1__node_report__descriptor, &sfmedir__v1__report_reply__descriptor },
   { "Progress", &sfmedir__v1__empty__descriptor, &sfmedir__v1__progress_reply__descriptor },
   { "CreateToken", &sfmedir__v1__create_token_request__descriptor, &sfmedir__v1__create_token_reply__descriptor },
   { "ListMembers", &sfmedir__v1__member_request__descriptor, &sfmedir__v1__member_record__descriptor },
   { "RevokeMember", &sfmedir__v1__member_request__descriptor, &sfmedir__v1__member_record__descriptor },
-  { "RenameMember", &sfmedir__v1__rename_member_request__descriptor, &sfmedir__v1__member_record__descriptor },
   { "ReleaseNode", &sfmedir__v1__member_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListDecisions", &sfmedir__v1__empty__descriptor, &sfmedir__v1__decision__descriptor },
   { "SignDecision", &sfmedir__v1__sign_decision_request__descriptor, &sfmedir__v1__decision__descriptor },
@@ -2267,17 +2196,16 @@ static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[12
 };
 const unsigned sfmedir__v1__trust__method_indices_by_name[] = {
   2,        /* CreateToken */
-  7,        /* ListDecisions */
-  11,        /* ListErasures */
+  6,        /* ListDecisions */
+  10,        /* ListErasures */
   3,        /* ListMembers */
-  10,        /* OrderErasure */
+  9,        /* OrderErasure */
   1,        /* Progress */
-  6,        /* ReleaseNode */
-  5,        /* RenameMember */
+  5,        /* ReleaseNode */
   0,        /* Report */
   4,        /* RevokeMember */
-  8,        /* SignDecision */
-  9         /* TakeEmergencyAccess */
+  7,        /* SignDecision */
+  8         /* TakeEmergencyAccess */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__trust__descriptor =
 {
@@ -2286,7 +2214,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__trust__descriptor =
   "Trust",
   "Sfmedir__V1__Trust",
   "sfmedir.v1",
-  12,
+  11,
   sfmedir__v1__trust__method_descriptors,
   sfmedir__v1__trust__method_indices_by_name
 };

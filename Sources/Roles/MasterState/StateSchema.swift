@@ -6,7 +6,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 14
+  static let version: Int64 = 15
 
   init(_ database: Database) { self.database = database }
 
@@ -34,8 +34,7 @@ struct StateSchema {
     -- pictures, whose rows are a quarter as long as a whole record.
     CREATE TABLE images (
       image_id BLOB PRIMARY KEY, owner TEXT NOT NULL, epoch INTEGER NOT NULL,
-      record BLOB NOT NULL, encrypted_threshold BLOB NOT NULL, scheme TEXT NOT NULL,
-      sealed_bytes INTEGER NOT NULL
+      record BLOB NOT NULL, encrypted_threshold BLOB NOT NULL, sealed_bytes INTEGER NOT NULL
     );
     -- removed_at is 0 unless the image is hidden and waits for its erasure.
     CREATE TABLE pictures (

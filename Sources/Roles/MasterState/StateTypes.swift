@@ -6,7 +6,6 @@ package struct StoredImage: Sendable, Equatable {
   package var record: ImageRecord
   package var epoch: UInt32
   package var encryptedThreshold: [UInt8]
-  package var scheme: String
   package var placements: [ShadowPlacement]
 
   package var places: [ImageSharing.Place] {
@@ -72,7 +71,6 @@ package struct ImageSharing: Sendable {
   package var epoch: UInt32
   package var owner: String
   package var encryptedThreshold: [UInt8]
-  package var scheme: String
   package var sealedBytes: UInt64
   /// Ordered by index.
   package var places: [Place]

@@ -54,10 +54,6 @@ private struct SlaveSettings: Sendable {
     common = try CommonConfiguration(file)
     dataDirectory =
       try file.optionalAbsolutePath("data_directory") ?? common.stateDirectory + "/segments"
-    segments.maximumSegmentSizeBytes = try file.integer(
-      "segment_bytes", default: 256 << 20, in: 1 << 20...2 << 30)
-    segments.preallocationBytes =
-      try file.integer("preallocate_mib", default: 0, in: 0...2048) << 20
     segments.verifiesAtOpen = try file.boolean("verify_at_start", default: false)
     maintenance.scrubBytesPerSecond =
       try file.integer("scrub_mib_per_second", default: 4, in: 0...10_000) << 20
@@ -65,10 +61,6 @@ private struct SlaveSettings: Sendable {
       3600 * (try file.integer("scrub_every_hours", default: 168, in: 1...87_600)))
     maintenance.reserveBytes =
       UInt64(try file.integer("reserve_free_mib", default: 512, in: 0...1 << 20)) << 20
-    maintenance.garbageFraction =
-      Double(try file.integer("compact_garbage_percent", default: 50, in: 5...100)) / 100
-    maintenance.compactionBytesPerSecond =
-      try file.integer("compact_mib_per_second", default: 32, in: 0...10_000) << 20
     maintenance.undoDays = try file.integer("undo_days", default: maintenance.undoDays, in: 0...365)
     if file.has("bucket") { segments.bucket = try bucket(file.table("bucket")) }
     try file.finish()

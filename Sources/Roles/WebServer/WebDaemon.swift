@@ -18,7 +18,7 @@ extension NodeDaemon {
       (try settings.readCertificate(), settings.url)
     }
     return NodeDaemon(.web, common, loading: load) { node, router, tls in
-      var limits = common.rpc.limits
+      var limits = ConnectionLimits()
       // People wait while a daemon restarts.
       limits.maximumReconnectMilliseconds = 500
       // The requests of one person cannot take all the credit of a connection.

@@ -12,8 +12,6 @@ struct ActiveSegment {
   /// The bytes that are certainly on the disk. Until the next batch, only a commit record may
   /// follow them.
   var synchronizedSizeBytes: UInt64
-  /// The end of the reserved disk blocks.
-  var reservedSizeBytes: UInt64 = 0
 
   /// Whether records were synchronized and no commit record says so yet.
   var needsCommit: Bool {

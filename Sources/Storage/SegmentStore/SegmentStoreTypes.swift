@@ -5,11 +5,6 @@ public struct SegmentStoreConfiguration: Sendable {
   /// The size at which a segment is rolled: its next record would exceed it (4 KiB to 2 GiB). A
   /// single larger record gets a segment of its own.
   public var maximumSegmentSizeBytes = 256 << 20
-  /// Disk space that a segment reserves ahead of its end; 0 for none. Unused space is released when
-  /// the segment is rolled or the store closed.
-  ///
-  /// Off by default: appends were not faster with it.
-  public var preallocationBytes = 0
   /// The largest accepted payload (0 to 1 GiB).
   public var maximumPayloadSizeBytes = 256 << 20
   /// The size of a batch, which is synchronized once. A batch has at least one record, even if that
@@ -52,9 +47,6 @@ public struct SegmentStoreConfiguration: Sendable {
     try check(
       (0...RecordHeader.payloadLimitBytes).contains(maximumPayloadSizeBytes),
       "maximumPayloadSizeBytes is \(maximumPayloadSizeBytes), allowed are 0 to 1 GiB")
-    try check(
-      (0...(2 << 30)).contains(preallocationBytes),
-      "preallocationBytes is \(preallocationBytes), allowed are 0 to 2 GiB")
     try check(maximumBatchSizeBytes >= 1, "maximumBatchSizeBytes is \(maximumBatchSizeBytes)")
     try check(maximumWaitingWrites >= 1, "maximumWaitingWrites is \(maximumWaitingWrites)")
     try check(

@@ -130,7 +130,6 @@ final class SegmentWriter: @unchecked Sendable {
     var batch = Batch(
       offset: active!.sizeBytes, synchronizedEnd: active!.synchronizedSizeBytes,
       firstSequence: nextSequence)
-    reserve(writes)
     let writesAnything = try plan(writes, &batch)
     if writesAnything {
       do throws(DiskError) { try staging.flush(to: active!.file) } catch {
@@ -156,26 +155,6 @@ final class SegmentWriter: @unchecked Sendable {
     let isIdle = backlog.count == writes.count && queue.withLock { $0.isEmpty }
     if isIdle && active!.needsCommit { writeCommit() }
     answerBatch(takeFirst(writes.count), batch)
-  }
-
-  /// Reserves disk blocks ahead of a batch. Ignores errors, because the write itself will report
-  /// them.
-  private func reserve(_ writes: ArraySlice<PendingWrite>) {
-    guard configuration.preallocationBytes > 0 else { return }
-    let end = writes.reduce(active!.sizeBytes) { $0 + $1.recordSizeBytes }
-    guard end > active!.reservedSizeBytes else { return }
-    let limit = UInt64(configuration.maximumSegmentSizeBytes)
-    let start = max(active!.reservedSizeBytes, active!.sizeBytes)
-    let wanted = max(end, min(start + UInt64(configuration.preallocationBytes), limit))
-    try? active!.file.preallocate(offset: start, sizeBytes: wanted - start)
-    active!.reservedSizeBytes = wanted
-  }
-
-  /// Releases blocks that were reserved and not used.
-  private func releaseReserve() throws(DiskError) {
-    guard active!.reservedSizeBytes > active!.sizeBytes else { return }
-    try active!.file.truncate(toSizeBytes: active!.sizeBytes)
-    active!.reservedSizeBytes = 0
   }
 
   /// Writes the records of the batch through the staging buffer. Returns false if there was nothing
@@ -275,9 +254,6 @@ final class SegmentWriter: @unchecked Sendable {
     if active!.needsCommit { writeCommit() }
     if case .readOnly(let reason) = shared.withLock({ $0.status }) {
       throw BatchFailure(reason: reason)
-    }
-    do throws(DiskError) { try releaseReserve() } catch {
-      throw BatchFailure(reason: .writeFailed(error))
     }
     do throws(DiskError) { try active!.file.synchronizeData() } catch {
       throw BatchFailure(reason: .synchronizationFailed(error))
@@ -406,7 +382,6 @@ final class SegmentWriter: @unchecked Sendable {
     if let active, status == .readWrite {
       if active.needsCommit { writeCommit() }
       do throws(DiskError) {
-        try releaseReserve()
         try active.file.synchronizeData()
       } catch {
         shared.withLock { $0.status = .readOnly(.synchronizationFailed(error)) }

@@ -10,12 +10,13 @@ import COpenSSL
 /// determine P. The remainders of all blocks are masked with a key derived from P, then
 /// erasure-coded. So each share contains 1/r of them, and fewer than r shares reveal nothing of
 /// them. All shares together have s/m + s/r times the bytes of the stripe.
-public struct BaiScheme: ShadowScheme {
+///
+/// Shares are counted from 1. Callers have checked r, the indices and all lengths.
+public struct BaiScheme: Sendable {
   /// Half the order of a small block. Bai's condition m > 2 (r - 1) - 1 and the limit of the
   /// leakage both require it.
   public static let maximumThreshold = Int(FIELD65537_MAXIMUM_RANK)
 
-  public let name = "bai"
   /// Longer stripes have m = 64. Shorter ones have m = 16, because they would be mostly padding.
   private var largestWithSmallBlocks = 32 << 10
   private var makeSource: @Sendable (any Entropy) -> any MatrixByteSource = {
@@ -70,6 +71,7 @@ public struct BaiScheme: ShadowScheme {
       work.remainder, threshold: threshold, over: shares.map { $0 + layout.vectorByteCount })
   }
 
+  /// Restores the stripe from r shares. Returns false if no split can have made them.
   public func join(
     _ shares: [UnsafePointer<UInt8>], indices: [Int], of imageID: ImageID,
     into stripe: UnsafeMutableRawBufferPointer
@@ -95,6 +97,8 @@ public struct BaiScheme: ShadowScheme {
     return true
   }
 
+  /// Restores another share from r shares. Returns false if no split can have made them.
+  ///
   /// Interpolates the lost vectors, which are values of one polynomial in the index.
   public func repair(
     _ lost: Int, from shares: [UnsafePointer<UInt8>], indices: [Int], stripeByteCount: Int,
@@ -107,6 +111,34 @@ public struct BaiScheme: ShadowScheme {
     let coefficients = lagrangeCoefficients(at: lost, nodes: indices)
     return field65537_combine(shares.count, coefficients, shares, layout.vectorByteCount / 2, share)
       == 0
+  }
+}
+
+/// Splits and joins in arrays, for experiments and test vectors.
+extension BaiScheme {
+  package func shares(
+    of stripe: [UInt8], _ sharing: Sharing, imageID: ImageID, entropy: any Entropy
+  ) -> [[UInt8]] {
+    let count = shareByteCount(stripeByteCount: stripe.count, threshold: sharing.threshold)
+    return makeBodies(count: sharing.shadowCount, byteCount: count) { shares in
+      stripe.withUnsafeBytes {
+        split($0, of: imageID, threshold: sharing.threshold, into: shares, entropy: entropy)
+      }
+    }
+  }
+
+  /// Takes the number of shares as r. Nil if they do not fit that.
+  package func stripe(
+    from shares: [(index: Int, bytes: [UInt8])], byteCount: Int, imageID: ImageID
+  ) -> [UInt8]? {
+    guard (2...Self.maximumThreshold).contains(shares.count) else { return nil }
+    let count = shareByteCount(stripeByteCount: byteCount, threshold: shares.count)
+    guard shares.allSatisfy({ $0.bytes.count == count }) else { return nil }
+    return makeBytes(byteCount) { stripe in
+      withArrays(shares.map(\.bytes)) {
+        join($0, indices: shares.map(\.index), of: imageID, into: stripe)
+      }
+    }
   }
 }
 

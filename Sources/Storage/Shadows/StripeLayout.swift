@@ -10,7 +10,7 @@ public struct StripeLayout: Sendable {
   /// 2 TiB. The limit only keeps the arithmetic in range.
   public static let maximumSecretBytes: UInt64 = 1 << 41
 
-  public let scheme: any ShadowScheme
+  let scheme: BaiScheme
   /// r
   public let threshold: Int
   /// The parts whose shares and tags are zeros.
@@ -18,13 +18,16 @@ public struct StripeLayout: Sendable {
   /// Where each part begins, and then the end.
   private var starts = [(stripe: 0, secret: 0, body: 0)]
 
-  public init(scheme: any ShadowScheme, secretByteCount: UInt64, threshold: Int) throws(ShadowError)
-  {
-    try self.init(scheme: scheme, parts: [secretByteCount], threshold: threshold)
+  public init(secretByteCount: UInt64, threshold: Int) throws(ShadowError) {
+    try self.init(parts: [secretByteCount], threshold: threshold)
   }
 
-  /// - Parameter parts: their lengths; at least one.
-  public init(scheme: any ShadowScheme, parts: [UInt64], erased: Set<Int> = [], threshold: Int)
+  /// - Parameters:
+  ///   - scheme: test vectors pass one with fixed random bytes.
+  ///   - parts: their lengths; at least one.
+  public init(
+    scheme: BaiScheme = BaiScheme(), parts: [UInt64], erased: Set<Int> = [], threshold: Int
+  )
     throws(ShadowError)
   {
     guard (2...BaiScheme.maximumThreshold).contains(threshold) else {

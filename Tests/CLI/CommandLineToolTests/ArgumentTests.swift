@@ -119,7 +119,6 @@ import Testing
     #expect(try parse("dev up --repair", DevUpCommand.self).repairSettings.isOff == false)
     #expect(try parse("dev kill scs-3", DevKillCommand.self).node == "scs-3")
     #expect(try parse("dev down --wipe", DevDownCommand.self).wipe)
-    #expect(try parse("dev logs mcs-1 -n 3", DevLogsCommand.self).lines == 3)
   }
 
   @Test func federationOptions() throws {
@@ -199,7 +198,6 @@ import Testing
     "model train --data d --out o --local-epochs 2", "model train --data d --out o --unweighted",
     "model train --data d --out o --label-skew 0.5", "model train --data d --out o --proximity 0.1",
     "model compact m --data d", "audit --image 12", "audit --since 2026-02-30",
-    "dev logs mcs-1 -n 0",
   ]) func usageErrorsExitWith64(_ line: String) { #expect(exitCode(line) == 64) }
 
   @Test(arguments: [
@@ -210,7 +208,7 @@ import Testing
     "erasure receipt 1798171200000 --receipt f", "grant add mo-1:research north/mu-2",
     "grant withdraw research north", "keys rewrap --wait", "keys retire image 1", "login",
     "login anna.join", "logout", "emergency --reason stroke",
-    "member add anna --role reader,uploader --out f", "member rename anna anna-berg",
+    "member add anna --role reader,uploader --out f",
     "rm --erase --wait --owner mo-1",
   ]) func trustCommandsAreParsed(_ line: String) { #expect(exitCode(line) == nil) }
 

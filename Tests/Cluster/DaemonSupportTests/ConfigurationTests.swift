@@ -147,53 +147,6 @@ import Testing
     #expect(try one.masters(isRequired: true).map { "\($0.address)" } == ["mcs:1"])
   }
 
-  @Test func theTableRPCIsRead() throws {
-    let common = try load(
-      text + """
-
-        [rpc]
-        maximum_connections = 7
-        maximum_handshakes = 6
-        maximum_running_calls = 5
-        maximum_unread_mib = 4
-        handshake_seconds = 3
-        keepalive_seconds = 2
-        slow_reader_seconds = 9
-        maximum_connection_age_minutes = 0
-        stream_window_kib = 2000
-        connection_window_kib = 3000
-        event_loops = 2
-        busy_poll_microseconds = 0
-        """)
-    #expect(common.rpc.eventLoops == 2 && common.rpc.busyPollMicroseconds == 0)
-    let server = common.serverConfiguration(logger: CapturedLog().logger)
-    #expect(server.address == common.listen && server.cluster == "hospital")
-    #expect(server.maximumConnections == 7 && server.maximumHandshakes == 6)
-    #expect(server.maximumRunningCalls == 5 && server.maximumUnreadBytes == 4 << 20)
-    #expect(server.limits.handshakeMilliseconds == 3000)
-    #expect(server.limits.keepaliveMilliseconds == 2000)
-    #expect(server.limits.keepaliveTimeoutMilliseconds == 2000)
-    #expect(server.limits.slowReaderMilliseconds == 9000)
-    #expect(server.limits.maximumAgeMilliseconds == 0)
-    #expect(server.limits.streamWindowBytes == 2000 << 10)
-    #expect(server.limits.connectionWindowBytes == 3000 << 10)
-    #expect(server.interceptors.contains { $0 is TracingInterceptor })
-    #expect(server.interceptors.contains { $0 is TracingInterceptor })
-  }
-
-  @Test func withoutTheTablesTheDefaultsOfRPCApply() throws {
-    let common = try load(text)
-    let own = ServerConfiguration(address: common.listen, cluster: common.cluster)
-    let server = common.serverConfiguration(logger: CapturedLog().logger)
-    #expect(common.rpc.eventLoops == nil)
-    #expect(common.rpc.busyPollMicroseconds == Int(EventLoopGroup.defaultBusyPollMicroseconds))
-    #expect(server.maximumConnections == own.maximumConnections)
-    #expect(server.maximumHandshakes == own.maximumHandshakes)
-    #expect(server.maximumRunningCalls == own.maximumRunningCalls)
-    #expect(server.maximumUnreadBytes == own.maximumUnreadBytes)
-    #expect("\(server.limits)" == "\(own.limits)")
-  }
-
   private static func name(_ role: Role) -> String { role == .gateway ? "pacs" : role.rawValue }
 
   private static func example(_ role: Role) -> String {
@@ -219,51 +172,39 @@ import Testing
   ) throws {
     let example = try String(contentsOfFile: Self.example(role), encoding: .utf8)
     let lines = example.split(separator: "\n").map(String.init)
-    let start = try #require(lines.firstIndex(of: "#[rpc]"))
+    let start = try #require(lines.firstIndex(of: "#[metrics]"))
     // "#key = value" is a default, "# Text" is an explanation.
     let shown = lines[start...].filter { $0.hasPrefix("#") && !$0.hasPrefix("# ") }
     let uncommented = shown.map { String($0.dropFirst()) }.joined(separator: "\n")
     let common = try load(text + "\n" + uncommented)
-    var expected = RPCSettings()
-    expected.eventLoops = 2
-    #expect(common.rpc == expected)
     #expect(common.metrics == Address(host: "127.0.0.1", port: 9464))
-    #expect(shown.count == 24)
+    #expect(shown.count == 7)
     var audit = common.audit
-    #expect(audit.syslog.take()?.serverName == "audit.example")
+    #expect(audit.syslogSocket.take() == "/var/spool/sfmedir-audit/socket")
     #expect(try audit == load(text).audit)
   }
 
   @Test func mistakesInTheTablesAreNamed() throws {
     let cases: [(String, String)] = [
-      ("[rpc]\nmax_connections = 1", "/etc/c.toml:15: there is no setting 'rpc.max_connections'"),
       (
         "[metrics]\ncertificate = \"/x\"",
         "/etc/c.toml:15: there is no setting 'metrics.certificate'"
       ),
       (
-        "[rpc]\nmaximum_connections = 0",
-        "/etc/c.toml:15: 'rpc.maximum_connections' is 0; allowed is 1 to 1000000"
+        "[audit]\nretention_days = 0",
+        "/etc/c.toml:15: 'audit.retention_days' is 0; allowed is 1 to 36525"
       ),
       (
-        "[rpc]\nstream_window_kib = 1024",
-        "/etc/c.toml:15: 'rpc.stream_window_kib' is 1024; allowed is 1088 to 1048576"
-      ),
-      (
-        "[rpc]\nstream_window_kib = 4000\nconnection_window_kib = 3000",
-        "/etc/c.toml:16: 'rpc.connection_window_kib' is 3000, less than stream_window_kib, 4000"
-      ),
-      (
-        "[rpc]\nevent_loops = \"two\"",
-        "/etc/c.toml:15: 'rpc.event_loops' must be an integer, not a text"
+        "[audit]\nretention_days = \"two\"",
+        "/etc/c.toml:15: 'audit.retention_days' must be an integer, not a text"
       ),
     ]
     for (added, expected) in cases {
       #expect(failure { _ = try load(text + "\n" + added) } == expected)
     }
     #expect(
-      failure { _ = try load("rpc = 3\n" + text) }
-        == "/etc/c.toml:1: 'rpc' must be a table, [rpc], not an integer")
+      failure { _ = try load("audit = 3\n" + text) }
+        == "/etc/c.toml:1: 'audit' must be a table, [audit], not an integer")
   }
 
   @Test func syntaxErrorsNameTheLine() throws {

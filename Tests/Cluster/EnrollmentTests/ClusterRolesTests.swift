@@ -69,7 +69,7 @@ import Testing
     operator: AcceptState CopyState ListOwners UpgradeCluster TransferLeadership ChangeVoters
     operator officer auditor: ListKeys
     officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken
-    officer: RevokeMember RenameMember SignDecision TakeEmergencyAccess OrderErasure
+    officer: RevokeMember SignDecision TakeEmergencyAccess OrderErasure
     officer auditor: Progress ListMembers ListDecisions ListErasures
     mo: Consent Leave Follow GetCommonModel Judge Decline Answer Upload
     mo admin operator officer auditor: ListCampaigns DescribeCampaign

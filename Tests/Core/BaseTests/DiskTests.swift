@@ -19,7 +19,6 @@ import Testing
     #expect(try file.read(at: 0, count: 100) == Array("hello World".utf8))
     #expect(try file.read(at: 6, count: 3) == Array("Wor".utf8))
     #expect(try file.read(at: 50, count: 3) == Array("".utf8))
-    try file.preallocate(offset: 0, sizeBytes: 1 << 20)
     #expect(try file.sizeBytes() == 11)
     try file.truncate(toSizeBytes: 5)
     try file.synchronize()

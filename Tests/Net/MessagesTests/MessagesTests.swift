@@ -131,7 +131,7 @@ import Testing
     #expect(
       unmarked == [
         "Join", "RotateKeys", "RetireKeys", "WithdrawGrant", "CreateToken", "RevokeMember",
-        "RenameMember", "TakeEmergencyAccess", "OrderErasure",
+        "TakeEmergencyAccess", "OrderErasure",
       ])
     #expect(KeyControlMethods.rotateKeys.idempotency == .unknown)
     #expect(MasterCloudMethods.putImage.idempotency == .idempotent)

@@ -5,7 +5,7 @@ import Testing
 /// An operator's work with two masters and their witness.
 extension InspectionTests {
   private func voters(_ cluster: TestCluster) async throws -> [[String: JSONScalar]] {
-    try await cluster.run(["node", "masters"]).lines.filter { $0["type"]?.text == "voter" }
+    try await cluster.run(["node", "list"]).lines.filter { $0["type"]?.text == "voter" }
   }
 
   @Test func leadershipIsTransferred() async throws {

@@ -97,7 +97,8 @@ extension InspectionTests {
         } + runbook.commands("Remove a slave"))
       // The other master has scs-3 in its file, and not scs-6.
       for node in ["scs-3", "scs-2", try await cluster.leader()] { try await cluster.kill(node) }
-      let listed = try await cluster.lines(of: ["node", "list"]).map { $0["node"]?.text }
+      let listed = try await cluster.lines(of: ["node", "list"])
+        .filter { $0["type"]?.text == "slave" }.map { $0["node"]?.text }
       #expect(listed == ["scs-1", "scs-2", "scs-6"])
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
       #expect(try await cluster.run(["node", "remove", "scs-9"]).status == 66)

@@ -189,7 +189,7 @@ final class TestCluster: Sendable {
 
   /// The master that leads.
   func leader() async throws -> String {
-    let lines = try await run(["node", "masters"]).lines
+    let lines = try await run(["node", "list"]).lines
     return try #require(lines.last { $0["type"]?.text == "consensus" }?["leader"]?.text)
   }
 

@@ -50,11 +50,9 @@ import Testing
     #expect(errorOf { try send(replayed, second, as: "max") }?.reason == .badSignature)
   }
 
-  @Test func oneOfficerCountsOnceEvenWithANewNameOrKey() throws {
+  @Test func oneOfficerCountsOnceEvenWithANewKey() throws {
     try sign(propose(), "max", "max")
-    _ = try rules.contents.rename("max", to: "moritz")
-    try sign(propose(), "max")
-    #expect(try propose()?.signers == "moritz")
+    #expect(try propose()?.signers == "max")
     try rules.revoke("max")
     try rules.admit(.officer, "max")
     try sign(rules.contents.state.decisions.first, "max")

@@ -44,15 +44,6 @@ import Testing
     #expect(errorOf { try rules.renew("scs-1") }?.reason == .revoked)
   }
 
-  @Test func aRenamedPersonKeepsSiteAndFormerName() throws {
-    for (old, new) in [("eva", "north/eva"), ("eva", "scs-1"), ("scs-1", "scs-2")] {
-      #expect(errorOf { try rules.contents.rename(old, to: new) } != nil)
-    }
-    _ = try rules.contents.rename("eva", to: "eve")
-    #expect(try rules.renew("eva").identity?.node == "eve")
-    #expect(errorOf { try rules.admit(.reader, "eva") }?.reason == .nameTaken)
-  }
-
   private func emergency(_ name: String, _ why: String = "stroke") throws -> Certificate {
     try rules.change { try $0.takeEmergencyAccess(rules.identity(name), reason: why, at: $1).0 }
   }

@@ -20,14 +20,14 @@ import Testing
     return image
   }
 
-  private func harness(scheme: String = "bai") async throws -> MasterHarness {
+  private func harness() async throws -> MasterHarness {
     try await MasterHarness(
-      slaves: 5, sharing: Sharing(threshold: 2, shadowCount: 4), scheme: scheme, background: false,
+      slaves: 5, sharing: Sharing(threshold: 2, shadowCount: 4), background: false,
       change: RepairTests.repairAtOnce)
   }
 
-  @Test(arguments: ShadowSchemes.names) func anyRangeComesBack(scheme: String) async throws {
-    let harness = try await harness(scheme: scheme)
+  @Test func anyRangeComesBack() async throws {
+    let harness = try await harness()
     let image = try await harness.store(image())
     let (id, count) = (image.record.imageID, image.sealed.count)
     for range in [0..<count, 0..<1, Self.window - 3..<2 * Self.window + 9, count - 7..<count] {

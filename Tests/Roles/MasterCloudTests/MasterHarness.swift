@@ -178,7 +178,7 @@ final class MasterHarness: Sendable {
   init(
     slaves count: Int = 5, extra: [SlowSlave] = [], sharing: Sharing? = nil,
     authority: TestAuthority? = nil, directory: TemporaryDirectory? = nil,
-    reusing slaves: [TestSlave]? = nil, keys: KeySource? = nil, scheme: String = "bai",
+    reusing slaves: [TestSlave]? = nil, keys: KeySource? = nil,
     background: Bool = true, clock: ManualClock = ManualClock(), log: CapturedLog? = nil,
     change: (inout MasterConfiguration) -> Void = { _ in }
   ) async throws {
@@ -195,7 +195,6 @@ final class MasterHarness: Sendable {
       slaves: self.slaves.map(\.address) + extra.map(\.address))
     configuration.placement.spareSlaves = 0
     configuration.placement.fixedSharing = sharing
-    configuration.shadowScheme = scheme
     // Most tests delete an image to get rid of its shadows.
     configuration.undoDays = 0
     change(&configuration)

@@ -235,26 +235,6 @@ import Testing
     #expect(try await Self.search(1, 10, on: again.user).count == 4)
   }
 
-  /// The scheme can be changed at any restart. Each image is read with the scheme that split it.
-  @Test func imagesOfBothSchemesCanBeRead() async throws {
-    let sharing = Sharing(threshold: 3, shadowCount: 5)
-    var harness = try await MasterHarness(sharing: sharing, scheme: "krawczyk")
-    let images = (1...4).map { TestImage(seed: UInt64(800 + $0), bytes: 50_000 * $0) }
-    var stored: [UInt64] = []
-    for (number, image) in images.enumerated() {
-      if number == 2 {
-        harness = try await harness.restart(sharing: sharing)
-      }
-      stored.append(try await image.put(on: harness.owner).shadowBytes)
-    }
-    // The sizes show the scheme: n 5/3 and five key shares and tags, or n (5/3 + 5/64).
-    #expect(stored[0] == 5 * (32 + 16 * 1042 + 16))
-    #expect(stored[3] > 200_000 * 174 / 100)
-    // Without two slaves, missing shards must be computed.
-    for slave in harness.slaves.prefix(2) { await slave.kill() }
-    for image in images { #expect(try await harness.returns(image)) }
-  }
-
   @Test func aWrongThresholdKeyCannotReadImages() async throws {
     let harness = try await MasterHarness()
     let image = try await harness.store(TestImage(seed: 1, bytes: 4000))

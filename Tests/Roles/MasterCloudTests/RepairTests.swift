@@ -21,11 +21,11 @@ import Testing
   }
 
   static func harness(
-    slaves: Int, sharing: Sharing?, scheme: String = "bai",
+    slaves: Int, sharing: Sharing?,
     _ change: @escaping (inout MasterConfiguration) -> Void = { _ in }
   ) async throws -> MasterHarness {
     try await MasterHarness(
-      slaves: slaves, sharing: sharing, scheme: scheme, background: false,
+      slaves: slaves, sharing: sharing, background: false,
       change: {
         repairAtOnce(&$0)
         change(&$0)
@@ -107,10 +107,9 @@ import Testing
     }
   }
 
-  @Test(arguments: ShadowSchemes.names)
-  func shadowsOfALostSlaveAreRebuiltOnOtherSlaves(_ scheme: String) async throws {
+  @Test func shadowsOfALostSlaveAreRebuiltOnOtherSlaves() async throws {
     let harness = try await Self.harness(
-      slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 4), scheme: scheme)
+      slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 4))
     let images = try await Self.put(12, on: harness)
     let before = try await harness.master.state.shadowCount(on: "scs-1")
     await harness.slaves[0].kill()

@@ -12,7 +12,7 @@ import Testing
 
   init() throws {
     codec = ShadowCodec(
-      try StripeLayout(scheme: BaiScheme(), secretByteCount: UInt64(secret.count), threshold: 2),
+      try StripeLayout(secretByteCount: UInt64(secret.count), threshold: 2),
       imageID: try #require(ImageID(SystemEntropy().bytes(16))), epoch: 1,
       tagKey: SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: SystemEntropy()))
   }

@@ -12,7 +12,6 @@ func smallConfiguration(
 ) -> SegmentStoreConfiguration {
   var configuration = SegmentStoreConfiguration()
   configuration.verifiesAtOpen = verifiesAtOpen
-  configuration.preallocationBytes = segmentBytes / 2
   configuration.maximumSegmentSizeBytes = segmentBytes
   configuration.makeStoreIdentifier = { storeIdentifier }
   return configuration

@@ -124,23 +124,24 @@ final class ListedEntropy: Entropy, @unchecked Sendable {
 /// The key of all tags in these tests: 64 65 ... 83 (hexadecimal).
 let tagKey = SecretBytes([UInt8](100..<132))
 
-extension ShadowScheme {
+extension BaiScheme {
   func codec(_ byteCount: Int, _ threshold: Int, epoch: UInt32 = 3, id: ImageID = sequentialID)
     throws -> ShadowCodec
   {
     ShadowCodec(
-      try StripeLayout(scheme: self, secretByteCount: UInt64(byteCount), threshold: threshold),
+      try StripeLayout(scheme: self, parts: [UInt64(byteCount)], threshold: threshold),
       imageID: id, epoch: epoch, tagKey: tagKey)
   }
 
   /// The reference implementation writes 36 bytes before each share.
   func referenceForm(
     of secret: [UInt8], _ threshold: Int, _ count: Int, id: ImageID = sequentialID,
-    epoch: UInt32 = 1, entropy: any Entropy = SystemEntropy()
+    epoch: UInt32 = 1
   ) -> [[UInt8]] {
     let sharing = Sharing(threshold: threshold, shadowCount: count)
-    return zip(UInt8(1)..., shares(of: secret, sharing, imageID: id, entropy: entropy)).map {
-      var header = name == "bai" ? Array("BAI1".utf8) + [1, 16] : Array("KRW1".utf8) + [1, 0]
+    return zip(UInt8(1)..., shares(of: secret, sharing, imageID: id, entropy: SystemEntropy())).map
+    {
+      var header = Array("BAI1".utf8) + [1, 16]
       header += [$0, 0]
       header.append(bigEndian: epoch)
       header += id.bytes

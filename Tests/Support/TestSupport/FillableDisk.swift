@@ -43,9 +43,6 @@ public final class FillableDisk: Disk, @unchecked Sendable {
     func truncate(toSizeBytes sizeBytes: UInt64) throws(DiskError) {
       try real.truncate(toSizeBytes: sizeBytes)
     }
-    func preallocate(offset: UInt64, sizeBytes: UInt64) throws(DiskError) {
-      try real.preallocate(offset: offset, sizeBytes: sizeBytes)
-    }
     func sizeBytes() throws(DiskError) -> UInt64 { try real.sizeBytes() }
   }
 

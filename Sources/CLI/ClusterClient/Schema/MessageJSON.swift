@@ -158,7 +158,6 @@ private final class MessageBuilder {
   }
 
   private func invalid(_ name: String, _ problem: String) -> CommandFailure {
-    CommandFailure(
-      .badInput, "\(name) \(problem)", advice: "'sfmedir admin rpc list METHOD' shows the fields")
+    CommandFailure(.badInput, "\(name) \(problem)")
   }
 }

@@ -26,7 +26,7 @@ struct NodeAddCommand: ClusterCommand {
         sfmedir admin node add mcs-2 --role mcs --address mcs-2.example:7410
 
       JSON: for a slave one line {"type":"slave"} with the keys of 'sfmedir status'; for a master \
-      or the witness the lines of 'sfmedir admin node masters'.
+      or the witness the lines about voters of 'sfmedir admin node list'.
 
       Exit codes: 0; 69 the node cannot join, and nothing was changed.
       """)
@@ -90,7 +90,7 @@ struct NodeRemoveCommand: ClusterCommand {
         sfmedir admin node remove mcs-3
 
       JSON: for a slave one line {"type":"slave"} with node; for a master or the witness the lines \
-      of 'sfmedir admin node masters'.
+      about voters of 'sfmedir admin node list'.
 
       Exit codes: 0; 66 no such node; 69 the cluster still needs it.
       """)

@@ -23,14 +23,13 @@ struct NodeCommand: AsyncParsableCommand {
         sfmedir admin node add scs-11 --role scs --address 10.0.0.11:7431
         sfmedir admin node drain scs-3 --wait
         sfmedir admin node replace scs-4 --with scs-11
-        sfmedir admin node masters
         sfmedir admin node transfer mcs-2
       """,
     subcommands: [
       NodeListCommand.self, NodeAddCommand.self, NodeRemoveCommand.self, NodeDrainCommand.self,
       NodeReplaceCommand.self,
       NodeActivateCommand.self, NodeScrubCommand.self,
-      NodeMastersCommand.self, NodeTransferCommand.self, NodeAcceptStateCommand.self,
+      NodeTransferCommand.self, NodeAcceptStateCommand.self,
     ],
     defaultSubcommand: NodeListCommand.self)
 }
@@ -38,19 +37,27 @@ struct NodeCommand: AsyncParsableCommand {
 struct NodeListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
-    abstract:
-      "List the slaves with their location, condition, usage and damaged shadows.",
+    abstract: "List the slaves, the masters and the witness, as the leader sees them.",
     discussion: """
       EXAMPLE
         sfmedir admin node list
 
-      JSON: a line {"type":"slave"} for each slave with the keys of 'sfmedir status'.
+      JSON: a line {"type":"slave"} for each slave with the keys of 'sfmedir status'; a line \
+      {"type":"voter"} for each master and the witness with node, role, address, leads, leaving, \
+      durable_index, behind, silent_milliseconds; then one {"type":"consensus"} with leader, term, \
+      commit_index, applied_index, log_bytes, alarm.
+
+      Exit codes: 0; 69 no master leads.
       """)
 
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let state = try await connection.remote(.master, output).clusterStatus()
+    let cluster = try await connection.connect(output)
+    let leader = try await Leader.find(in: cluster)
+    // The voters are shown even if the call for the slaves fails, because they may be the cause.
+    defer { VoterReport.show(leader.status, to: output) }
+    let state = try await cluster.remote(.master).clusterStatus()
     var table = Table([
       .init("slave"), .init("zone"), .init("rack"), .init("host"), .init("condition"),
       .init("shadows", .right), .init("stored", .right), .init("free", .right),
@@ -67,6 +74,7 @@ struct NodeListCommand: ClusterCommand {
       ])
     }
     output.print(table)
+    output.print("")
     return .success
   }
 }
@@ -116,7 +124,7 @@ struct NodeReplaceCommand: ClusterCommand {
         sfmedir admin node replace mcs-1 --with mcs-3 --address 10.0.0.7:7070
 
       JSON: for a slave one line {"type":"slave"} as in 'sfmedir status'; for a master or the \
-      witness the lines of 'sfmedir admin node masters'.
+      witness the voters' lines of 'sfmedir admin node list'.
 
       Exit codes: 0; 66 no such node; 75 with --wait: the remaining shadows cannot be rebuilt.
       """)

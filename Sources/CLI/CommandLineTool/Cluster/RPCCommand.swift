@@ -1,61 +1,25 @@
 import ArgumentParser
 import Base
 import ClusterClient
-import Enrollment
 import Messages
 import RPC
 import Terminal
 
 struct RPCCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "rpc", abstract: "List the methods of the daemons, and call one with JSON.",
-    subcommands: [RPCListCommand.self, RPCCallCommand.self])
+    commandName: "rpc", abstract: "Call a method of a daemon with JSON.",
+    subcommands: [RPCCallCommand.self])
 
   /// The methods whose full name is this one, or ends with it after a dot or a slash.
-  static func methods(named name: String?) throws -> [any AnyMethod] {
+  static func methods(named name: String) throws -> [any AnyMethod] {
     let found = registeredMethods.filter { method in
-      name.map { name in [".", "/"].contains { ".\(method.name)".hasSuffix($0 + name) } } ?? true
+      [".", "/"].contains { ".\(method.name)".hasSuffix($0 + name) }
     }
     guard found.isEmpty else { return found }
     throw CommandFailure(
-      .notFound, "there is no method '\(name ?? "")'",
-      advice: "'sfmedir admin rpc list' lists the methods", code: "NO_SUCH_METHOD")
-  }
-}
-
-struct RPCListCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "list",
-    abstract: "List the methods and the roles that may call them, or the fields of one.",
-    discussion: """
-      EXAMPLE
-        sfmedir admin rpc list
-        sfmedir admin rpc list MasterCloud/ExplainImage
-
-      JSON: a line {"type":"method"} for each method with method, roles, request, reply.
-      """)
-
-  @OptionGroup var outputOptions: OutputOptions
-  @Argument(help: "A method's full name, or the end of it.") var method: String?
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    var table = Table([.init("method"), .init("callers")])
-    for found in try RPCCommand.methods(named: method) {
-      let (request, reply) = found.fields
-      let roles = PermissionTable.cluster.roles(of: found.name).map(\.rawValue).sorted()
-      let callers = PermissionTable.cluster.isOpen(found.name) ? ["anybody"] : roles
-      if callers.isEmpty { continue }
-      output.emit([
-        "type": "method", "method": .string(found.name), "roles": JSONValue(callers),
-        "request": .string(request), "reply": .string(reply),
-      ])
-      table.add([found.name, callers.joined(separator: ", ")])
-      if method == nil { continue }
-      output.print("\(found.name), for \(callers.joined(separator: ", "))")
-      output.print("  request: {\(request)}\n  reply: {\(reply)}")
-    }
-    if method == nil { output.print(table) }
-    return .success
+      .notFound, "there is no method '\(name)'",
+      advice: "the schemas in the folder Protos of the sources have all methods",
+      code: "NO_SUCH_METHOD")
   }
 }
 
@@ -108,7 +72,12 @@ struct RPCCallCommand: ClusterCommand {
     do { json = try JSONValue(parsing: jsonIn) } catch {
       throw CommandFailure(.badInput, "--json-in: \(error)")
     }
-    let request = try Described.Request(json: json)
+    let request: Described.Request
+    do { request = try Described.Request(json: json) } catch {
+      throw CommandFailure(
+        .badInput, CommandFailure(error).message,
+        advice: "the request has the fields {\(Described.Request.keys)}")
+    }
     let size = try bulkIn.map { try UInt64(RegularFile($0).sizeBytes) }
     let file = try bulkOut.map { try FileWriter($0) }
     let cluster = try await connection.connect(output)
@@ -143,8 +112,4 @@ struct RPCCallCommand: ClusterCommand {
     output.emit(["type": "call", "replies": JSONValue(replies), "bulk_bytes": JSONValue(bulkBytes)])
     if bulkBytes > 0 { output.remark("\(Units.bytes(UInt64(bulkBytes))) of raw bytes") }
   }
-}
-
-extension AnyMethod {
-  fileprivate var fields: (request: String, reply: String) { (Request.keys, Reply.keys) }
 }

@@ -5,30 +5,6 @@ import Messages
 import RPC
 import Terminal
 
-struct NodeMastersCommand: ClusterCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "masters",
-    abstract: "List the masters and the witness with their replication state.",
-    discussion: """
-      EXAMPLE
-        sfmedir admin node masters
-
-      JSON: a line {"type":"voter"} for each node with node, role, address, leads, leaving, \
-      durable_index, behind, silent_milliseconds; then one {"type":"consensus"} with leader, term, \
-      commit_index, applied_index, log_bytes, alarm.
-
-      Exit codes: 0; 69 no master leads.
-      """)
-
-  @OptionGroup var connection: ConnectionOptions
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let leader = try await Leader.find(in: connection.connect(output))
-    VoterReport.show(leader.status, to: output)
-    return .success
-  }
-}
-
 struct NodeTransferCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "transfer",
@@ -40,7 +16,7 @@ struct NodeTransferCommand: ClusterCommand {
         sfmedir admin node transfer
         sfmedir admin node transfer mcs-2
 
-      JSON: one line {"type":"consensus"} with the keys of 'sfmedir admin node masters'.
+      JSON: one line {"type":"consensus"} with the keys of 'sfmedir admin node list'.
 
       Exit codes: 0; 66 no such master; 69 no master leads; 75 no other master took over.
       """)

@@ -15,7 +15,7 @@ struct WhyCommand: ClusterCommand {
         sfmedir admin why 0f3a5c81d2e1 --verify
 
       JSON: a line {"type":"shadow"} for each shadow with \(ExplainedShadow.keys); then one \
-      {"type":"image"} with image_id, owner, files_in_pack, scheme, epoch, sealed_bytes, \
+      {"type":"image"} with image_id, owner, files_in_pack, epoch, sealed_bytes, \
       stored_at_milliseconds, shadows, good, losses_survived, missing, most_on_a_host, \
       most_in_a_rack, most_in_a_zone, plan, last_problem, verified.
 
@@ -55,7 +55,7 @@ struct WhyCommand: ClusterCommand {
     let record = reply.record ?? ImageRecord()
     output.print(
       "stored \(Units.time(milliseconds: record.storedAtMilliseconds)),"
-        + " \(Units.bytes(record.sealedBytes)) encrypted, scheme '\(reply.scheme)'")
+        + " \(Units.bytes(record.sealedBytes)) encrypted")
     output.print()
     var table = Table([
       .init("shadow", .right), .init("slave"), .init("zone"), .init("rack"), .init("host"),

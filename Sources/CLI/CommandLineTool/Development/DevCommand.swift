@@ -12,7 +12,8 @@ struct DevCommand: AsyncParsableCommand {
     discussion: """
       Starts real daemons as separate processes that use mutual TLS over 127.0.0.1: a key control \
       entity (kce-1), slaves (scs-1, ...), two masters (mcs-1, mcs-2) and their witness \
-      (witness-1), an image owner (mo-1), an image user (mu-1), and a web server (web-1).
+      (witness-1), an image owner (mo-1), an image user (mu-1), and a web server (web-1). Their \
+      logs are in sfmedir-dev/logs.
 
       EXAMPLE
         sfmedir dev up
@@ -23,7 +24,7 @@ struct DevCommand: AsyncParsableCommand {
       """,
     subcommands: [
       DevUpCommand.self, DevDownCommand.self, DevStatusCommand.self, DevKillCommand.self,
-      DevRestartCommand.self, DevLogsCommand.self, PhantomCommand.self,
+      DevRestartCommand.self, PhantomCommand.self,
     ])
 }
 
@@ -333,38 +334,6 @@ struct DevRestartCommand: ToolCommand {
     let rows = try await cluster.readiness().waitUntilReady(
       [node], processes: cluster.processes, deadlineNanoseconds: deadline)
     DevTable.show(rows, cluster, to: output)
-    return .success
-  }
-}
-
-struct DevLogsCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "logs",
-    abstract: "Show the last lines of a daemon's log.",
-    discussion: """
-      EXAMPLE
-        sfmedir dev logs mcs-1 -n 100
-
-      JSON: a line {"type":"log"} for each line with node, line.
-      """)
-
-  @OptionGroup var outputOptions: OutputOptions
-  @OptionGroup var dev: DevOptions
-
-  @Argument(help: "The node, for example mcs-1.") var node: String
-
-  @Option(name: [.customShort("n"), .long], help: "Number of lines, at most 1000.")
-  var lines = 40
-
-  func validate() throws { try (1...1000).check(lines, of: "-n") }
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let cluster = try dev.load(output)
-    let node = try cluster.node(self.node)
-    for line in cluster.folder.lastLogLines(node.name, count: lines) {
-      output.print(line)
-      output.emit(["type": "log", "node": .string(node.name), "line": .string(line)])
-    }
     return .success
   }
 }

@@ -92,7 +92,7 @@ struct AuditShowCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
     try cluster.require(.auditor)
-    await AuditCommand.remarkOnGaps(cluster, person: person, output)
+    await AuditCommand.remarkOnGaps(cluster, output)
     let (daemons, unlisted) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
     let answers = await daemons.concurrentMap { await search($0, cluster) }
     let entries = answers.flatMap(\.entries).sorted {
@@ -180,10 +180,8 @@ struct AuditShowCommand: ClusterCommand {
 }
 
 extension AuditCommand {
-  /// Names the journals that this auditor cannot ask, and the other names of a person.
-  static func remarkOnGaps(
-    _ cluster: ClusterConnection, person: String?, _ output: Output
-  ) async {
+  /// Names the journals that this auditor cannot ask.
+  static func remarkOnGaps(_ cluster: ClusterConnection, _ output: Output) async {
     let calls = TrustCalls(cluster, output)
     let members =
       (try? await calls.list(
@@ -203,10 +201,5 @@ extension AuditCommand {
         [Role.imageOwner, .imageUser, .gateway].map(\.rawValue).contains($0.roles)
           && Identity.site(of: $0.name) != cluster.person.site
       }.map(\.name))
-    guard let name = person.map(Files.lastComponent(of:)) else { return }
-    for names in members.map({ [$0.name] + $0.formerNames })
-    where names.count > 1 && names.map(Files.lastComponent(of:)).contains(name) {
-      remark("this person was renamed; search each name", names)
-    }
   }
 }

@@ -39,7 +39,7 @@ struct AuditVerifyCommand: ClusterCommand {
     }
     let cluster = try await connection.connect(output)
     try cluster.require(.auditor)
-    await AuditCommand.remarkOnGaps(cluster, person: nil, output)
+    await AuditCommand.remarkOnGaps(cluster, output)
     var (daemons, failures) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
     if cluster.person.site != Identity.mainSite {
       daemons.removeAll { !$0.role.servesOneSite }

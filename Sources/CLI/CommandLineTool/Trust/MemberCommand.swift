@@ -22,7 +22,7 @@ struct MemberCommand: AsyncParsableCommand {
       """,
     subcommands: [
       MemberListCommand.self, MemberAddCommand.self,
-      MemberRevokeCommand.self, MemberRenameCommand.self,
+      MemberRevokeCommand.self,
     ], defaultSubcommand: MemberListCommand.self)
 }
 
@@ -57,7 +57,6 @@ extension MemberRecord {
       "joined_at_milliseconds": JSONValue(joinedAtMilliseconds), "added_by": .string(addedBy),
       "expires_at_milliseconds": JSONValue(expiresAtMilliseconds),
       "revoked_at_milliseconds": JSONValue(revokedAtMilliseconds), "revoked_by": .string(revokedBy),
-      "former_names": JSONValue(formerNames),
     ]
   }
 }
@@ -73,7 +72,7 @@ struct MemberListCommand: ClusterCommand {
 
       JSON: a line {"type":"member"} for each key with name, site, roles, state (active, \
       revoked), key_sha256, serials, joined_at_milliseconds, added_by, expires_at_milliseconds, \
-      revoked_at_milliseconds, revoked_by, former_names.
+      revoked_at_milliseconds, revoked_by.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -128,7 +127,7 @@ struct MemberListCommand: ClusterCommand {
           "revoked    \(Units.time(milliseconds: key.revokedAtMilliseconds)) (\(key.revokedBy))")
       }
       facts +=
-        key.formerNames.map { "formerly   \($0)" } + key.serials.map { "serial     \($0.hex)" }
+        key.serials.map { "serial     \($0.hex)" }
       for fact in facts { output.print("  " + printable(fact)) }
     }
     return .success
@@ -241,7 +240,7 @@ struct MemberRevokeCommand: ClusterCommand {
       return .success
     }
     output.print("the key \(member.keyDigest.hex.prefix(16)) of \(name) is revoked")
-    if ([member.name] + member.formerNames).contains(calls.cluster.person.node) { return .success }
+    if member.name == calls.cluster.person.node { return .success }
     await calls.cluster.enrollment.refreshBulletin(isUrgent: true)
     let daemons = try await calls.waitForDaemons()
     output.emit([
@@ -252,7 +251,7 @@ struct MemberRevokeCommand: ClusterCommand {
       TrustMethods.listMembers, MemberRequest(), during: "listing the members"
     )
     .filter {
-      $0.revokedAtMilliseconds == 0 && ([member.name] + member.formerNames).contains($0.addedBy)
+      $0.revokedAtMilliseconds == 0 && member.name == $0.addedBy
     }.map(\.name)
     if !added.isEmpty {
       output.print(
@@ -267,36 +266,6 @@ struct MemberRevokeCommand: ClusterCommand {
           + "\(kinds.joined(separator: ", "))"
       )
     }
-    return .success
-  }
-}
-
-struct MemberRenameCommand: ClusterCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "rename",
-    abstract: "Give a person another name at the same site.",
-    discussion: """
-      The key and the roles stay. The person's certificate has the new name after the next login \
-      or renewal.
-
-      EXAMPLE
-        sfmedir admin member rename anna anna-berg
-
-      JSON: one line {"type":"member"} with the keys of 'sfmedir admin member list'.
-      """)
-
-  @OptionGroup var connection: ConnectionOptions
-
-  @Argument(help: MemberName.help) var name: MemberName
-  @Argument(help: "The new name.") var newName: MemberName
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.trustCalls(output)
-    let request = RenameMemberRequest(name: name.resolved(calls), newName: newName.resolved(calls))
-    let member = try await calls.call(
-      TrustMethods.renameMember, request, during: "renaming \(request.name)")
-    output.emit(member.line)
-    output.print("\(request.name) is now \(request.newName)")
     return .success
   }
 }

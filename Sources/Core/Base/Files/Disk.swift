@@ -45,8 +45,6 @@ public protocol DiskFile: ReadableFile {
   /// Does the same for all other metadata of the file too.
   func synchronize() throws(DiskError)
   func truncate(toSizeBytes sizeBytes: UInt64) throws(DiskError)
-  /// Reserves disk blocks inside or after the end of the file without changing its size.
-  func preallocate(offset: UInt64, sizeBytes: UInt64) throws(DiskError)
   func sizeBytes() throws(DiskError) -> UInt64
 }
 

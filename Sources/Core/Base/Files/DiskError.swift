@@ -3,7 +3,7 @@ import Glibc
 /// A failed operation on a file, with its path and error number.
 public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
   public enum Operation: String, Sendable {
-    case open, read, write, synchronize, truncate, preallocate, size, examine, rename, remove, lock
+    case open, read, write, synchronize, truncate, size, examine, rename, remove, lock
     case listDirectory, createDirectory, synchronizeDirectory, freeSpace, create, replace
     /// Of processes.
     case start, signal, end
@@ -68,7 +68,6 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
 
   private var verb: String {
     switch operation {
-    case .preallocate: "reserve space for"
     case .size: "get the size of"
     case .listDirectory: "list"
     case .createDirectory: "create"

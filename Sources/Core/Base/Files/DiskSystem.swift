@@ -181,13 +181,6 @@ private final class SystemFile: DiskFile {
     _ = try systemCall(.truncate, path) { ftruncate(descriptor, size) }
   }
 
-  func preallocate(offset: UInt64, sizeBytes: UInt64) throws(DiskError) {
-    let start = try position(offset, plus: 0, .preallocate)
-    let length = try position(sizeBytes, plus: 0, .preallocate)
-    let code = sfm_fallocate_keep_size(descriptor, Int64(start), Int64(length))
-    if code != 0 { throw DiskError(operation: .preallocate, path: path, code: code) }
-  }
-
   func sizeBytes() throws(DiskError) -> UInt64 {
     var information = stat()
     _ = try systemCall(.size, path) { fstat(descriptor, &information) }

@@ -18,9 +18,6 @@ uint32_t sfm_crc32c_portable(uint32_t crc, const void *bytes, size_t count);
 /// memmem(3).
 const void *sfm_find_bytes(const void *bytes, size_t count, const void *needle, size_t length);
 
-/// Reserves disk blocks for a range without changing the file's size. Returns 0 or an errno.
-int sfm_fallocate_keep_size(int descriptor, int64_t offset, int64_t length);
-
 /// Takes an exclusive advisory lock (flock) on an open file without waiting. Returns 0 or an errno,
 /// which is EWOULDBLOCK if another open file description holds the lock.
 int sfm_flock_exclusive(int descriptor);

@@ -893,7 +893,6 @@ struct  Sfmedir__V1__ExplainImageReply
   ProtobufCMessage base;
   Sfmedir__V1__ImageRecord *record;
   uint32_t epoch;
-  char *scheme;
   size_t n_shadows;
   Sfmedir__V1__ExplainedShadow **shadows;
   /*
@@ -930,7 +929,7 @@ struct  Sfmedir__V1__ExplainImageReply
 };
 #define SFMEDIR__V1__EXPLAIN_IMAGE_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__explain_image_reply__descriptor) \
-    , NULL, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+    , NULL, 0, 0,NULL, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Sfmedir__V1__ListEndangeredRequest

@@ -129,7 +129,6 @@ struct  Sfmedir__V1__CommitUpload
    */
   ProtobufCBinaryData encrypted_threshold;
   uint32_t threshold_key_version;
-  char *scheme;
   size_t n_placements;
   Sfmedir__V1__ShadowPlacement **placements;
   /*
@@ -143,7 +142,7 @@ struct  Sfmedir__V1__CommitUpload
 };
 #define SFMEDIR__V1__COMMIT_UPLOAD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__commit_upload__descriptor) \
-    , NULL, 0, {0,NULL}, 0, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0 }
+    , NULL, 0, {0,NULL}, 0, 0,NULL, {0,NULL}, 0 }
 
 
 /*

@@ -14,7 +14,6 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Sfmedir__V1__MemberRecord Sfmedir__V1__MemberRecord;
 typedef struct Sfmedir__V1__MemberRequest Sfmedir__V1__MemberRequest;
-typedef struct Sfmedir__V1__RenameMemberRequest Sfmedir__V1__RenameMemberRequest;
 typedef struct Sfmedir__V1__CreateTokenRequest Sfmedir__V1__CreateTokenRequest;
 typedef struct Sfmedir__V1__CreateTokenReply Sfmedir__V1__CreateTokenReply;
 typedef struct Sfmedir__V1__OfficerSignature Sfmedir__V1__OfficerSignature;
@@ -87,12 +86,10 @@ struct  Sfmedir__V1__MemberRecord
    */
   uint64_t revoked_at_milliseconds;
   char *revoked_by;
-  size_t n_former_names;
-  char **former_names;
 };
 #define SFMEDIR__V1__MEMBER_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__member_record__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, {0,NULL}, {0,NULL}, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, {0,NULL}, {0,NULL}, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__MemberRequest
@@ -106,17 +103,6 @@ struct  Sfmedir__V1__MemberRequest
 #define SFMEDIR__V1__MEMBER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__member_request__descriptor) \
     , (char *)protobuf_c_empty_string }
-
-
-struct  Sfmedir__V1__RenameMemberRequest
-{
-  ProtobufCMessage base;
-  char *name;
-  char *new_name;
-};
-#define SFMEDIR__V1__RENAME_MEMBER_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__rename_member_request__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__CreateTokenRequest
@@ -634,9 +620,6 @@ void   sfmedir__v1__member_record__init
 /* Sfmedir__V1__MemberRequest methods */
 void   sfmedir__v1__member_request__init
                      (Sfmedir__V1__MemberRequest         *message);
-/* Sfmedir__V1__RenameMemberRequest methods */
-void   sfmedir__v1__rename_member_request__init
-                     (Sfmedir__V1__RenameMemberRequest         *message);
 /* Sfmedir__V1__CreateTokenRequest methods */
 void   sfmedir__v1__create_token_request__init
                      (Sfmedir__V1__CreateTokenRequest         *message);
@@ -713,7 +696,6 @@ void   sfmedir__v1__progress_reply__init
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__member_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__member_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__rename_member_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__create_token_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__create_token_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__officer_signature__descriptor;

@@ -1029,7 +1029,6 @@ public struct ExplainedShadow: WireMessage, Equatable {
 public struct ExplainImageReply: WireMessage, Equatable {
   public var record: ImageRecord?
   public var epoch: UInt32 = 0
-  public var scheme: String = ""
   public var shadows: [ExplainedShadow] = []
   public var good: UInt32 = 0
   public var lossesSurvived: UInt32 = 0
@@ -1043,14 +1042,13 @@ public struct ExplainImageReply: WireMessage, Equatable {
 
   public init() {}
   public init(
-    record: ImageRecord? = nil, epoch: UInt32 = 0, scheme: String = "",
-    shadows: [ExplainedShadow] = [], good: UInt32 = 0, lossesSurvived: UInt32 = 0,
-    mostOnAHost: UInt32 = 0, mostInARack: UInt32 = 0, mostInAZone: UInt32 = 0, plan: String = "",
-    lastProblem: String = "", verified: Bool = false, missing: UInt32 = 0
+    record: ImageRecord? = nil, epoch: UInt32 = 0, shadows: [ExplainedShadow] = [],
+    good: UInt32 = 0, lossesSurvived: UInt32 = 0, mostOnAHost: UInt32 = 0, mostInARack: UInt32 = 0,
+    mostInAZone: UInt32 = 0, plan: String = "", lastProblem: String = "", verified: Bool = false,
+    missing: UInt32 = 0
   ) {
     self.record = record
     self.epoch = epoch
-    self.scheme = scheme
     self.shadows = shadows
     self.good = good
     self.lossesSurvived = lossesSurvived
@@ -1067,7 +1065,6 @@ public struct ExplainImageReply: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__ExplainImageReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&record, &c.record)
     try a.copy(&epoch, &c.epoch)
-    try a.copy(&scheme, &c.scheme)
     try a.copy(&shadows, &c.shadows, &c.n_shadows)
     try a.copy(&good, &c.good)
     try a.copy(&lossesSurvived, &c.losses_survived)

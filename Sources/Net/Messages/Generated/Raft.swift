@@ -64,7 +64,6 @@ public struct CommitUpload: WireMessage, Equatable {
   public var epoch: UInt32 = 0
   public var encryptedThreshold: [UInt8] = []
   public var thresholdKeyVersion: UInt32 = 0
-  public var scheme: String = ""
   public var placements: [ShadowPlacement] = []
   public var replaces: [UInt8] = []
   public var lostEpoch: UInt32 = 0
@@ -72,14 +71,13 @@ public struct CommitUpload: WireMessage, Equatable {
   public init() {}
   public init(
     record: ImageRecord? = nil, epoch: UInt32 = 0, encryptedThreshold: [UInt8] = [],
-    thresholdKeyVersion: UInt32 = 0, scheme: String = "", placements: [ShadowPlacement] = [],
-    replaces: [UInt8] = [], lostEpoch: UInt32 = 0
+    thresholdKeyVersion: UInt32 = 0, placements: [ShadowPlacement] = [], replaces: [UInt8] = [],
+    lostEpoch: UInt32 = 0
   ) {
     self.record = record
     self.epoch = epoch
     self.encryptedThreshold = encryptedThreshold
     self.thresholdKeyVersion = thresholdKeyVersion
-    self.scheme = scheme
     self.placements = placements
     self.replaces = replaces
     self.lostEpoch = lostEpoch
@@ -91,7 +89,6 @@ public struct CommitUpload: WireMessage, Equatable {
     try a.copy(&epoch, &c.epoch)
     try a.copy(&encryptedThreshold, &c.encrypted_threshold)
     try a.copy(&thresholdKeyVersion, &c.threshold_key_version)
-    try a.copy(&scheme, &c.scheme)
     try a.copy(&placements, &c.placements, &c.n_placements)
     try a.copy(&replaces, &c.replaces)
     try a.copy(&lostEpoch, &c.lost_epoch)

@@ -113,8 +113,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case unknownKeyVersion = "UnknownKeyVersion"
   /// the version of a sealed descriptor is not 1
   case unknownDescriptorVersion = "UnknownDescriptorVersion"
-  /// this master does not know the scheme that split the image
-  case unknownScheme = "UnknownScheme"
   /// a sealed part fails its authentication
   case sealBroken = "SealBroken"
   /// the record cannot be read
@@ -476,7 +474,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .unknownCodeSpace: .failedPrecondition
     case .unknownKeyVersion: .failedPrecondition
     case .unknownDescriptorVersion: .invalidArgument
-    case .unknownScheme: .unimplemented
     case .sealBroken: .dataLoss
     case .malformedRecord: .dataLoss
     case .foreignRecord: .dataLoss
@@ -680,7 +677,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .diskNearlyFull: "too few slaves accept shadows; 'sfmedir status' shows why. 'spare_slaves' may be too high"
     case .bucketFailed: "'sfmedir status' shows why"
     case .stateOutdated: "an operator restores a newer copy, or accepts the loss with 'sfmedir admin node accept-state'"
-    case .noSuchMaster: "'sfmedir admin node masters' lists the masters and the witness"
+    case .noSuchMaster: "'sfmedir admin node list' lists the masters and the witness"
     case .leads: "'sfmedir admin node transfer' lets another master lead"
     case .badChange: "nothing was changed; 'sfmedir status' lists all nodes"
     case .cannotJoin: "nothing was changed; check its name, role, address and daemon"

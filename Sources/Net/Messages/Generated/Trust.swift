@@ -13,14 +13,12 @@ public struct MemberRecord: WireMessage, Equatable {
   public var addedBy: String = ""
   public var revokedAtMilliseconds: UInt64 = 0
   public var revokedBy: String = ""
-  public var formerNames: [String] = []
 
   public init() {}
   public init(
     name: String = "", roles: String = "", keyDigest: [UInt8] = [], certificate: [UInt8] = [],
     serials: [[UInt8]] = [], joinedAtMilliseconds: UInt64 = 0, expiresAtMilliseconds: UInt64 = 0,
-    addedBy: String = "", revokedAtMilliseconds: UInt64 = 0, revokedBy: String = "",
-    formerNames: [String] = []
+    addedBy: String = "", revokedAtMilliseconds: UInt64 = 0, revokedBy: String = ""
   ) {
     self.name = name
     self.roles = roles
@@ -32,7 +30,6 @@ public struct MemberRecord: WireMessage, Equatable {
     self.addedBy = addedBy
     self.revokedAtMilliseconds = revokedAtMilliseconds
     self.revokedBy = revokedBy
-    self.formerNames = formerNames
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MemberRecord>) { sfmedir__v1__member_record__init(c) }
@@ -47,7 +44,6 @@ public struct MemberRecord: WireMessage, Equatable {
     try a.copy(&addedBy, &c.added_by)
     try a.copy(&revokedAtMilliseconds, &c.revoked_at_milliseconds)
     try a.copy(&revokedBy, &c.revoked_by)
-    try a.copy(&formerNames, &c.former_names, &c.n_former_names)
   }
 }
 
@@ -64,25 +60,6 @@ public struct MemberRequest: WireMessage, Equatable {
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MemberRequest>) { sfmedir__v1__member_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__MemberRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&name, &c.name)
-  }
-}
-
-public struct RenameMemberRequest: WireMessage, Equatable {
-  public var name: String = ""
-  public var newName: String = ""
-
-  public init() {}
-  public init(
-    name: String = "", newName: String = ""
-  ) {
-    self.name = name
-    self.newName = newName
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RenameMemberRequest>) { sfmedir__v1__rename_member_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RenameMemberRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&name, &c.name)
-    try a.copy(&newName, &c.new_name)
   }
 }
 
@@ -704,8 +681,6 @@ public enum TrustMethods {
     "sfmedir.v1.Trust/ListMembers", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let revokeMember = Method<MemberRequest, MemberRecord>(
     "sfmedir.v1.Trust/RevokeMember", clientStreams: false, serverStreams: false, idempotency: .unknown)
-  public static let renameMember = Method<RenameMemberRequest, MemberRecord>(
-    "sfmedir.v1.Trust/RenameMember", clientStreams: false, serverStreams: false, idempotency: .unknown)
   public static let releaseNode = Method<MemberRequest, Empty>(
     "sfmedir.v1.Trust/ReleaseNode", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listDecisions = Method<Empty, Decision>(

@@ -101,7 +101,7 @@ extension KeyStoreContents {
     else {
       throw RPCError(.badSignature, "the signature is not that of \(member.name)'s registered key")
     }
-    // Count keys, not names: a renamed officer is still one officer.
+    // An officer who signs twice counts once.
     decision.signatures.removeAll { $0.keyDigest == member.keyDigest }
     decision.signatures.append(
       OfficerSignature(

@@ -9,10 +9,7 @@ extension MemberRecord {
   var site: String { Identity.site(of: name) }
   var roleSet: Set<Role> { Role.parse(roles) ?? [] }
 
-  /// A former name stays with its member, because certificates and audit entries have it.
-  func answers(to other: String) -> Bool {
-    isActive && (name == other || formerNames.contains(other))
-  }
+  func answers(to other: String) -> Bool { isActive && name == other }
 }
 
 extension Revocation {
@@ -26,7 +23,6 @@ extension KeyStoreContents {
   private static let maximumMembers = 20_000
   private static let maximumMembersOfSite = 2000
   private static let keptSerials = 16
-  private static let maximumFormerNames = 8
   private static let keptAlarms = 256
   /// A revocation is published for this long after the key's last certificate has expired.
   private static let revocationMargin = 30 * TrustPolicy.day
@@ -187,33 +183,6 @@ extension KeyStoreContents {
     state.members[place].revokedAtMilliseconds = now
     state.members[place].revokedBy = by
     state.members[place].certificate = []
-  }
-
-  /// Renames a person within a site. Records and placements have the names of nodes, so these stay.
-  mutating func rename(_ name: String, to newName: String) throws -> MemberRecord {
-    let place = try place(ofMember: name)
-    var member = state.members[place]
-    guard member.roleSet.isSubset(of: Role.people) else {
-      throw RPCError(
-        .invalidArgument,
-        "\(name) is a node, and stored records have its name; only people can be renamed")
-    }
-    guard Identity.isNodeName(newName) else {
-      throw EnrollmentError.invalidName(newName.shortened(toBytes: 127))
-    }
-    guard Identity.site(of: newName) == member.site, newName != member.name else {
-      throw RPCError(
-        .invalidArgument, "the new name must be another name at the site '\(member.site)'")
-    }
-    if !member.answers(to: newName) { try checkIsFree(newName) }
-    member.formerNames = member.formerNames.filter { $0 != newName } + [member.name]
-    guard member.formerNames.count <= Self.maximumFormerNames else {
-      throw RPCError(
-        .invalidArgument, "\(name) has had \(Self.maximumFormerNames) other names already")
-    }
-    member.name = newName
-    state.members[place] = member
-    return member
   }
 
   /// Issues a certificate with the role reader for one hour, and raises an alarm.

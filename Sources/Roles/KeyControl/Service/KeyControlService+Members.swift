@@ -11,12 +11,11 @@ extension KeyControlService {
     router.unary(KeyControlMethods.renew) { [self] in try await renew($0, $1) }
     router.unary(TrustMethods.createToken) { [self] in try await createToken($0, $1) }
     router.unary(TrustMethods.revokeMember) { [self] in try await revoke($0, $1) }
-    router.unary(TrustMethods.renameMember) { [self] in try await rename($0, $1) }
     router.unary(TrustMethods.releaseNode) { [self] in try await release($0.name, $1) }
     router.streaming(TrustMethods.listMembers) { [self] call in
       let name = try await call.receiveMessage().name
       for member in store.contents.state.members
-      where name.isEmpty || member.name == name || member.formerNames.contains(name) {
+      where name.isEmpty || member.name == name {
         try await call.send(member)
       }
     }
@@ -191,20 +190,6 @@ extension KeyControlService {
         guard case .officer = record.origin, record.identity.node == name else { return false }
         return record.identity.site == caller.site || record.origin == origin
       }.first?.identity
-    }
-  }
-
-  private func rename(_ request: RenameMemberRequest, _ context: CallContext) async throws
-    -> MemberRecord
-  {
-    let contents = store.contents
-    let member = contents.state.members[try contents.place(ofMember: request.name)]
-    let proposal = Proposal(
-      statement: "rename \(member.name) to \(request.newName)", site: member.site,
-      needsSignatures: Proposal.needsSignatures(
-        for: member.roleSet, at: member.site, by: context.identity))
-    return try await decide(proposal, context) { contents, _, _ in
-      try contents.rename(member.name, to: request.newName)
     }
   }
 }

@@ -39,7 +39,7 @@ struct ImageExplanation: Sendable {
     let health = ImageHealth(
       image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
     let moves = try await state.pendingMoves().filter { $0.imageID == id.bytes }
-    var reply = ExplainImageReply(record: image.record, epoch: image.epoch, scheme: image.scheme)
+    var reply = ExplainImageReply(record: image.record, epoch: image.epoch)
     reply.record?.sealedIdentity = []
     for placement in image.placements.sorted(by: { $0.index < $1.index }) {
       var shadow = explain(placement, health)

@@ -11,8 +11,6 @@ public struct MasterConfiguration: Sendable {
   public var slaves: [SlaveAddress]
   /// How many shadows an image gets, and on which slaves.
   public var placement = PlacementPolicy()
-  /// The scheme that splits new images (``ShadowSchemes/names``). Each record names its own scheme.
-  public var shadowScheme = "bai"
   /// How long a reader waits for a shadow before it requests one more from another slave.
   public var hedgeAfter = Duration.milliseconds(100)
   /// Bounds the encrypted images that uploads hold in memory; further uploads wait.

@@ -25,16 +25,7 @@ package struct MasterSettings: Sendable {
     master.members = try Self.members(file, node: common.node, isWitness: isWitness)
     master.consensus = try Self.consensus(file)
     master.placement = try Self.placement(file)
-    let scheme = try file.string("shadow_scheme", default: master.shadowScheme)
-    guard ShadowSchemes.names.contains(scheme) else {
-      throw file.invalid(
-        "shadow_scheme",
-        "'\(scheme)' is unknown; use one of \(ShadowSchemes.names.joined(separator: ", "))")
-    }
-    master.shadowScheme = scheme
     master.repair = try Self.repair(file)
-    master.hedgeAfter = .milliseconds(
-      try file.integer("hedge_after_milliseconds", default: 100, in: 1...60_000))
     master.undoDays = try file.integer("undo_days", default: master.undoDays, in: 0...365)
     try file.finish()
   }
@@ -115,8 +106,7 @@ package struct MasterSettings: Sendable {
     let election = try file.integer("election_milliseconds", default: 200, in: 50...60_000)
     consensus.electionTicks = UInt64(election)
     consensus.electionSpreadTicks = UInt64(election / 2)
-    consensus.heartbeatTicks = UInt64(
-      try file.integer("heartbeat_milliseconds", default: election / 5, in: 5...election / 2))
+    consensus.heartbeatTicks = UInt64(election / 5)
     consensus.readsUseLease = try file.boolean("lease_reads", default: true)
     consensus.maximumWitnessLogBytes =
       UInt64(try file.integer("witness_log_mib", default: 256, in: 1...65_536)) << 20
@@ -132,13 +122,9 @@ package struct MasterSettings: Sendable {
     }
     policy.maximumExpansionPercent = try file.integer(
       "maximum_expansion_percent", default: policy.maximumExpansionPercent, in: 100...25_500)
-    policy.maximumThreshold = try file.integer(
-      "maximum_threshold", default: BaiScheme.maximumThreshold, in: 2...BaiScheme.maximumThreshold)
     policy.spareSlaves = try file.integer("spare_slaves", default: 1, in: 0...250)
     policy.surviveLossOf = try file.choice("survive_loss_of", default: policy.surviveLossOf)
     policy.fixedSharing = try fixedSharing(file)
-    policy.balanceThreshold =
-      Double(try file.integer("rebalance_threshold_percent", default: 10, in: 0...100)) / 100
     return policy
   }
 
@@ -167,11 +153,6 @@ package struct MasterSettings: Sendable {
       try file.integer("repair_after_seconds", default: 600, in: 1...30 * 86400))
     repair.bytesPerSecond =
       try file.integer("repair_mib_per_second", default: 64, in: 0...4096) << 20
-    repair.parallel = try file.integer("repair_parallel", default: repair.parallel, in: 1...64)
-    repair.shareWhenBusy =
-      Double(try file.integer("repair_share_when_busy_percent", default: 25, in: 1...100)) / 100
-    repair.auditInterval = .seconds(
-      try file.integer("audit_every_hours", default: 24, in: 1...24 * 365) * 3600)
     return repair
   }
 

@@ -82,8 +82,7 @@ extension MasterSettings {
     let identity = try await common.enrollment(as: .master, group, logger).loadOrJoin(
       joinFile: common.joinFile)
     let dialer = Dialer(
-      tls: try TLSContext.client(identity.credentials), group: group, logger: logger,
-      limits: common.rpc.limits)
+      tls: try TLSContext.client(identity.credentials), group: group, logger: logger)
     return (dialer, identity.identity)
   }
 }

@@ -57,7 +57,7 @@ extension MasterSettings {
   /// Detects dead connections to other voters quickly. After a network partition heals, an old
   /// connection may stay silent for long.
   private var peerLimits: ConnectionLimits {
-    var limits = common.rpc.limits
+    var limits = ConnectionLimits()
     let election = master.consensus.electionTicks
     limits.keepaliveMilliseconds = max(500, 2 * election)
     limits.keepaliveTimeoutMilliseconds = max(500, 2 * election)

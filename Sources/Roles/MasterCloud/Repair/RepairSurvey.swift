@@ -111,9 +111,7 @@ struct RepairSurvey: Sendable {
     let health = ImageHealth(
       sharing.places, threshold: threshold, slaves: slaves, bad: bad)
     guard !health.faults.isEmpty else { return (health, nil) }
-    let layout = ShadowSchemes.named(sharing.scheme).flatMap {
-      try? StripeLayout(scheme: $0, secretByteCount: sharing.sealedBytes, threshold: threshold)
-    }
+    let layout = try? StripeLayout(secretByteCount: sharing.sealedBytes, threshold: threshold)
     let body = layout?.bodyByteCount ?? 0
     let item = RepairItem(
       id: id, margin: health.margin, hasLosses: health.hasLosses,

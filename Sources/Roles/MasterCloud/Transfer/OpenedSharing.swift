@@ -15,22 +15,16 @@ struct OpenedSharing: Sendable {
   /// r
   var threshold: Int { layout.threshold }
 
-  /// Throws UNIMPLEMENTED (unknown scheme), FAILED_PRECONDITION (no key), UNAVAILABLE (no key yet)
-  /// or DATA_LOSS.
+  /// Throws FAILED_PRECONDITION (no key), UNAVAILABLE (no key yet) or DATA_LOSS.
   init(_ image: StoredImage, keys: KeySource) async throws(RPCError) {
     guard let id = ImageID(image.record.imageID) else {
       preconditionFailure("a stored image id has \(image.record.imageID.count) bytes")
-    }
-    guard let scheme = ShadowSchemes.named(image.scheme) else {
-      throw RPCError(
-        .unknownScheme,
-        "image \(id) was split with '\(image.scheme)', which this master does not support")
     }
     self.id = id
     let opened = try await Self.open(
       image.encryptedThreshold, of: id, epoch: image.epoch, keys: keys)
     do {
-      let layout = try StripeLayout(of: image.record, scheme: scheme, threshold: opened.threshold)
+      let layout = try StripeLayout(of: image.record, threshold: opened.threshold)
       codec = ShadowCodec(layout, imageID: id, epoch: image.epoch, tagKey: opened.tagKey)
     } catch { throw RPCError(.thresholdUnreadable, "image \(id): \(error)") }
   }
@@ -58,9 +52,8 @@ extension StripeLayout {
   /// The part of an image that a master holds at a time.
   static let windowBytes = Int(FetchBatch.imageBytes)
 
-  init(of record: ImageRecord, scheme: any ShadowScheme, threshold: Int) throws(ShadowError) {
+  init(of record: ImageRecord, threshold: Int) throws(ShadowError) {
     try self.init(
-      scheme: scheme,
       parts: record.isPack ? record.partBytes.map(UInt64.init) : [record.sealedBytes],
       erased: record.erasedParts, threshold: threshold)
   }

@@ -20,7 +20,6 @@ struct UploadPipeline: Sendable {
   let logger: Logger
 
   private let entropy = SystemEntropy()
-  private let scheme: any ShadowScheme
 
   /// Attempts of one upload. Each attempt avoids the slaves that failed before.
   private static let attempts = 4
@@ -29,10 +28,6 @@ struct UploadPipeline: Sendable {
     configuration: MasterConfiguration, state: ClusterState, log: any ReplicatedLog,
     slaves: SlaveDirectory, keys: KeySource, active: ActiveSet<PendingUpload>, logger: Logger
   ) {
-    guard let scheme = ShadowSchemes.named(configuration.shadowScheme) else {
-      preconditionFailure("unknown shadow scheme '\(configuration.shadowScheme)'")
-    }
-    self.scheme = scheme
     placement = configuration.placement
     self.state = state
     self.log = log
@@ -93,7 +88,7 @@ struct UploadPipeline: Sendable {
     if begun.existed { return PutImageReply(existed: true) }
     do {
       let tagKey = SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: entropy)
-      let layout = try StripeLayout(of: record, scheme: scheme, threshold: sharing.threshold)
+      let layout = try StripeLayout(of: record, threshold: sharing.threshold)
       let missing = try await write(
         sealed, of: record, ShadowCodec(layout, imageID: id, epoch: epoch, tagKey: tagKey),
         placements, sharing,
@@ -282,7 +277,8 @@ struct UploadPipeline: Sendable {
       threshold: sharing.threshold, tagKey: tagKey, key: key, keyVersion: version, imageID: id,
       epoch: upload.epoch, entropy: entropy)
     var commit = draft
-    (commit.epoch, commit.scheme, commit.placements) = (upload.epoch, scheme.name, placements)
+    commit.epoch = upload.epoch
+    commit.placements = placements
     (commit.encryptedThreshold, commit.thresholdKeyVersion) = (encrypted.bytes, version)
     let outcome = try await log.propose(.commitUpload(commit))
     try outcome.check()

@@ -10,7 +10,6 @@ package struct ImageRow: Sendable {
   package var record: ImageRecord
   package var epoch: UInt32
   package var threshold: [UInt8]
-  package var scheme: String
 
   var thresholdKey: KeyID { KeyID(.threshold, UInt32(bigEndian: threshold, at: 0) ?? 0) }
   package var keys: Set<KeyID> { record.keys.union([thresholdKey]) }
@@ -106,14 +105,14 @@ package struct ImageTable: StateTable {
   }
 
   package func image(_ id: [UInt8]) throws -> StoredImage? {
-    var found: (record: [UInt8], epoch: UInt32, threshold: [UInt8], scheme: String)?
+    var found: (record: [UInt8], epoch: UInt32, threshold: [UInt8])?
     try database.query(
       """
-      SELECT i.record, p.record, i.epoch, i.encrypted_threshold, i.scheme
+      SELECT i.record, p.record, i.epoch, i.encrypted_threshold
       FROM images i JOIN pictures p ON p.image_id = i.image_id WHERE i.image_id = ?
       """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
-      found = (row.blob(0) + row.blob(1), UInt32(row.integer(2)), row.blob(3), row.text(4))
+      found = (row.blob(0) + row.blob(1), UInt32(row.integer(2)), row.blob(3))
     }
     guard let found else { return nil }
     var placements: [ShadowPlacement] = []
@@ -127,7 +126,7 @@ package struct ImageTable: StateTable {
     }
     return StoredImage(
       record: try ImageRecord(decoding: found.record), epoch: found.epoch,
-      encryptedThreshold: found.threshold, scheme: found.scheme, placements: placements)
+      encryptedThreshold: found.threshold, placements: placements)
   }
 
   /// Adds the selected records in the order of their ids.
@@ -217,7 +216,7 @@ package struct ImageTable: StateTable {
     var found: ImageRow?
     try database.query(
       """
-      SELECT i.record, p.record, r.regions, i.epoch, i.encrypted_threshold, i.scheme
+      SELECT i.record, p.record, r.regions, i.epoch, i.encrypted_threshold
       FROM images i JOIN pictures p USING (image_id) LEFT JOIN regions r USING (image_id)
       WHERE i.image_id = ?
       """, [.blob(id)]
@@ -230,7 +229,7 @@ package struct ImageTable: StateTable {
           regions.first { $0.frame == picture.frame }?.sealedRegions ?? []
       }
       found = ImageRow(
-        record: record, epoch: UInt32(row.integer(3)), threshold: row.blob(4), scheme: row.text(5))
+        record: record, epoch: UInt32(row.integer(3)), threshold: row.blob(4))
     }
     let remainder = try remainder(of: id)
     found?.record.sealedRemainder = remainder
@@ -247,10 +246,10 @@ package struct ImageTable: StateTable {
     let (record, parts) = (row.record, RecordParts(row.record))
     let id = DatabaseValue.blob(record.imageID)
     try database.query(
-      "INSERT INTO images VALUES (?, ?, ?, ?, ?, ?, ?)",
+      "INSERT INTO images VALUES (?, ?, ?, ?, ?, ?)",
       [
         id, .text(record.owner), .integer(Int64(row.epoch)), .blob(parts.record.encoded()),
-        .blob(row.threshold), .text(row.scheme), .integer(Int64(record.sealedBytes)),
+        .blob(row.threshold), .integer(Int64(record.sealedBytes)),
       ])
     try database.query(
       "INSERT INTO pictures VALUES (?, ?, ?)",

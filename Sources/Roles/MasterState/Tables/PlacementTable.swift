@@ -96,13 +96,13 @@ struct PlacementTable: StateTable {
     var found: ImageSharing?
     try database.query(
       """
-      SELECT epoch, owner, encrypted_threshold, scheme, sealed_bytes
+      SELECT epoch, owner, encrypted_threshold, sealed_bytes
       FROM images WHERE image_id = ?
       """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
       found = ImageSharing(
         imageID: id, epoch: UInt32(row.integer(0)), owner: row.text(1),
-        encryptedThreshold: row.blob(2), scheme: row.text(3), sealedBytes: UInt64(row.integer(4)),
+        encryptedThreshold: row.blob(2), sealedBytes: UInt64(row.integer(3)),
         places: [])
     }
     guard var sharing = found else { return nil }

@@ -80,8 +80,7 @@ struct UploadTable: StateTable {
     }
     (record.storedAtMilliseconds, record.removedAtMilliseconds) = (time, 0)
     var row = ImageRow(
-      record: record, epoch: commit.epoch, threshold: commit.encryptedThreshold,
-      scheme: commit.scheme)
+      record: record, epoch: commit.epoch, threshold: commit.encryptedThreshold)
     var ending = try conflict(id, owner: record.owner, lostEpoch: commit.lostEpoch)
     if ending == nil { ending = try records.refusal(of: record, under: row.keys) }
     if ending == nil {

@@ -1,4 +1,4 @@
-"""Compares both shadow schemes with zfec, ISA-L and the paper's algorithms in numpy, on one core.
+"""Compares our shadows with zfec, ISA-L and the paper's algorithms in numpy, on one core.
 
 The last line of standard output is a JSON object; cluster/lab/bench/shadows/README.md describes its
 keys. Exits with 1 if a program could not be measured. Its figures are null then."""
@@ -19,17 +19,14 @@ HERE = pathlib.Path(__file__).resolve().parent
 SHARINGS = [(3, 5), (6, 10)]
 SIZES = [512 << 10, 64 << 20]
 CELLS = list(itertools.product(SHARINGS, SIZES))
-SCHEMES = ["bai", "krawczyk"]
 PEERS = ["zfec", "isal", "numpy"]
 GOALS = {
     "bai_split_mbps": 250,
     "bai_join_mbps": 300,
-    "krawczyk_split_mbps": 600,
-    "krawczyk_split_without_tags_mbps": 1500,
 }
 
 
-def ours(program, scheme, cell, seconds):
+def ours(program, cell, seconds):
     (threshold, shadows), byte_count = cell
     line = subprocess.run(
         [
@@ -37,8 +34,6 @@ def ours(program, scheme, cell, seconds):
             "bench",
             "shadows",
             "--json",
-            "--scheme",
-            scheme,
             "-r",
             str(threshold),
             "-s",
@@ -110,9 +105,8 @@ def measure(options, failures):
             f"{cell[0]}, {cell[1] >> 10} KiB",
             file=sys.stderr,
         )
-        for scheme in SCHEMES:
-            figures = ours(options.program, scheme, cell, options.seconds)
-            rounds.setdefault((cell, scheme), []).append(figures)
+        figures = ours(options.program, cell, options.seconds)
+        rounds.setdefault((cell, "bai"), []).append(figures)
         for peer in PEERS:
             figures = theirs(peer, cell, options.seconds, failures)
             rounds.setdefault((cell, peer), []).append(figures)
@@ -131,7 +125,7 @@ def table(rounds):
         f"{'join':>8} {'repair':>8}   medians, MB/s of secret"
     )
     rows = []
-    for cell, name in itertools.product(CELLS, SCHEMES + PEERS):
+    for cell, name in itertools.product(CELLS, ["bai", *PEERS]):
         (threshold, shadows), size = cell
         row = {what: rounded(median(figures_of(rounds, cell, name, what))) for what in columns}
         keys = {"name": name, "threshold": threshold, "shadows": shadows, "bytes": size}
@@ -152,13 +146,12 @@ def summary(rounds):
         return median([a / b for a, b in pairs if a and b])
 
     line = {}
-    kinds = [(scheme, what) for scheme in SCHEMES for what in ("split", "join", "repair")]
-    for scheme, what in [*kinds, ("krawczyk", "split_without_tags")]:
-        medians = [median(figures_of(rounds, cell, scheme, what)) for cell in CELLS]
-        line[f"{scheme}_{what}_mbps"] = rounded(min(medians))
-    for left, right in (("krawczyk", "zfec"), ("bai", "numpy")):
-        ratios = [ratio(cell, left, right) for cell in CELLS]
-        line[f"vs_{right}_split"] = None if None in ratios else rounded(min(ratios))
+    for what in ("split", "join", "repair"):
+        medians = [median(figures_of(rounds, cell, "bai", what)) for cell in CELLS]
+        line[f"bai_{what}_mbps"] = rounded(min(medians))
+    for peer in ("zfec", "numpy"):
+        ratios = [ratio(cell, "bai", peer) for cell in CELLS]
+        line[f"vs_{peer}_split"] = None if None in ratios else rounded(min(ratios))
     line["goals"] = {key: {"goal": goal, "met": line[key] >= goal} for key, goal in GOALS.items()}
     return line
 

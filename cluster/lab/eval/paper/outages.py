@@ -17,13 +17,17 @@ READERS = 8
 DEADLINE_SECONDS = 30
 
 
+def list_slaves(cluster):
+    return [line for line in cluster.command("node", "list") if line["type"] == "slave"]
+
+
 class Store:
     """SFMedIR as a store of pictures. `peers.tahoe.Grid` is the other one."""
 
     name = "SFMedIR"
 
     def __init__(self, cluster):
-        self.servers = [line["node"] for line in cluster.command("node", "list")]
+        self.servers = [line["node"] for line in list_slaves(cluster)]
         # The bytes of each stored picture, by the key that reads it.
         self.originals = {}
         self.connect, self.pid = lambda: connect(cluster), cluster.pid
@@ -46,7 +50,7 @@ class Store:
         return content
 
     def leader(self):
-        return self._cluster.command("node", "masters")[-1]["leader"]
+        return self._cluster.command("node", "list")[-1]["leader"]
 
     def revive(self, killed):
         """Starts killed nodes again, and waits until all nodes are in use."""
@@ -56,7 +60,7 @@ class Store:
 
     def add_servers(self, count):
         """Adds empty servers."""
-        known = len(self._cluster.command("node", "list"))
+        known = len(list_slaves(self._cluster))
         self._cluster.dev("up", "--slaves", known + count)
         self.revive([])
         self.servers += [f"scs-{known + 1 + index}" for index in range(count)]
@@ -68,7 +72,7 @@ class Store:
             self._cluster.command("node", "replace", node)
 
         def is_done():
-            slaves = self._cluster.command("node", "list")
+            slaves = list_slaves(self._cluster)
             return not any(line["placed_shadows"] for line in slaves if line["node"] in lost)
 
         wait_for("the repair", is_done)

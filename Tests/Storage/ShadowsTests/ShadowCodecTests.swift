@@ -3,21 +3,17 @@ import Shadows
 import TestScheduling
 import Testing
 
-/// What holds for all schemes.
-@Suite(.computes) struct ShadowSchemeTests {
+@Suite(.computes) struct ShadowCodecTests {
   private static let stripe = StripeLayout.stripeBytes
+  private let scheme = BaiScheme()
 
-  private func codec(_ name: String, _ byteCount: Int, _ threshold: Int) throws -> ShadowCodec {
-    try #require(ShadowSchemes.named(name)).codec(byteCount, threshold)
-  }
-
-  @Test(arguments: ShadowSchemes.names, 2...8)
-  func anyRShadowsRestoreTheSecretAndEachOtherShadow(name: String, threshold: Int) throws {
+  @Test(arguments: 2...8)
+  func anyRShadowsRestoreTheSecretAndEachOtherShadow(threshold: Int) throws {
     let entropy = SeededEntropy(seed: UInt64(threshold))
     for count in [
       0, 1, 513, 32_768, 32_769, Self.stripe, Self.stripe + 1, 2 * Self.stripe + 40_001,
     ] {
-      let (secret, codec) = (SystemEntropy().bytes(count), try codec(name, count, threshold))
+      let (secret, codec) = (SystemEntropy().bytes(count), try scheme.codec(count, threshold))
       let shadows = codec.split(secret, threshold + 3)
       #expect(shadows.allSatisfy { $0.body.count == codec.layout.bodyByteCount })
       let chosen = entropy.subset(of: Array(shadows.indices), count: threshold).map { shadows[$0] }
@@ -28,9 +24,9 @@ import Testing
     }
   }
 
-  @Test(arguments: ShadowSchemes.names) func eachRangeOfStripesCanBeReadAlone(name: String) throws {
+  @Test func eachRangeOfStripesCanBeReadAlone() throws {
     let secret = SystemEntropy().bytes(3 * Self.stripe + 7)
-    let codec = try codec(name, secret.count, 3)
+    let codec = try scheme.codec(secret.count, 3)
     let whole = codec.split(secret, 5)
     for stripes in [0..<1, 1..<3, 2..<4, 3..<4] {
       let parts = whole.suffix(3).compactMap {
@@ -41,15 +37,15 @@ import Testing
     }
   }
 
-  @Test(arguments: ShadowSchemes.names) func sharingsOfOneSecretDiffer(name: String) throws {
-    let (secret, codec) = ([UInt8](repeating: 0, count: 40_000), try codec(name, 40_000, 2))
+  @Test func sharingsOfOneSecretDiffer() throws {
+    let (secret, codec) = ([UInt8](repeating: 0, count: 40_000), try scheme.codec(40_000, 2))
     for (one, other) in zip(codec.split(secret, 3), codec.split(secret, 3)) {
       #expect(zip(one.body, other.body).count { $0 == $1 } < one.body.count / 50)
     }
   }
 
-  @Test(arguments: ShadowSchemes.names) func everyAlteredByteIsDetected(name: String) throws {
-    let codec = try codec(name, 100, 3)
+  @Test func everyAlteredByteIsDetected() throws {
+    let codec = try scheme.codec(100, 3)
     let body = codec.split(SystemEntropy().bytes(100), 5)[1].body
     #expect(codec.verify(body, index: 2, stripes: 0..<1) != nil)
     for position in body.indices {
@@ -59,8 +55,8 @@ import Testing
     }
   }
 
-  @Test(arguments: ShadowSchemes.names) func aShareIsValidInItsOwnPlaceOnly(name: String) throws {
-    let (scheme, count) = (try #require(ShadowSchemes.named(name)), 2 * Self.stripe)
+  @Test func aShareIsValidInItsOwnPlaceOnly() throws {
+    let count = 2 * Self.stripe
     let codec = try scheme.codec(count, 2)
     let body = codec.split(SystemEntropy().bytes(count), 3)[0].body
     let (first, second) = (Array(body[..<(body.count / 2)]), Array(body[(body.count / 2)...]))
@@ -77,8 +73,8 @@ import Testing
     }
   }
 
-  @Test(arguments: ShadowSchemes.names) func oneIndexCountsOnce(name: String) throws {
-    let codec = try codec(name, 9, 3)
+  @Test func oneIndexCountsOnce() throws {
+    let codec = try scheme.codec(9, 3)
     let shadows = codec.split(Array(1...9), 4)
     #expect(throws: ShadowError.notEnoughShadows(have: 2, need: 3)) {
       try codec.join([shadows[0], shadows[0], shadows[1]])
@@ -98,7 +94,7 @@ import Testing
   @Test func impossibleLayoutsAreRefused() {
     for (count, threshold) in [(1, 1), (1, 9), (UInt64.max, 2), (1 << 41 + 1, 2)] {
       #expect(throws: ShadowError.self) {
-        try StripeLayout(scheme: BaiScheme(), secretByteCount: count, threshold: threshold)
+        try StripeLayout(secretByteCount: count, threshold: threshold)
       }
     }
   }
