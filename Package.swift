@@ -174,11 +174,10 @@ package.targets += layer(
 // What all daemons share: identities, keys, audit, configuration, sealed records.
 package.targets += layer(
   "Cluster",
-  .target(name: "CSyslog", linkerSettings: ["ssl", "crypto"].map(library)),
   .target(name: "Enrollment", dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging]),
   .target(name: "Keys", dependencies: ["Base", "Enrollment", "Messages", "Processes", "RPC",
     "Secrets", logging]),
-  .target(name: "Audit", dependencies: ["Base", "CSyslog", "Messages", "Monitoring", "RPC",
+  .target(name: "Audit", dependencies: ["Base", "Messages", "Monitoring", "RPC",
     logging], swiftSettings: onLoops),
   .target(name: "DaemonSupport", dependencies: ["Audit", "Base", "CSystem", "Enrollment", "HTTP",
     "Keys", "Messages", "Monitoring", "RPC", logging, toml]),

@@ -11,6 +11,11 @@ image:
 # Default: the cluster's. Volumes must be block devices that can move between machines.
 storageClass: ""
 
+# For the audit export (docs/formats/audit.md): the folder of rsyslog's socket on each machine, with
+# the group 10001. Daemons see it at the same path; set syslog_socket in their `tables`. The
+# namespace must allow hostPath volumes.
+syslogFolder: ""
+
 # Pod voter-1 runs the first one, and so on. A voter that has lost its volume needs a new name.
 voters: [mcs-1, mcs-2, witness-1]
 
@@ -77,7 +82,5 @@ networkPolicy:
   enabled: true
   # The namespace of Prometheus.
   monitoring: monitoring
-  # All roles may export their audit journals to this port.
-  syslogPort: 6514
   # The networks that may call the page and the gateway.
   hospital: [0.0.0.0/0]

@@ -102,6 +102,7 @@ install_files() {
   local role file documents=debian/sfmedir/usr/share/doc/sfmedir
   install_program sfmedir 1
   install -D -m 644 "$repository/cluster/config/cli.toml" "$documents/examples/cli.toml"
+  install -D -m 644 "$repository/cluster/config/rsyslog.conf" "$documents/examples/rsyslog.conf"
   install -D -m 644 "$repository/docs/command-line.md" "$documents/command-line.md"
   install -D -m 644 "$repository/docs/officers.md" "$documents/officers.md"
   cp -r "$repository/cluster/runbooks" "$documents/runbooks"

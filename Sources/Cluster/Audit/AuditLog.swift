@@ -27,7 +27,7 @@ public final class AuditLog: AuditTrail {
     let journal = AuditJournal(folder, node: node.uri, clock: clock)
     self.journal = journal
     budgets = Locked(CallerBudgets(callsPerSecond: settings.callsPerSecond))
-    export = settings.syslog.map { SyslogExport(journal, to: $0, logger: logger) }
+    export = settings.syslogSocket.map { SyslogExport(journal, to: $0, logger: logger) }
     // Events before the start need their deadline too.
     let backoff = Backoff(first: .seconds(1), longest: .seconds(1))
     workers.start(Worker("audit journal", every: .seconds(1), backoff: backoff, severity: .error)) {
@@ -64,7 +64,7 @@ public final class AuditLog: AuditTrail {
     await summarizeRefusals()
     if settings.isEnabled { await journal.append(AuditEntry(.stopped), .flushed) }
     journal.close()
-    // A receiver that drops packets must not delay the stop.
+    // A syslog daemon that hangs must not delay the stop.
     Task { [exporting] in await exporting.stop() }
     await workers.stop()
   }

@@ -1,5 +1,3 @@
-import RPC
-
 /// The key `audit_required` and the table `[audit]` of a daemon's configuration.
 public struct AuditSettings: Sendable, Equatable {
   /// Whether calls are recorded. Events are always recorded.
@@ -10,7 +8,8 @@ public struct AuditSettings: Sendable, Equatable {
   public var retentionDays = 2192
   /// The lasting rate of one person's calls. A daemon may make ten times as many.
   public var callsPerSecond = 100
-  public var syslog: SyslogReceiver?
+  /// The stream socket of this machine's syslog daemon; nil: no export.
+  public var syslogSocket: String?
 
   public init() {}
 }

@@ -1,23 +1,25 @@
 import Base
 import Dispatch
 import Logging
+import RPC
 
-/// Sends each flushed entry of a journal to a syslog receiver at least once.
+/// Sends each flushed entry of a journal to this machine's syslog daemon at least once.
 final class SyslogExport: Sendable {
   private static let windowBytes = 2 << 20
-  private static let batchBytes = 4 << 20
+  private static let batchBytes = 1 << 20
+  private static let timeoutSeconds = 30
 
   private let journal: AuditJournal
-  private let receiver: SyslogReceiver
+  private let socketPath: String
   private let logger: Logger
   private let queue = DispatchQueue(label: "audit-export")
   private let failing = Locked(false)
   /// Nil until the file of the cursor has been read.
   private let position = Locked<JournalPosition?>(nil)
 
-  init(_ journal: AuditJournal, to receiver: SyslogReceiver, logger: Logger) {
+  init(_ journal: AuditJournal, to socketPath: String, logger: Logger) {
     self.journal = journal
-    self.receiver = receiver
+    self.socketPath = socketPath
     self.logger = logger
   }
 
@@ -52,7 +54,7 @@ final class SyslogExport: Sendable {
       if let entry = record.entry { batch += DicomMessage(entry, hash: record.head.hash).frames }
       used = record.range.upperBound
     }
-    if !batch.isEmpty { try receiver.send(batch) }
+    if !batch.isEmpty { try deliver(batch) }
     if used > 0 {
       next.offset += UInt64(used)
     } else if window.bytes.count == Self.windowBytes {
@@ -67,6 +69,16 @@ final class SyslogExport: Sendable {
     bytes.append(bigEndian: next.offset)
     bytes.append(bigEndian: Checksum.crc32c(bytes))
     try PrivateFile.write(bytes, to: cursorPath)
+  }
+
+  /// Syslog has no acknowledgements, but rsyslog closes a stream only after it has queued all its
+  /// messages. A crash closes it too, so an empty second stream shows that rsyslog still runs.
+  private func deliver(_ batch: [UInt8]) throws {
+    for bytes in [batch, []] {
+      let socket = try LocalSocket(.stream, at: socketPath, timeoutSeconds: Self.timeoutSeconds)
+      try socket.send(bytes)
+      try socket.finish()
+    }
   }
 
   /// The start of the journal if the file is missing or invalid.

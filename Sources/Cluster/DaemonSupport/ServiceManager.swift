@@ -1,4 +1,5 @@
 import Glibc
+import RPC
 
 /// Sends the daemon's state to systemd, as sd_notify(3) does. Does nothing without systemd.
 public struct ServiceManager: Sendable {
@@ -29,29 +30,10 @@ public struct ServiceManager: Sendable {
   @discardableResult
   public func notify(_ state: String) -> Bool {
     guard let socketPath else { return false }
-    let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-    guard descriptor >= 0 else { return false }
-    defer { close(descriptor) }
-    // Sending blocks while the receiver's queue is full.
-    var limit = timeval(tv_sec: 2, tv_usec: 0)
-    setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
-    var address = sockaddr_un()
-    address.sun_family = sa_family_t(AF_UNIX)
-    var path = Array(socketPath.utf8)
-    let capacity = MemoryLayout.size(ofValue: address.sun_path)
-    guard path.count < capacity else { return false }
-    // "@" stands for the zero byte of Linux's abstract names, which have no terminator.
-    let isAbstract = path[0] == UInt8(ascii: "@")
-    if isAbstract { path[0] = 0 }
-    withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path) }
-    let length = socklen_t(
-      MemoryLayout.offset(of: \sockaddr_un.sun_path)! + path.count + (isAbstract ? 0 : 1))
-    let message = Array(state.utf8)
-    let sent = withUnsafePointer(to: &address) { pointer in
-      pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-        sendto(descriptor, message, message.count, Int32(MSG_NOSIGNAL), $0, length)
-      }
-    }
-    return sent == message.count
+    do {
+      // Sending blocks while the receiver's queue is full.
+      try LocalSocket(.datagram, at: socketPath, timeoutSeconds: 2).send(Array(state.utf8))
+      return true
+    } catch { return false }
   }
 }

@@ -1,5 +1,5 @@
 import Base
-import Glibc
+import Foundation
 import Messages
 import RPC
 import TestScheduling
@@ -13,43 +13,73 @@ import Testing
 
   init() throws { directory = try TemporaryDirectory() }
 
-  /// Starts an rsyslog that requires a client certificate.
-  private func startReceiver() async throws -> SyslogReceiver {
-    let (certificate, key) = (directory.path("certificate"), directory.path("key"))
-    try await runOpenSSL([
-      "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
-      "/CN=audit.test", "-addext", "subjectAltName=DNS:audit.test", "-keyout", key, "-out",
-      certificate,
-    ])
-    let configuration = try directory.write(
-      "rsyslog.conf",
-      text: """
-        global(defaultNetstreamDriverCAFile="\(certificate)"
-          defaultNetstreamDriverCertFile="\(certificate)" defaultNetstreamDriverKeyFile="\(key)")
-        module(load="imtcp" streamDriver.name="ossl" streamDriver.mode="1"
-          streamDriver.authMode="x509/certvalid")
-        input(type="imtcp" address="127.0.0.1" port="0"
-          listenPortFileName="\(directory.path("port"))")
-        template(name="xml" type="string" string="%msg%\\n")
-        if $msgid == "DICOM+RFC3881" then
-          action(type="omfile" file="\(directory.path("messages"))" template="xml")
-        """)
+  /// Starts an rsyslog. Returns a function that kills it.
+  @discardableResult
+  private func startRsyslog(_ name: String, _ configuration: String) async throws
+    -> @Sendable () async -> Void
+  {
     try #require(PrivateFile.exists("/usr/sbin/rsyslogd"), "run cluster/install-dependencies.sh")
+    let file = try directory.write(
+      "\(name).conf",
+      text: """
+        global(processInternalMessages="on")
+        \(configuration)
+        action(type="omfile" file="\(directory.path("\(name).log"))")
+        """)
     let daemon = Task {
-      try await runProgram(
-        "/usr/sbin/rsyslogd", ["-n", "-f", configuration, "-i", directory.path("pid")])
+      try await runProgram("/usr/sbin/rsyslogd", ["-n", "-f", file, "-i", directory.path(name)])
     }
-    _ = Teardown {
-      guard let process = number(in: "pid") else { return }
+    let stop: @Sendable () async -> Void = {
+      guard let process = number(in: name) else { return }
+      unlink(directory.path(name))
       kill(process, SIGKILL)
       _ = await daemon.result
     }
-    await eventually { number(in: "port") != nil && number(in: "pid") != nil }
-    var receiver = SyslogReceiver(
-      address: Address(host: "127.0.0.1", port: UInt16(try #require(number(in: "port")))),
-      serverName: "audit.test", authorityFile: certificate)
-    (receiver.certificateFile, receiver.keyFile) = (certificate, key)
-    return receiver
+    _ = Teardown { await stop() }
+    await eventually { number(in: name) != nil && hasLogged("] start", by: name) }
+    return stop
+  }
+
+  /// Starts a log server that requires a client certificate. Returns its port.
+  private func startLogServer() async throws -> Int32 {
+    let certificate = directory.path("syslog-certificate.pem")
+    let key = directory.path("syslog-key.pem")
+    try await runOpenSSL([
+      "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
+      "/CN=audit.example", "-addext", "subjectAltName=DNS:audit.example", "-keyout", key, "-out",
+      certificate,
+    ])
+    try directory.write("syslog-authority.pem", directory.read("syslog-certificate.pem"))
+    try await startRsyslog(
+      "server",
+      """
+      global(defaultNetstreamDriverCAFile="\(certificate)"
+        defaultNetstreamDriverCertFile="\(certificate)" defaultNetstreamDriverKeyFile="\(key)")
+      module(load="imtcp" streamDriver.name="ossl" streamDriver.mode="1"
+        streamDriver.authMode="x509/certvalid")
+      input(type="imtcp" address="127.0.0.1" port="0"
+        listenPortFileName="\(directory.path("port"))")
+      template(name="xml" type="string" string="%msg%\\n")
+      if $msgid == "DICOM+RFC3881" then
+        action(type="omfile" file="\(directory.path("messages"))" template="xml")
+      """)
+    await eventually { number(in: "port") != nil }
+    return try #require(number(in: "port"))
+  }
+
+  /// The example for operators, with the paths and the log server of this test.
+  private func forwarding(to port: Int32) throws -> String {
+    let example =
+      URL(filePath: #filePath).deletingLastPathComponent().path
+      + "/../../../cluster/config/rsyslog.conf"
+    return try String(contentsOfFile: example, encoding: .utf8)
+      .replacing("/var/spool/sfmedir-audit", with: directory.path)
+      .replacing("/etc/sfmedir", with: directory.path)
+      .replacing(#""audit.example" port="6514""#, with: #""127.0.0.1" port="\#(port)""#)
+  }
+
+  private func hasLogged(_ text: String, by name: String) -> Bool {
+    (try? directory.text("\(name).log"))?.contains(text) == true
   }
 
   private func number(in name: String) -> Int32? {
@@ -57,8 +87,7 @@ import Testing
   }
 
   @Test func rsyslogReceivesEveryEntryAfterAnOutage() async throws {
-    signal(SIGPIPE, SIG_IGN)
-    let receiver = try await startReceiver()
+    let port = try await startLogServer()
     let log = CapturedLog()
     let journal = AuditJournal(
       AuditFolder(directory.path("audit")), node: identity(.imageUser, "mu-1").uri,
@@ -70,30 +99,39 @@ import Testing
       await journal.append(entry, .flushed)
     }
     // Each export is new, as after a restart.
-    func export(to receiver: SyslogReceiver) async -> Bool {
-      let export = SyslogExport(journal, to: receiver, logger: log.logger)
+    func export() async -> Bool {
+      let export = SyslogExport(journal, to: directory.path("socket"), logger: log.logger)
       await export.catchUp()
       return !export.isFailing
     }
     await append(ImageUserMethods.queryImages.name, images: 11)
     await append(ImageUserMethods.getImage.name)
-    var (away, impostor) = (receiver, receiver)
-    away.address = Address(host: "127.0.0.1", port: 1)
-    impostor.serverName = "other.test"
-    for wrong in [away, impostor] { #expect(await !export(to: wrong)) }
-    #expect(log.contains("hostname mismatch"))
-    try #require(await export(to: receiver), "\(log.text)")
+    #expect(await !export(), "no rsyslog runs yet")
+
+    let killOffline = try await startRsyslog("offline", forwarding(to: 1))
+    try #require(await export(), "\(log.text)")
+    await killOffline()
     await append(ImageOwnerMethods.removeImage.name)
+    #expect(await !export(), "rsyslog was killed")
+
+    let killMisled = try await startRsyslog(
+      "misled", forwarding(to: port).replacing("audit.example", with: "other.example"))
+    try #require(await export(), "\(log.text)")
+    await eventually { hasLogged("not permitted to talk", by: "misled") }
+    await killMisled()
+    #expect(!PrivateFile.exists(directory.path("messages")))
+
+    try await startRsyslog("online", forwarding(to: port))
     await append("<\"&é\n")
-    try #require(await export(to: receiver), "\(log.text)")
+    try #require(await export(), "\(log.text)")
     await eventually { ((try? directory.read("messages")) ?? []).count { $0 == 10 } >= 5 }
     let script = """
       import sys, xml.etree.ElementTree as xml
-      for line in open(sys.argv[1]):
-        print(xml.fromstring(line).find("EventIdentification/EventID").get("csd-code"), end=" ")
+      events = map(xml.fromstring, open(sys.argv[1]))
+      print(*sorted(e.find("EventIdentification/EventID").get("csd-code") for e in events), end="")
       """
     let parsed = try await runProgram(
       "/usr/bin/python3", ["-c", script, directory.path("messages")])
-    #expect(String(decoding: parsed.output, as: UTF8.self) == "110112 110112 110104 110103 110113 ")
+    #expect(String(decoding: parsed.output, as: UTF8.self) == "110103 110104 110112 110112 110113")
   }
 }

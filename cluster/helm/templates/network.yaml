@@ -42,7 +42,7 @@ spec:
     - to: [{podSelector: {matchLabels: {app: sfmedir}}}]
     - ports:
         - {port: 53, protocol: UDP}
-        {{- range concat (list 53 $policy.syslogPort) ($own.ports | default list) }}
+        {{- range concat (list 53) ($own.ports | default list) }}
         - {port: {{ . }}}
         {{- end }}
   {{- if $facts.port }}

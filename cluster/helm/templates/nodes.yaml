@@ -66,6 +66,9 @@ spec:
           labelSelector: {matchLabels: {app: sfmedir, role: {{ $role }}}}
       volumes:
         - {name: configuration, configMap: {name: {{ $role }}}}
+        {{- if and $.Values.syslogFolder (not $isPerson) }}
+        - {name: syslog, hostPath: {path: {{ $.Values.syslogFolder }}, type: Directory}}
+        {{- end }}
         {{- with $own.secret }}
         - {name: own, secret: {secretName: {{ . }}}}
         {{- end }}
@@ -124,6 +127,9 @@ spec:
             {{- end }}
             {{- if $own.bucketSecret }}
             - {name: buckets, mountPath: /run/credentials/bucket, subPathExpr: $(POD)}
+            {{- end }}
+            {{- if and $.Values.syslogFolder (not $isPerson) }}
+            - {name: syslog, mountPath: {{ $.Values.syslogFolder }}, readOnly: true}
             {{- end }}
             {{- if $own.secret }}
             - {name: own, mountPath: /run/credentials/own}

@@ -1,0 +1,71 @@
+import Base
+import Glibc
+
+/// A blocking connection to a Unix socket of a system service.
+public struct LocalSocket: ~Copyable {
+  public enum Kind: Sendable { case stream, datagram }
+
+  private let descriptor: Int32
+  private let path: String
+
+  /// - Parameters:
+  ///   - path: a file, or "@" and one of Linux's abstract names.
+  ///   - timeoutSeconds: the limit for each wait for the service.
+  public init(_ kind: Kind, at path: String, timeoutSeconds: Int) throws(DiskError) {
+    var address = sockaddr_un()
+    address.sun_family = sa_family_t(AF_UNIX)
+    let name =
+      path.utf8.first == UInt8(ascii: "@")
+      ? [0] + Array(path.utf8.dropFirst()) : Array(path.utf8) + [0]
+    guard name.count <= MemoryLayout.size(ofValue: address.sun_path) else {
+      throw DiskError(.open, path, code: ENAMETOOLONG)
+    }
+    withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: name) }
+    let type = kind == .stream ? SOCK_STREAM : SOCK_DGRAM
+    let descriptor = socket(AF_UNIX, Int32(type.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    guard descriptor >= 0 else { throw DiskError(.open, path) }
+    var limit = timeval(tv_sec: timeoutSeconds, tv_usec: 0)
+    for option in [SO_SNDTIMEO, SO_RCVTIMEO] {
+      setsockopt(descriptor, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
+    }
+    let length = socklen_t(MemoryLayout<sa_family_t>.size + name.count)
+    let result = withUnsafePointer(to: &address) { pointer in
+      pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { connect(descriptor, $0, length) }
+    }
+    guard result == 0 else {
+      let error = Self.lastError(.open, path)
+      close(descriptor)
+      throw error
+    }
+    self.descriptor = descriptor
+    self.path = path
+  }
+
+  deinit { close(descriptor) }
+
+  public func send(_ bytes: [UInt8]) throws(DiskError) {
+    var rest = bytes[...]
+    while !rest.isEmpty {
+      let count = rest.withUnsafeBytes {
+        Glibc.send(descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
+      }
+      guard count >= 0 || errno == EINTR else { throw Self.lastError(.write, path) }
+      rest = rest.dropFirst(max(0, count))
+    }
+  }
+
+  /// Ends a stream, and waits until the service closes it too. Throws if the service has left
+  /// bytes unread, or if it answers.
+  public func finish() throws(DiskError) {
+    shutdown(descriptor, Int32(SHUT_WR))
+    var byte: UInt8 = 0
+    var count: Int
+    repeat { count = recv(descriptor, &byte, 1, 0) } while count < 0 && errno == EINTR
+    if count < 0 { throw Self.lastError(.write, path) }
+    if count > 0 { throw DiskError(.write, path, code: EPROTO) }
+  }
+
+  private static func lastError(_ operation: DiskError.Operation, _ path: String) -> DiskError {
+    DiskError(operation, path, code: errno == EAGAIN ? ETIMEDOUT : errno)
+  }
+}
