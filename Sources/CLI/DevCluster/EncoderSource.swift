@@ -20,6 +20,15 @@ package enum EncoderSource {
   )
   /// The hub's file has layers that are dropped, and may have a classifier.
   private static let maximumWeightBytes = 2 * EncoderModel.maximumBytes
+  private static let maximumSettingBytes = 4 << 20
+
+  /// The files of a model, as the hub has them.
+  private struct ModelFiles {
+    var settings: [[UInt8]] = []
+    var weights: [UInt8] = []
+    /// The SHA-256 that the hub states for the weights.
+    var statedDigest: String?
+  }
 
   private static func variable(_ name: String) -> String? {
     getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
@@ -75,16 +84,14 @@ package enum EncoderSource {
       let model: EncoderModel
       if Files.isDirectory(source) {
         model = try convert(
-          source, named: Files.lastComponent(of: Files.absolute(source)), digest: digest)
+          read(source), named: Files.lastComponent(of: Files.absolute(source)), digest: digest)
       } else {
-        let folder = try Files.makeTemporaryDirectory(prefix: "sfmedir-fetch")
-        defer { try? Files.removeTree(folder) }
-        let stated = try await download(source, into: folder, output)
-        let expected = digest ?? (source == standardName ? standardWeights : stated)
+        let files = try await download(source, output)
+        let expected = digest ?? (source == standardName ? standardWeights : files.statedDigest)
         if expected == nil {
           output.remark("warning: the hub states no SHA-256; name one with --sha256 to check it")
         }
-        model = try convert(folder, named: source, digest: expected)
+        model = try convert(files, named: source, digest: expected)
       }
       let file = try FileWriter(path, mode: 0o644)
       try file.write(model.file)
@@ -97,25 +104,32 @@ package enum EncoderSource {
     }
   }
 
-  private static func convert(_ folder: String, named name: String, digest: String?) throws
+  private static func read(_ folder: String) throws -> ModelFiles {
+    let present = settings.filter { $0 == settings[0] || Files.exists("\(folder)/\($0)") }
+    return ModelFiles(
+      settings: try present.map {
+        try RegularFile.contents(of: "\(folder)/\($0)", maximumBytes: maximumSettingBytes)
+      },
+      weights: try RegularFile.contents(
+        of: "\(folder)/\(weights)", maximumBytes: maximumWeightBytes))
+  }
+
+  private static func convert(_ files: ModelFiles, named name: String, digest: String?) throws
     -> EncoderModel
   {
-    let bytes = try RegularFile.contents(
-      of: "\(folder)/\(weights)", maximumBytes: maximumWeightBytes)
-    let actual = sha256(bytes).hex
+    let actual = sha256(files.weights).hex
     guard actual == digest?.lowercased() ?? actual else {
       throw CommandFailure(
         .badInput,
         printable("the weights of \(name) have the SHA-256 \(actual), not \(digest ?? "")"),
         advice: "check --sha256 and HF_ENDPOINT; otherwise the file is damaged or was replaced")
     }
-    let texts = try settings.filter { $0 == settings[0] || Files.exists("\(folder)/\($0)") }.map {
-      try RegularFile.contents(of: "\(folder)/\($0)", maximumBytes: 4 << 20)
-    }
     guard actual == standardWeights else {
-      return try EncoderModel(name: name, settings: texts, weights: bytes).calibrated()
+      return try EncoderModel(name: name, settings: files.settings, weights: files.weights)
+        .calibrated()
     }
-    let model = try EncoderModel(name: standardName, settings: texts, weights: bytes)
+    let model = try EncoderModel(
+      name: standardName, settings: files.settings, weights: files.weights)
     guard model.version == standardVersion else {
       throw CommandFailure(
         .badInput, "the configuration of \(standardName) differs from the published one")
@@ -123,10 +137,7 @@ package enum EncoderSource {
     return model
   }
 
-  /// Returns the digest that the hub states for the weights.
-  private static func download(_ name: String, into folder: String, _ output: Output) async throws
-    -> String?
-  {
+  private static func download(_ name: String, _ output: Output) async throws -> ModelFiles {
     guard
       name.wholeMatch(
         of: /[A-Za-z0-9][\w.\-]{0,48}\/[A-Za-z0-9][\w.\-]{0,48}/.asciiOnlyWordCharacters()) != nil
@@ -136,22 +147,37 @@ package enum EncoderSource {
     }
     let hub = variable("HF_ENDPOINT") ?? "https://huggingface.co"
     output.remark("fetching the encoder \(name)")
-    var stated: String?
+    let folder = "\(hub.hasSuffix("/") ? String(hub.dropLast()) : hub)/\(name)/resolve/main"
+    var files = ModelFiles()
     for file in settings + [weights] {
-      let transfer = HTTPDownload(
-        url: "\(hub.hasSuffix("/") ? String(hub.dropLast()) : hub)/\(name)/resolve/main/\(file)",
-        path: "\(folder)/\(file)")
-      do {
-        try await transfer.run(
-          maximumBytes: maximumWeightBytes, showingTo: file == weights ? output : nil)
-      } catch let failure as HTTPDownload.Failure {
-        if file == settings[1], transfer.status == 404 { continue }
-        throw CommandFailure(
-          .unavailable, printable("cannot download \(file) of \(name): \(failure)"),
+      func failure(_ reason: String) -> CommandFailure {
+        CommandFailure(
+          .unavailable, printable("cannot download \(file) of \(name): \(reason)"),
           advice: "check the network and HF_ENDPOINT, or name a folder with the model's files")
       }
-      stated = transfer.header("x-linked-etag").map { $0.filter(\.isHexDigit) }
+      let progress = file == weights ? ProgressReporter(output: output) : nil
+      progress?.start()
+      let response: HubFile
+      do {
+        response = try await HubFile.download(
+          "\(folder)/\(file)",
+          maximumBytes: file == weights ? maximumWeightBytes : maximumSettingBytes,
+          progress: progress)
+      } catch {
+        await progress?.finish()
+        try Task.checkCancellation()
+        throw failure("\(error)")
+      }
+      await progress?.finish()
+      if file == settings[1], response.status == 404 { continue }
+      guard response.isFound else { throw failure("HTTP status \(response.status)") }
+      if file == weights {
+        files.weights = response.bytes
+        files.statedDigest = response.statedDigest
+      } else {
+        files.settings.append(response.bytes)
+      }
     }
-    return stated?.count == 64 ? stated : nil
+    return files
   }
 }

@@ -1,7 +1,7 @@
 import Base
 import CCurl
 
-/// Sends HTTP requests with libcurl, and keeps their connections. It follows no redirect.
+/// Sends HTTP requests with libcurl, and keeps their connections.
 ///
 /// Calls block, so they must not run on Swift's cooperative threads. They may run in parallel.
 public final class HTTPClient: Sendable {
@@ -17,6 +17,7 @@ public final class HTTPClient: Sendable {
     public var authorityFile: String?
     /// Ignores the machine's proxies.
     public var isDirect = false
+    public var followsRedirects = false
     /// The limits for the whole request, and for a pause in it.
     public var timeoutSeconds = 10
     public var silenceSeconds = 10
@@ -30,9 +31,17 @@ public final class HTTPClient: Sendable {
 
     public var status: Int { sfm_curl_status(curl) }
 
-    public subscript(name: String) -> String? {
+    public subscript(name: String) -> String? { value(of: name, inResponse: -1) }
+
+    /// The first value of a field in the redirects and the response.
+    public func firstValue(of name: String) -> String? {
+      (0...Int32(maximumRedirects)).compactMap { value(of: name, inResponse: $0) }.first
+    }
+
+    private func value(of name: String, inResponse number: Int32) -> String? {
       var field: UnsafeMutablePointer<curl_header>?
-      guard curl_easy_header(curl, name, 0, UInt32(CURLH_HEADER), -1, &field) == CURLHE_OK else {
+      guard curl_easy_header(curl, name, 0, UInt32(CURLH_HEADER), number, &field) == CURLHE_OK
+      else {
         return nil
       }
       return field.map { String(cString: $0.pointee.value) }
@@ -50,6 +59,8 @@ public final class HTTPClient: Sendable {
     let curl: UnsafeMutableRawPointer = curl_easy_init()
     deinit { curl_easy_cleanup(curl) }
   }
+
+  private static let maximumRedirects = 10
 
   private let idle = Locked<[Handle]>([])
   private let interruptions = Locked(0)
@@ -138,6 +149,9 @@ public final class HTTPClient: Sendable {
     ]
     if let size = request.body?.range.count {
       numbers += [(CURLOPT_UPLOAD, 1), (CURLOPT_INFILESIZE_LARGE, size)]
+    }
+    if request.followsRedirects {
+      numbers += [(CURLOPT_FOLLOWLOCATION, 1), (CURLOPT_MAXREDIRS, maximumRedirects)]
     }
     if request.method == "HEAD" { numbers.append((CURLOPT_NOBODY, 1)) }
     for (option, number) in numbers { sfm_curl_set_number(curl, option, number) }

@@ -86,7 +86,10 @@ extension EndToEndTests {
       patient: UInt64(index), label: index % 2)
   }
 
-  @Test(arguments: [("whole", 0), ("interrupted", 0), ("broken", 69), ("other", 65), ("none", 69)])
+  @Test(arguments: [
+    ("whole", 0), ("interrupted", 0), ("broken", 69), ("other", 65), ("none", 69), ("proxy", 0),
+    ("loop", 69),
+  ])
   func onlyACompleteAndGenuineDownloadIsKept(fault: String, status: Int32) async throws {
     let folder = try TemporaryDirectory("hub")
     try folder.write("config.json", text: TestEncoder.settings)

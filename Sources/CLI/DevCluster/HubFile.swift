@@ -1,0 +1,71 @@
+import Base
+import HTTPClient
+import Terminal
+
+/// The response of a model hub for one file.
+struct HubFile: Sendable {
+  private(set) var status = 0
+  private(set) var bytes: [UInt8] = []
+  /// The SHA-256 that the hub states for a large file, in its redirect to the file's server.
+  private(set) var statedDigest: String?
+
+  private static let attempts = 3
+
+  /// Downloads a file, and continues a transfer that breaks off.
+  static func download(_ url: String, maximumBytes: Int, progress: ProgressReporter?) async throws
+    -> HubFile
+  {
+    let client = HTTPClient()
+    try Task.checkCancellation()
+    return try await withTaskCancellationHandler {
+      try await offloadToOwnThread {
+        var file = HubFile()
+        for attempt in 1...attempts {
+          do throws(HTTPClient.Failure) {
+            try file.receiveRest(of: url, with: client, maximumBytes, progress)
+            break
+          } catch {
+            guard error.isTransient, attempt < attempts else { throw error }
+          }
+        }
+        return file
+      }
+    } onCancel: {
+      client.interrupt()
+    }
+  }
+
+  var isFound: Bool { status == 200 || status == 206 }
+
+  private mutating func receiveRest(
+    of url: String, with client: HTTPClient, _ maximumBytes: Int, _ progress: ProgressReporter?
+  ) throws(HTTPClient.Failure) {
+    var request = HTTPClient.Request("GET", url)
+    request.followsRedirects = true
+    request.silenceSeconds = 30
+    request.timeoutSeconds = 3 * 3600
+    request.fields = ["User-Agent: sfmedir/\(Build.version)"]
+    if isFound { request.fields.append("Range: bytes=\(bytes.count)-") }
+    var isFirstPiece = true
+    status = try client.send(request) { head, piece in
+      if exchange(&isFirstPiece, with: false) {
+        status = head.status
+        // A server that ignores the range sends the whole file.
+        if status != 206 { bytes = [] }
+        let digest = head.firstValue(of: "X-Linked-ETag")?.filter(\.isHexDigit)
+        if digest?.count == 64 { statedDigest = digest }
+        let length = head["Content-Length"].flatMap { UInt32($0) } ?? 0
+        progress?.update { $0.bytesTotal = UInt64(bytes.count) + UInt64(length) }
+      }
+      bytes += piece
+      progress?.update {
+        $0.filesTotal = 1
+        $0.bytesDone = UInt64(bytes.count)
+        $0.bytesTotal = max($0.bytesTotal, $0.bytesDone)
+      }
+      return bytes.count <= maximumBytes
+    } finish: {
+      $0.status
+    }
+  }
+}
