@@ -12,10 +12,10 @@ struct ModelFitMapCommand: ToolCommand {
     discussion: """
       For contributors. The map is a constant of the descriptor format: after a change, stored \
       descriptors cannot be compared with new ones. The command fits it to the training pictures \
-      of DIR and writes it as a source file.
+      of DIR. The build embeds the file of the example.
 
       EXAMPLE
-        sfmedir-lab model fit-map --data pictures/ --out Sources/Pictures/Similarity/FormatMap.swift
+        sfmedir-lab model fit-map --data pictures/ --out Sources/Pictures/CThumbnailMap/map.bin
 
       JSON: one line {"type":"map"} with path, pictures, dimensions, step, eigenvalues.
 
@@ -27,7 +27,7 @@ struct ModelFitMapCommand: ToolCommand {
   @Option(help: ArgumentHelp("The folder of pictures.", valueName: "dir"), completion: .directory)
   var data: String
 
-  @Option(help: ArgumentHelp("The source file to write.", valueName: "file"))
+  @Option(help: ArgumentHelp("The file to write.", valueName: "file"))
   var out: String
 
   @Option(help: "Number of random pictures for the fit.") var pictures = 4000
@@ -51,7 +51,7 @@ struct ModelFitMapCommand: ToolCommand {
       side: Thumbnail.canvasSide, isCancelled: { Interruption.happened })
     let fit = try ThumbnailMap.fit(
       to: set, images: folder.trainingImages, limit: pictures, seed: seed)
-    try Files.write([UInt8](fit.map.source.utf8), to: out, mode: Files.sharedMode)
+    try Files.write(fit.map.encoded, to: out, mode: Files.sharedMode)
     let count = min(pictures, folder.trainingImages.count)
     output.print(
       "\(out): \(fit.map.dimensions) dimensions, fitted to \(Units.count(count, "picture"))")

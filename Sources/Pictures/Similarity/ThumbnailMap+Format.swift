@@ -1,4 +1,4 @@
-import Base
+import CThumbnailMap
 
 extension ThumbnailMap {
   /// The map for all stored descriptors. It is a constant of the format, because descriptors of
@@ -6,7 +6,9 @@ extension ThumbnailMap {
   ///
   /// `sfmedir-lab model fit-map` creates it.
   public static let format: ThumbnailMap = {
-    guard let bytes = [UInt8](hex: FormatMap.hexadecimal), let map = ThumbnailMap(encoded: bytes)
+    var count = 0
+    let start = sfm_thumbnail_map(&count)
+    guard let map = ThumbnailMap(encoded: Array(UnsafeBufferPointer(start: start, count: count)))
     else { preconditionFailure("the map of the descriptor format cannot be read") }
     return map
   }()
@@ -43,23 +45,5 @@ extension ThumbnailMap {
       matrix: bytes[(4 * numbers)...].enumerated().map { at, byte in
         Float(Int8(bitPattern: byte)) * scales[scales.startIndex + at % dimensions]
       }, step: step, dimensions: dimensions)
-  }
-
-  /// The source code of ``FormatMap``.
-  public var source: String {
-    let digits = encoded.hex
-    let width = 92
-    let lines = stride(from: 0, to: digits.utf8.count, by: width).map { start in
-      "    " + String(decoding: Array(digits.utf8.dropFirst(start).prefix(width)), as: UTF8.self)
-    }
-    return """
-      /// Made by `sfmedir-lab model fit-map`; see ``ThumbnailMap/encoded``.
-      enum FormatMap {
-        static let hexadecimal = \"\"\"
-      \(lines.joined(separator: "\\\n"))
-          \"\"\"
-      }
-
-      """
   }
 }

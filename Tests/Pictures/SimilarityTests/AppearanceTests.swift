@@ -24,7 +24,6 @@ enum Phantoms {
     let map = ThumbnailMap.format
     #expect(map.dimensions == 48)
     #expect(ThumbnailMap(encoded: map.encoded) == map)
-    #expect(map.source.contains(map.encoded.hex.prefix(92)))
     #expect(ThumbnailMap(encoded: map.encoded.dropLast()) == nil)
     var infinite = map.encoded
     infinite.replaceSubrange(0..<4, with: [0, 0, 0x80, 0x7F])
