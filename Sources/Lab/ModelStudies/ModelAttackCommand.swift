@@ -215,36 +215,44 @@ struct ModelAttackCommand: ToolCommand {
       try sheet(before, after, differences, changedPicture, query, side), to: montage)
   }
 
-  /// Draws the query with its results, the difference, and the attacked picture with its results.
+  /// Draws a row for the query, one for the attacked picture, and their difference.
   private func sheet(
     _ before: Found, _ after: Found, _ differences: [Double], _ changed: GrayImage,
     _ query: GrayImage, _ side: Int
   ) throws -> [UInt8] {
-    func cards(_ found: Found) -> [Montage.Result] {
-      found.results.enumerated().map { rank, result in
+    func card(_ picture: ShownImage?, band: String, title: String, note: String = "")
+      -> CaseSheet.Card
+    {
+      var card = CaseSheet.Card(image: picture, title: title, note: note, detail: "")
+      card.band = band
+      card.placeholder = "Not available"
+      return card
+    }
+    func cards(_ found: Found, band: String) -> [CaseSheet.Card] {
+      found.results.prefix(CaseSheet.columns - 1).enumerated().map { rank, result in
         let bytes = try? RegularFile.contents(of: "\(data)/\(result.path)", maximumBytes: 256 << 20)
-        return Montage.Result(
-          image: bytes.flatMap { PictureFiles.picture(of: $0) }, rank: rank + 1,
-          note: "distance \(result.distance)", lines: [result.name])
+        return card(
+          bytes.flatMap { PictureFiles.picture(of: $0) }, band: "RESULT \(rank + 1) \(band)",
+          title: result.name, note: "distance \(result.distance)")
       }
     }
-    let bits = before.code.hammingDistance(to: after.code)
+    let bits = Units.count(before.code.hammingDistance(to: after.code), "bit")
     let change = Self.image(differences.map { Float(0.5 + $0 * 255 / (2 * radius)) }, side)
-    return Montage.comparison(
-      [
-        .init(
-          picture: ShownImage(query), name: "query", detail: "\(query.width) x \(query.height)",
-          results: cards(before)),
-        .init(
-          picture: ShownImage(changed), name: "changed",
-          detail: "\(Units.count(bits, "bit")) of \(before.code.length) changed",
-          results: cards(after)),
-        .init(
-          picture: ShownImage(change), name: "the change",
-          detail: "white: +\(Units.fixed(radius, digits: 0)) of 255", results: []),
-      ], title: "attack on \(Files.lastComponent(of: image))",
-      subtitle: towards.map { "towards \($0): results before and after" }
-        ?? "away from its code: results before and after")
+    var cases = cards(before, band: "BEFORE")
+    cases.append(
+      card(
+        ShownImage(changed), band: "ATTACKED QUERY",
+        title: "\(bits) of \(before.code.length) changed"))
+    cases += cards(after, band: "AFTER")
+    cases.append(
+      card(
+        ShownImage(change), band: "THE CHANGE",
+        title: "white: +\(Units.fixed(radius, digits: 0)) of 255"))
+    return CaseSheet(
+      query: card(ShownImage(query), band: "QUERY", title: Files.lastComponent(of: image)),
+      cases: cases,
+      notes: [towards.map { "Attack towards \($0)." } ?? "Attack away from the query's code."]
+    ).pngFile
   }
 
   private static func image(_ values: [Float], _ side: Int) -> GrayImage {

@@ -12,10 +12,9 @@ struct Color: Sendable, Equatable {
   }
 }
 
-/// An RGB picture to draw on. Drawing is clipped at its edges. Edges of shapes and text are
-/// antialiased.
+/// An RGB picture to draw on. Drawing is clipped at its edges. Text is antialiased.
 struct Canvas {
-  typealias Rectangle = Montage.Region
+  typealias Rectangle = CaseSheet.Region
 
   let width: Int
   let height: Int
@@ -50,48 +49,24 @@ struct Canvas {
     UInt8((Int(under) * (256 - alpha) + Int(over) * alpha + 128) >> 8)
   }
 
-  mutating func fill(_ rectangle: Rectangle, _ color: Color, cornerRadius: Double = 0) {
-    paint(rectangle, color, cornerRadius) { $0 + 0.5 }
+  mutating func fill(_ rectangle: Rectangle, _ color: Color) {
+    for y in rectangle.y..<(rectangle.y + rectangle.height) {
+      for x in rectangle.x..<(rectangle.x + rectangle.width) { blend(x, y, color, coverage: 1) }
+    }
   }
 
   /// Draws an outline within the rectangle.
-  mutating func stroke(
-    _ rectangle: Rectangle, _ color: Color, lineWidth: Double, cornerRadius: Double
-  ) {
-    paint(rectangle, color, cornerRadius) { inside in
-      min(1, max(0, inside + 0.5)) - min(1, max(0, inside - lineWidth + 0.5))
+  mutating func stroke(_ area: Rectangle, _ color: Color, lineWidth: Int) {
+    for y in [area.y, area.y + area.height - lineWidth] {
+      fill(Rectangle(x: area.x, y: y, width: area.width, height: lineWidth), color)
+    }
+    for x in [area.x, area.x + area.width - lineWidth] {
+      fill(Rectangle(x: x, y: area.y, width: lineWidth, height: area.height), color)
     }
   }
 
-  /// - Parameter coverage: of a pixel with this distance from the edge.
-  private mutating func paint(
-    _ rectangle: Rectangle, _ color: Color, _ cornerRadius: Double, coverage: (Double) -> Double
-  ) {
-    for y in rectangle.y..<(rectangle.y + rectangle.height) {
-      for x in rectangle.x..<(rectangle.x + rectangle.width) {
-        let inside = Self.insideDistance(x, y, rectangle, cornerRadius)
-        blend(x, y, color, coverage: coverage(inside))
-      }
-    }
-  }
-
-  /// Distance of a pixel's centre from the edge of a rounded rectangle, in pixels. Negative
-  /// outside.
-  private static func insideDistance(
-    _ x: Int, _ y: Int, _ rectangle: Rectangle, _ cornerRadius: Double
-  ) -> Double {
-    let halfWidth = Double(rectangle.width) / 2
-    let halfHeight = Double(rectangle.height) / 2
-    let fromCenterX = abs(Double(x - rectangle.x) + 0.5 - halfWidth) - (halfWidth - cornerRadius)
-    let fromCenterY = abs(Double(y - rectangle.y) + 0.5 - halfHeight) - (halfHeight - cornerRadius)
-    let cornerX = max(fromCenterX, 0)
-    let cornerY = max(fromCenterY, 0)
-    let outside = (cornerX * cornerX + cornerY * cornerY).squareRoot()
-    return cornerRadius - outside - min(max(fromCenterX, fromCenterY), 0)
-  }
-
-  /// Scales the picture to fit the rectangle, centred and with its aspect ratio.
-  mutating func draw(_ image: ShownImage, in rectangle: Rectangle, cornerRadius: Double) {
+  /// Scales the picture to fit the rectangle, centred and with its aspect ratio. Returns its place.
+  mutating func draw(_ image: ShownImage, in rectangle: Rectangle) -> Rectangle {
     let side = min(rectangle.width, rectangle.height)
     let size = Resampler.fittedSize(width: image.width, height: image.height, into: side)
     let planes = image.planes.map {
@@ -104,10 +79,10 @@ struct Canvas {
       for x in 0..<size.width {
         let at = y * size.width + x
         let color = Color(UInt32(red[at]) << 16 | UInt32(green[at]) << 8 | UInt32(blue[at]))
-        let inside = Self.insideDistance(left + x, top + y, rectangle, cornerRadius)
-        blend(left + x, top + y, color, coverage: inside + 0.5)
+        blend(left + x, top + y, color, coverage: 1)
       }
     }
+    return Rectangle(x: left, y: top, width: size.width, height: size.height)
   }
 }
 
@@ -157,6 +132,12 @@ extension Canvas {
       drawStrokes(points, lineWidth: style.weight, color: style.color)
       pen += (glyph.width + StrokeFont.letterSpacing) * scale
     }
+  }
+
+  mutating func draw(_ text: String, centredIn rectangle: Rectangle, style: TextStyle) {
+    let x = Double(rectangle.x) + (Double(rectangle.width) - style.width(of: text)) / 2
+    let y = Double(rectangle.y) + (Double(rectangle.height) - style.size) / 2
+    draw(text, x: x, y: y, style: style)
   }
 
   /// Draws connected lines with round ends. Where strokes overlap, only the nearest one counts, so

@@ -1,4 +1,4 @@
-/// The summary picture for a PACS: a query, up to ten cases of other patients, and notes.
+/// One picture of a query, up to ten cases, and notes: the summary for a PACS, and `--montage`.
 ///
 /// It is nearly square, like the viewports of a PACS, and can be read on a grey monitor.
 public struct CaseSheet: Sendable {
@@ -8,6 +8,12 @@ public struct CaseSheet: Sendable {
     let title: String
     let note: String
     let detail: String
+    /// The text above the picture, if it is not that for a PACS: this patient, or another one.
+    public var band: String?
+    /// The text in the place of a missing picture.
+    public var placeholder = "Hidden: may contain a name"
+    /// The part of the picture that gets a frame.
+    public var region: Region?
 
     /// - Parameter image: nil if the picture must not be shown.
     public init(image: ShownImage?, title: String, note: String, detail: String) {
@@ -15,19 +21,45 @@ public struct CaseSheet: Sendable {
     }
   }
 
+  /// A part of a picture, in pixels.
+  public struct Region: Sendable {
+    var x: Int
+    var y: Int
+    var width: Int
+    var height: Int
+
+    public init(x: Int, y: Int, width: Int, height: Int) {
+      self.x = x
+      self.y = y
+      self.width = width
+      self.height = height
+    }
+  }
+
+  /// The number of cards in a row.
+  public static let columns = 4
   public static let maximumCases = 10
   public static let pictureSide = 288
   private static let warning = "OTHER PATIENT, NOT FOR DIAGNOSIS"
-  private static let (columns, margin, gap, top) = (4, 28, 16, 96)
+  private static let (margin, gap, top) = (28, 16, 96)
   private static let (cardWidth, bandHeight, cardHeight) = (380, 30, 394)
+  private static let lineHeight = 25
 
-  private typealias Palette = Montage.Palette
-  private static let heading = TextStyle(size: 28, weight: 3.4, color: Palette.title.color)
+  private enum Palette {
+    static let background = Color(0x101317)
+    static let card = Color(0x1A1F26)
+    static let accent = Color(0xF5B041)
+    static let title = Color(0xF1F3F5)
+    static let note = Color(0x7FD1C7)
+    static let detail = Color(0xC9CFD6)
+  }
+
+  private static let heading = TextStyle(size: 28, weight: 3.4, color: Palette.title)
   private static let caution = TextStyle(size: 17, weight: 2.2, color: Palette.accent)
   private static let band = TextStyle(size: 12.5, weight: 2, color: Palette.background)
-  private static let title = TextStyle(size: 17, weight: 2.4, color: Palette.title.color)
-  private static let note = TextStyle(size: 15, weight: 2, color: Palette.distance.color)
-  private static let detail = TextStyle(size: 15, weight: 1.8, color: Palette.remark.color)
+  private static let title = TextStyle(size: 17, weight: 2.4, color: Palette.title)
+  private static let note = TextStyle(size: 15, weight: 2, color: Palette.note)
+  private static let detail = TextStyle(size: 15, weight: 1.8, color: Palette.detail)
 
   private var canvas: Canvas
 
@@ -35,12 +67,17 @@ public struct CaseSheet: Sendable {
   public var height: Int { canvas.height }
   /// Red, green and blue of each pixel, row by row.
   public var pixels: [UInt8] { canvas.pixels }
+  public var pngFile: [UInt8] { PngEncoder.encode(rgb: pixels, width: width, height: height) }
 
   public init(query: Card, cases: [Card], notes: [String]) {
     precondition(cases.count <= Self.maximumCases, "too many cases: \(cases.count)")
     var last = Self.cell(cases.count + 1)
     let right = Self.cell(Self.columns - 1).x + Self.cardWidth
     last.width = right - last.x
+    let lines = Self.wrap(notes, to: Double(last.width - 16))
+    // A warning must not be cut off, so the sheet grows.
+    let notesHeight = (lines.last?.top ?? 0) + Self.lineHeight
+    last.height = max(last.x > Self.margin ? last.height : 0, notesHeight)
     canvas = Canvas(
       width: right + Self.margin, height: last.y + last.height + Self.margin,
       background: Palette.background)
@@ -48,11 +85,14 @@ public struct CaseSheet: Sendable {
     let purpose = "For research and teaching. Not for diagnosis."
     canvas.draw(
       purpose, x: Double(right) - Self.caution.width(of: purpose), y: 45, style: Self.caution)
-    draw(query, in: Self.cell(0), under: "THIS PATIENT", Palette.title.color)
+    draw(query, in: Self.cell(0), under: "THIS PATIENT", Palette.title)
     for (index, card) in cases.enumerated() {
       draw(card, in: Self.cell(index + 1), under: Self.warning, Palette.accent)
     }
-    draw(notes, in: last)
+    for line in lines {
+      canvas.draw(
+        line.text, x: Double(last.x + 12), y: Double(last.y + line.top), style: Self.detail)
+    }
   }
 
   private static func cell(_ index: Int) -> Canvas.Rectangle {
@@ -68,15 +108,16 @@ public struct CaseSheet: Sendable {
     var area = cell
     area.height = Self.bandHeight
     canvas.fill(area, color)
-    canvas.draw(label, centredIn: area, style: Self.band)
+    canvas.draw(card.band ?? label, centredIn: area, style: Self.band)
     (area.y, area.height) = (area.y + area.height, Self.pictureSide)
     canvas.fill(area, Color(0x000000))
     if let image = card.image {
-      canvas.draw(image, in: area, cornerRadius: 0)
+      let place = canvas.draw(image, in: area)
+      if let region = card.region { mark(region, of: image, at: place) }
     } else {
-      canvas.draw("Hidden: may contain a name", centredIn: area, style: Self.detail)
+      canvas.draw(card.placeholder, centredIn: area, style: Self.detail)
     }
-    canvas.stroke(cell, color, lineWidth: 1, cornerRadius: 0)
+    canvas.stroke(cell, color, lineWidth: 1)
     let (x, y, room) = (Double(cell.x + 12), Double(area.y + area.height), Double(cell.width - 24))
     let noteX = room - Self.note.width(of: card.note)
     canvas.draw(Self.title.shortened(card.title, to: room), x: x, y: y + 12, style: Self.title)
@@ -85,9 +126,18 @@ public struct CaseSheet: Sendable {
       Self.detail.shortened(card.detail, to: noteX - 12), x: x, y: y + 45, style: Self.detail)
   }
 
-  private mutating func draw(_ notes: [String], in cell: Canvas.Rectangle) {
-    let room = Double(cell.width - 16)
-    var y = cell.y + 6
+  private mutating func mark(_ region: Region, of image: ShownImage, at place: Region) {
+    func scaled(_ length: Int) -> Int { min(Self.pictureSide, length * place.width / image.width) }
+    let frame = Region(
+      x: place.x + scaled(region.x), y: place.y + scaled(region.y),
+      width: max(4, scaled(region.width)), height: max(4, scaled(region.height)))
+    canvas.stroke(frame, Palette.accent, lineWidth: 2)
+  }
+
+  /// Breaks the notes into lines of at most this width.
+  private static func wrap(_ notes: [String], to room: Double) -> [(text: String, top: Int)] {
+    var wrapped: [(text: String, top: Int)] = []
+    var y = 6
     for note in notes {
       var lines: [String] = []
       for word in note.split(separator: " ") {
@@ -105,11 +155,12 @@ public struct CaseSheet: Sendable {
           lines.append(String(line.dropFirst(fitting ?? 1)))
         }
       }
-      for line in lines where y < cell.y + cell.height {
-        canvas.draw(line, x: Double(cell.x + 12), y: Double(y), style: Self.detail)
-        y += 25
+      for line in lines {
+        wrapped.append((line, y))
+        y += lineHeight
       }
       y += 12
     }
+    return wrapped
   }
 }

@@ -109,8 +109,7 @@ extension Query {
 }
 
 extension Preview {
-  /// As large as a picture in a montage.
-  static let side = 192
+  static let side = CaseSheet.pictureSide
 
   init(_ image: ShownImage) {
     self.init(

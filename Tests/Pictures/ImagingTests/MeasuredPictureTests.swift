@@ -93,12 +93,10 @@ import Testing
     #expect(image.width == 4 && image.height == 5_000)
   }
 
-  @Test func colourReachesTheMontageAndTheSummary() throws {
+  @Test func colourReachesTheSheet() throws {
     let red = PngEncoder.encode(rgb: [200, 10, 30, 200, 10, 30], width: 2, height: 1)
     let shown = try PictureFile(red).frame(0).shown
     #expect(shown.limited(to: 1).samples == [200, 10, 30])
-    let montage = Montage.render(query: shown, results: [], title: "", subtitle: "")
-    #expect(try PictureFile(montage).frame(0).shown.samples.firstRange(of: [200, 10, 30]) != nil)
     let card = CaseSheet.Card(image: shown, title: "", note: "", detail: "")
     #expect(
       CaseSheet(query: card, cases: [], notes: []).pixels.firstRange(of: [200, 10, 30]) != nil)

@@ -32,7 +32,7 @@ struct QueryCommand: ClusterCommand {
 
       --out writes the originals as RANK-sSIMILARITY-ID-NAME (with --by-code as \
       RANK-dDISTANCE-ID-NAME), byte for byte as their owners stored them. It never overwrites \
-      other files. --montage draws the query and the results on one sheet.
+      other files. --montage draws the query and the first ten results on one sheet.
 
       --open prints a link instead of the results. It logs one browser in as you, and shows ten \
       cases of other patients with their labels (docs/page.md).
@@ -171,7 +171,7 @@ struct QueryCommand: ClusterCommand {
     let name = Files.lastComponent(of: source.name)
     if let montage {
       let title = ImageID(hex: name).map { $0.bytes.shortID } ?? name
-      try Files.write(try QueryMontage.render(title, header, summary, results), to: montage)
+      try Files.write(try CaseSheet(title, header, summary, results).pngFile, to: montage)
     }
     let nanoseconds = SystemClock().monotonicNanoseconds() - start
     return report(results, summary, of: name, seconds: Double(nanoseconds) / 1e9, to: output)

@@ -1,0 +1,66 @@
+import ClusterClient
+import ImagePipeline
+import Imaging
+import Messages
+import Terminal
+
+extension CaseSheet {
+  /// Draws the previews that the user's daemon has sent, so the command line decodes no file.
+  init(
+    _ name: String, _ header: QueryImagesHeader, _ summary: QuerySummary, _ answers: [QueryAnswer]
+  ) throws {
+    guard let picture = ShownImage(summary.preview), let tags = summary.query else {
+      throw CommandFailure(.internalError, "the user's daemon sent no picture of the query")
+    }
+    var query = Card(
+      image: picture, title: Self.caption([name]), note: "",
+      detail: Self.caption([ImageLine.kind(tags), ImageLine.patient(tags)]))
+    query.band = "QUERY"
+    // The region is in pixels of the whole picture.
+    func scaled(_ length: UInt32) -> Int { Int(length) * picture.width / max(1, Int(tags.width)) }
+    query.region = header.region.map {
+      Region(x: scaled($0.x), y: scaled($0.y), width: scaled($0.width), height: scaled($0.height))
+    }
+    var notes = QueryRemarks.warnings(summary, of: printable(name))
+    if answers.isEmpty { notes.append("No results.") }
+    if answers.count > Self.maximumCases {
+      notes.append("The first \(Self.maximumCases) of \(answers.count) results.")
+    }
+    notes += QueryRemarks.note(summary).split(separator: "\n").map(String.init)
+    if let note = QueryRemarks.ownKind(summary) { notes.append(note) }
+    self.init(query: query, cases: answers.prefix(Self.maximumCases).map(Self.card), notes: notes)
+  }
+
+  private static func card(of answer: QueryAnswer) -> Card {
+    let diagnoses = answer.labels.filter { $0.key == Label.diagnosis }.map(\.value)
+    let otherLabels = answer.labels.filter { $0.key != Label.diagnosis }.text
+    let description = ImageLine.description(answer.tags, files: answer.result.series?.files ?? 1)
+    var card = Card(
+      image: ShownImage(answer.result.preview),
+      title: caption(answer.labels.isEmpty ? [description] : diagnoses + [otherLabels]),
+      note: answer.comparison,
+      detail: caption([ImageLine.kind(answer.tags), ImageLine.patient(answer.tags)]))
+    // Unlike the cases for a PACS, a result may belong to the query's patient.
+    card.band =
+      "RESULT \(answer.result.rank)" + (answer.slice.isEmpty ? "" : ", SLICE \(answer.slice)")
+    card.placeholder = "Not available"
+    return card
+  }
+
+  private static func caption(_ parts: [String]) -> String {
+    printable(cutAtEnd(parts.filter { !$0.isEmpty }.joined(separator: ", "), to: 64))
+  }
+}
+
+extension ShownImage {
+  /// Nil unless the samples fit the size.
+  fileprivate init?(_ preview: Preview?) {
+    guard let preview, (1...4096).contains(preview.width), (1...4096).contains(preview.height),
+      case (let width, let height) = (Int(preview.width), Int(preview.height)),
+      let channels = [1, 3].first(where: { $0 * width * height == preview.samples.count })
+    else { return nil }
+    self.init(
+      width: width, height: height, channels: channels, bitsPerSample: 8,
+      samples: preview.samples.map(UInt16.init))
+  }
+}
