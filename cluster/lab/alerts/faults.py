@@ -241,11 +241,10 @@ def fill_audit_disk(cluster):
         cluster.call("ls", "--removed", "--purpose", "x" * 200)
 
 
-@fault("export the audit to a closed port", "SfmedirAuditFails mu-1")
+@fault("export the audit to a missing socket", "SfmedirAuditFails mu-1")
 def block_audit_export(cluster):
-    authority = cluster.disks["mu-1"].folder / "identity" / "authority.pem"
     file = cluster.folder / "cluster" / "config" / "mu-1.toml"
-    table = f'[audit]\nsyslog_address = "127.0.0.1:1"\nsyslog_authority_file = "{authority}"\n'
+    table = f'[audit]\nsyslog_socket = "{cluster.folder}/missing"\n'
     with cluster.stopped("mu-1"):
         file.write_text(file.read_text() + table)
 

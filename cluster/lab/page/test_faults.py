@@ -71,7 +71,7 @@ def test_searches_outlast_restarts_and_an_absent_daemon_is_reported(hospital):
     query, cluster = hospital.query, hospital.cluster
     page = hospital.page()
     search_with(page, query)
-    leader = cluster.command("node", "masters")[-1]["leader"]
+    leader = cluster.command("node", "list")[-1]["leader"]
     for node in [leader, "mu-1", "web-1"]:
         searches = in_background(hospital.db.search, [query] * 40, k=3)
         with page.expect_request("**/api/search?*"):
