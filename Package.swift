@@ -7,8 +7,12 @@ import PackageDescription
 let faults: BuildSettingCondition? =
   Context.environment["SFMEDIR_FAULTS"] == "1" ? nil : .when(configuration: .debug)
 
-let house: [SwiftSetting] = [
-  .swiftLanguageMode(.v6), .enableUpcomingFeature("ExistentialAny"), .treatAllWarnings(as: .error),
+/// A newer compiler has new warnings. They must stop CI, but not a user's build.
+let warnings: [SwiftSetting] =
+  Context.environment["SFMEDIR_WARNINGS"] == "errors" ? [.treatAllWarnings(as: .error)] : []
+
+let house: [SwiftSetting] = warnings + [
+  .swiftLanguageMode(.v6), .enableUpcomingFeature("ExistentialAny"),
   .define("FAULT_INJECTION", faults),
 ]
 /// Modules that compute over many bytes are optimized in debug builds too. They then take three

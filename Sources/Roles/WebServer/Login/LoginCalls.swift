@@ -73,14 +73,15 @@ struct LoginCalls {
   private var status: WebStatusReply {
     var provider = web.logins.provider
     provider?.clientSecret = []
-    let people = Dictionary(grouping: web.logins.all.filter { $0.kind != .link }, by: \.node).values
-      .map { own in
-        PersonLogins(
-          person: own[0].identity?.name ?? "", title: own[0].title,
-          sessions: UInt32(own.count { $0.kind == .session }),
-          tokens: UInt32(own.count { $0.kind == .token }),
-          usedAtMilliseconds: own.map(\.usedAt).max() ?? 0)
-      }
+    let logins = web.logins.all.filter { $0.kind != .link }
+    let byPerson = Dictionary(grouping: logins, by: \.node)
+    let people = byPerson.values.map { own -> PersonLogins in
+      let sessions: Int = own.count { $0.kind == .session }
+      let tokens: Int = own.count { $0.kind == .token }
+      return PersonLogins(
+        person: own[0].identity?.name ?? "", title: own[0].title, sessions: UInt32(sessions),
+        tokens: UInt32(tokens), usedAtMilliseconds: own.map(\.usedAt).max() ?? 0)
+    }
     // As many as fit into a message.
     let latest = people.sorted { $0.usedAtMilliseconds > $1.usedAtMilliseconds }.prefix(4000)
     return WebStatusReply(url: web.settings.url, provider: provider, people: Array(latest))
