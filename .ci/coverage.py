@@ -18,7 +18,7 @@ THRESHOLDS = ROOT / ".ci/coverage.txt"
 # Percentage points below the measured value: timing decides whether some lines run.
 MARGIN = 2
 # Their generators have tests.
-GENERATED = re.compile(r"/Messages/Generated/|\.pb-c\.|/CWire/registry\.c$")
+GENERATED = re.compile(r"Messages/Generated/|\.pb-c\.|Wire/registry\.c$")
 
 
 def tool(name):

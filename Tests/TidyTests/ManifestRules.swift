@@ -24,7 +24,7 @@ struct Manifest {
   let file: SourceFile
   let targets: [Target]
   /// From the top of the manifest.
-  private let layers: [String]
+  let layers: [String]
 
   init(_ file: SourceFile) {
     self.file = file

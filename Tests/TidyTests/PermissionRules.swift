@@ -1,6 +1,8 @@
 /// Compares the methods of `Protos` with the table of permissions.
 enum PermissionRules {
   static let table = "Sources/Cluster/Enrollment/ClusterPermissions.swift"
+  static let learningTable = "Sources/Learning/LearningPolicy/LearningPermissions.swift"
+  static let learningSchemas: Set = ["Protos/federation.proto", "Protos/member.proto"]
 
   /// No daemon serves this one: benchmarks and tests use it.
   private static let exemptServices: Set = ["Echo"]

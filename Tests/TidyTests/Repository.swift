@@ -81,8 +81,8 @@ struct SourceFile: Sendable {
 
   /// Generated files are exempt from the limits of length and from the search for unused names.
   var isGenerated: Bool {
-    path.contains(".pb-c.") || path == "Sources/Net/CWire/registry.c"
-      || path.hasPrefix("Sources/Net/Messages/Generated/")
+    path.contains(".pb-c.") || path.hasSuffix("Wire/registry.c")
+      || path.contains("Messages/Generated/")
   }
 
   func problem(_ line: Int, _ text: String) -> Problem {

@@ -32,6 +32,14 @@ import Testing
     expectNone(manifest.upwardDependencies)
   }
 
+  @Test func noProgramOfTheArchiveLinksTraining() throws {
+    let manifest = Manifest(try #require(Repository.sources.first { $0.path == "Package.swift" }))
+    // No layer imports from a later one, so this order leaves Learning to the lab.
+    #expect(manifest.layers.suffix(3) == ["Programs", "Learning", "Lab"])
+    let learning = Set(manifest.targets.filter { $0.layer == "Learning" }.map(\.name))
+    #expect(learning.isSuperset(of: ["Federation", "HashTraining", "LearningMessages"]))
+  }
+
   @Test func everySwiftPackageHasAnExactVersion() throws {
     struct Resolved: Decodable {
       struct Pin: Decodable { let identity: String }
@@ -52,9 +60,12 @@ import Testing
   }
 
   @Test func everyMethodHasPermissions() throws {
-    let table = try #require(Repository.sources.first { $0.path == PermissionRules.table })
-    let schemas = Repository.sources.filter { $0.language == .proto }
-    expectNone(PermissionRules.missingMethods(in: schemas, table: table))
+    for schema in Repository.sources where schema.language == .proto {
+      let isLearning = PermissionRules.learningSchemas.contains(schema.path)
+      let path = isLearning ? PermissionRules.learningTable : PermissionRules.table
+      let table = try #require(Repository.sources.first { $0.path == path })
+      expectNone(PermissionRules.missingMethods(in: [schema], table: table))
+    }
   }
 
   @Test func noLineNamesAFolderOfOneMachine() {

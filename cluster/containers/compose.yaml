@@ -77,6 +77,11 @@ services:
     command: [sfmedir-coordinator, --config, /etc/sfmedir/coordinator-1.toml]
     volumes: ["./nodes:/etc/sfmedir:ro", "coordinator-1:/var/lib/sfmedir"]
 
+  participant-1.example:
+    <<: *node
+    command: [sfmedir-participant, --config, /etc/sfmedir/participant-1.toml]
+    volumes: ["./nodes:/etc/sfmedir:ro", "participant-1:/var/lib/sfmedir"]
+
   # The command line: podman-compose --profile tools run --rm operator sfmedir status
   operator:
     <<: *node
@@ -109,6 +114,7 @@ services:
       - mu-1:/nodes/mu-1
       - web-1:/nodes/web-1
       - coordinator-1:/nodes/coordinator-1
+      - participant-1:/nodes/participant-1
       - operator-1:/nodes/operator-1
 
 volumes:
@@ -126,4 +132,5 @@ volumes:
   mu-1:
   web-1:
   coordinator-1:
+  participant-1:
   operator-1:

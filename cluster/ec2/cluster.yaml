@@ -193,6 +193,7 @@ Resources:
       - {IpProtocol: tcp, FromPort: 7403, ToPort: 7403, SourceSecurityGroupId: !Ref Operator}
       - {IpProtocol: tcp, FromPort: 7403, ToPort: 7403, SourceSecurityGroupId: !Ref WebServer}
       - {IpProtocol: tcp, FromPort: 7403, ToPort: 7403, SourceSecurityGroupId: !Ref Gateway}
+      - {IpProtocol: tcp, FromPort: 7408, ToPort: 7408, SourceSecurityGroupId: !Ref Operator}
   ImageUser:
     Type: AWS::EC2::SecurityGroup
     Properties:

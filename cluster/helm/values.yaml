@@ -32,6 +32,7 @@ voter: {storage: 100Gi, memory: [1Gi, 8Gi]}
 mo: {storage: 50Gi, memory: [1Gi, 4Gi]}
 operator: {storage: 1Gi, memory: [64Mi, 1Gi]}
 coordinator: {replicas: 0, storage: 10Gi, memory: [256Mi, 2Gi]}
+participant: {replicas: 0, storage: 10Gi, memory: [256Mi, 5Gi]}
 
 scs:
   replicas: 5

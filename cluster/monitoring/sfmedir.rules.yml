@@ -159,7 +159,7 @@ groups:
           summary: "The campaign {{ $labels.campaign }} cannot continue."
       - alert: SfmedirDaemonDown
         # Voters and slaves have alerts of their own.
-        expr: up{job="sfmedir", role=~"kce|mo|mu|gateway|coordinator"} == 0
+        expr: up{job="sfmedir", role=~"kce|mo|mu|gateway|coordinator|participant"} == 0
         for: 5m
         labels: { severity: critical, runbook: daemon-down }
         annotations:

@@ -22,7 +22,7 @@ else
 fi
 cd "$repository"
 commit=$(git rev-parse --short=7 HEAD 2>/dev/null || true)
-daemons=(kce mcs scs mo mu pacs web coordinator)
+daemons=(kce mcs scs mo mu pacs web)
 
 # The last commit's time makes all builds of a commit equal.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)
@@ -33,8 +33,8 @@ cp -r "$packaging/debian" "$out/work/"
 cd "$out/work"
 
 programs=$out/work/programs
-"$packaging/link.py" "$build/$kind.yaml" "$commit" "$programs" sfmedir sfmedir-trainer \
-  sfmedir-reader "${daemons[@]/#/sfmedir-}"
+"$packaging/link.py" "$build/$kind.yaml" "$commit" "$programs" sfmedir sfmedir-reader \
+  "${daemons[@]/#/sfmedir-}" sfmedir-{learn,coordinator,participant,trainer}
 
 if [ "$kind" = release ] && grep -q SFMEDIR_TRANSPORT_FAULTS "$programs/sfmedir-scs"; then
   echo "build.sh: these programs can inject faults; run 'make build' without FAULTS" >&2
@@ -58,9 +58,9 @@ sfmedir ($version) unstable; urgency=medium
 END
 }
 
-# install_program PACKAGE SECTION: the program, its manual page and its completions.
+# install_program NAME SECTION [PACKAGE]: the program, its manual page and its completions.
 install_program() {
-  local name=$1 section=$2 root=debian/$1 day package
+  local name=$1 section=$2 root=debian/${3:-$1} day package
   day=$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)
   install -D -m 755 "$programs/$name" "$root/usr/bin/$name"
   install -d "$root/usr/share/man/man$section" "$root/usr/share/bash-completion/completions" \
@@ -77,7 +77,7 @@ install_program() {
   # The licences of these packages require their notices.
   for package in swift-crypto swift-log; do
     install -D -m 644 "$build/checkouts/$package/NOTICE.txt" \
-      "$root/usr/share/doc/$name/NOTICE.$package"
+      "$root/usr/share/doc/${3:-$1}/NOTICE.$package"
   done
 }
 
@@ -116,10 +116,6 @@ install_files() {
     install_unit "sfmedir-$role" "$role"
   done
   install_program sfmedir-reader 8
-  # The owner's daemon looks for the trainer beside itself.
-  install -m 755 "$programs/sfmedir-trainer" debian/sfmedir-mo/usr/bin
-  "$packaging/manual.py" "$programs/sfmedir-trainer" 8 "$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)" \
-    >debian/sfmedir-mo/usr/share/man/man8/sfmedir-trainer.8
   install_unit sfmedir-mcs witness
   install_unit sfmedir backup
   install -m 644 "$packaging/units/sfmedir-backup.timer" debian/sfmedir/lib/systemd/system
@@ -130,6 +126,18 @@ install_files() {
   install -D -m 644 "$repository/Models/default.safetensors" \
     debian/sfmedir-model/usr/share/sfmedir/models/default.safetensors
   install_encoder debian/sfmedir-model/usr/share/sfmedir/models/encoder.safetensors
+}
+
+install_learning() {
+  local role documents=debian/sfmedir-learn/usr/share/doc/sfmedir-learn
+  install_program sfmedir-learn 1
+  install_program sfmedir-trainer 8 sfmedir-learn
+  for role in coordinator participant; do
+    install_program "sfmedir-$role" 8 sfmedir-learn
+    install_unit sfmedir-learn "$role"
+  done
+  install -m 644 "$repository/docs/federation.md" "$documents"
+  install -m 644 "$repository"/cluster/lab/train/{,head-}terms.json "$documents/examples"
 }
 
 install_encoder() {
@@ -144,6 +152,7 @@ install_encoder() {
 write_changelog
 dh_prep
 install_files
+install_learning
 mapfile -t packages < <(dh_listpackages)
 "$packaging/sbom.py" "$build" "$kind" "$(dpkg-parsechangelog -S Version)" "${packages[@]/#/debian/}"
 dh_installdocs

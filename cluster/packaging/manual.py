@@ -121,11 +121,13 @@ def page(program, section, date):
     lines += [".SH OPTIONS" if len(commands) == 1 else ".SH COMMON OPTIONS", *options(common)]
     if name in ("sfmedir-trainer", "sfmedir-reader"):
         # It has no configuration and no state of its own.
-        lines += [".SH SEE ALSO", "\\fBsfmedir\\-mo\\fR(8)"]
+        parent = "participant" if name == "sfmedir-trainer" else "mo"
+        lines += [".SH SEE ALSO", f"\\fBsfmedir\\-{parent}\\fR(8)"]
     elif section == "8":
         role = name.removeprefix("sfmedir-")
+        package = "sfmedir-learn" if role in ("coordinator", "participant") else name
         lines += [".SH FILES", ".TP", f"\\fI/etc/sfmedir/{role}.toml\\fR", "The configuration."]
-        lines += [".TP", f"\\fI/usr/share/doc/{escape(name)}/examples\\fR",
+        lines += [".TP", f"\\fI/usr/share/doc/{escape(package)}/examples\\fR",
                   "A configuration with all settings and their defaults."]
         lines += [".TP", f"\\fI/var/lib/sfmedir/{role}\\fR", "The state."]
         lines += [".SH SEE ALSO", "\\fBsfmedir\\fR(1), \\fBsystemctl\\fR(1)"]

@@ -1,6 +1,5 @@
 import ArgumentParser
 import Base
-import Terminal
 
 /// The command `sfmedir`.
 public struct SFMedIR: AsyncParsableCommand {
@@ -20,19 +19,6 @@ public struct SFMedIR: AsyncParsableCommand {
     ])
 
   public init() {}
-
-  /// Runs the command in the process's arguments, and exits with its exit code.
-  public static func start() async {
-    let words = CommandWords(Array(CommandLine.arguments.dropFirst()))
-    // A default subcommand may take a word that only resembles a command.
-    if let (typed, meant) = words.suggestion, (try? parseAsRoot(words.arguments)) == nil {
-      Output(json: false).fail(
-        CommandFailure(.usage, "there is no command '\(typed)'", advice: "did you mean '\(meant)'?")
-      )
-      exit(withError: ExitCode(ExitStatus.usage.rawValue))
-    }
-    await main(words.arguments)
-  }
 }
 
 struct AdminCommand: AsyncParsableCommand {
@@ -60,10 +46,6 @@ struct AdminCommand: AsyncParsableCommand {
           SegmentsCommand.self,
           RPCCommand.self,
         ]),
-      CommandGroup(
-        name: "Model",
-        subcommands: [
-          ModelCommand.self, CampaignCommand.self, FederationCommand.self, BenchCommand.self,
-        ]),
+      CommandGroup(name: "Model", subcommands: [ModelCommand.self]),
     ])
 }

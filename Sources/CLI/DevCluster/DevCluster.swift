@@ -18,7 +18,8 @@ package struct DevSettings: Sendable {
   package var model: String?
   /// An absolute path, or empty for none, which is the default.
   package var encoder: String?
-  /// A daemon of each of these roles is added if the cluster has none.
+  /// A daemon of each of these roles is added if the cluster has none. Each owner gets its own
+  /// participant.
   package var addedRoles: [Role] = []
 
   package static let defaultSlaves = 5
@@ -176,7 +177,10 @@ package struct DevCluster: Sendable {
       return try DevPorts.choose(taken.count + 1).filter { !taken.contains($0) }[0]
     }
     for role in roles where plan.nodes(role).isEmpty {
-      plan.nodes.append(DevNode(name: "\(role)-1", role: role, port: try freePort()))
+      let count = role == .participant ? plan.nodes(.imageOwner).count : 1
+      for index in 0..<count {
+        plan.nodes.append(DevNode(name: "\(role)-\(index + 1)", role: role, port: try freePort()))
+      }
     }
     guard let web = plan.nodes(.web).first, processes.running(web) == nil else { return }
     if plan.pagePort == 0 || !DevPorts.isFree(plan.pagePort) { plan.pagePort = try freePort() }

@@ -40,13 +40,13 @@ struct DevConfigurationText {
       lines.append("key_control = \(quoted("\(keyControl.address)"))")
       lines.append("join_file = \(quoted(folder.joinFile(node.name)))")
     }
-    lines += node.role.profile.settings.flatMap(text)
+    lines += node.role.profile.settings.flatMap { text($0, of: node) }
     let own = try? RegularFile.contents(of: folder.additions(node.role), maximumBytes: 1 << 16)
     if let own { lines.append(String(decoding: own, as: UTF8.self)) }
     return lines.joined(separator: "\n") + "\n"
   }
 
-  private func text(_ setting: RoleProfile.Setting) -> [String] {
+  private func text(_ setting: RoleProfile.Setting, of node: DevNode) -> [String] {
     switch setting {
     case .sealKey: return ["seal_key_file = \(quoted(folder.sealKeyFile))"]
     case .codeSpaces:
@@ -63,6 +63,8 @@ struct DevConfigurationText {
     case .voters: return voters
     case .masters: return masters
     case .siteDaemons: return named("image_owner", .imageOwner) + named("image_user", .imageUser)
+    case .owner:
+      return named("image_owner", .imageOwner, at: plan.nodes(node.role).firstIndex(of: node) ?? 0)
     case .dicom: return dicom
     case .http:
       return [
@@ -72,9 +74,9 @@ struct DevConfigurationText {
     }
   }
 
-  /// Address and name of the first daemon of the role, if there is one.
-  private func named(_ key: String, _ role: Role) -> [String] {
-    plan.nodes(role).prefix(1).flatMap {
+  /// Address and name of one daemon of the role, if there is one at this index.
+  private func named(_ key: String, _ role: Role, at index: Int = 0) -> [String] {
+    plan.nodes(role).dropFirst(index).prefix(1).flatMap {
       ["\(key) = \(quoted("\($0.address)"))", "\(key)_node = \(quoted($0.name))"]
     }
   }
@@ -133,8 +135,9 @@ struct DevConfigurationText {
         "image_owner_node = \(quoted(owner.name))",
         "image_user = \(quoted("\(user.address)"))",
         "image_user_node = \(quoted(user.name))",
-      ] + named("gateway", .gateway) + named("web", .web) + masters
-    return lines.joined(separator: "\n") + "\n"
+      ] + named("gateway", .gateway) + named("web", .web)
+    let participant = named("participant", .participant, at: min(number, owners.count) - 1)
+    return (lines + participant + masters).joined(separator: "\n") + "\n"
   }
 
   /// A basic string in TOML, which has all escapes of JSON.

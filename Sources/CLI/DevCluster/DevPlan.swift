@@ -73,7 +73,7 @@ package struct DevPlan: Sendable, Equatable {
       // Two masters need a third voter for a quorum.
       .witness: masters == 2 ? 1 : 0,
       // Added on request.
-      .gateway: 0, .web: 0, .coordinator: 0,
+      .gateway: 0, .web: 0, .coordinator: 0, .participant: 0,
     ]
     return Role.startOrder.joined().flatMap { role in
       (0..<counts[role, default: 1]).map { ("\(role)-\($0 + 1)", role) }

@@ -12,8 +12,11 @@ package struct DevProcesses: Sendable {
   /// Throws if a daemon's program is missing.
   package func checkExecutables(_ nodes: [DevNode]) throws {
     let hasReaders = nodes.contains { [.imageOwner, .imageUser].contains($0.role) }
-    let programs =
-      nodes.map(executable) + (hasReaders ? ["\(executableDirectory)/sfmedir-reader"] : [])
+    var programs = nodes.map(executable)
+    if hasReaders { programs.append("\(executableDirectory)/sfmedir-reader") }
+    if nodes.contains(where: { $0.role == .participant }) {
+      programs.append("\(executableDirectory)/sfmedir-trainer")
+    }
     let missing = Set(programs).filter { access($0, X_OK) != 0 }.sorted()
     guard let first = missing.first else { return }
     throw CommandFailure(

@@ -7,7 +7,7 @@ extension AuditLog: CallAuditor {
   private static let imagesPerCall = 16
 
   public func admit(_ context: CallContext) async throws(RPCError) {
-    if AuditPolicy.exempt.contains(context.method) { return }
+    if settings.exemptMethods.contains(context.method) { return }
     guard takeCall(context) else {
       throw RPCError(.auditBudget, "this caller fills the audit journal too fast; slow down").retry(
         afterMilliseconds: 100
@@ -26,7 +26,8 @@ extension AuditLog: CallAuditor {
   public func record(
     _ context: CallContext, images: [[UInt8]], detail: String, error: RPCError?
   ) async throws(RPCError) {
-    let isExempt = AuditPolicy.exempt.contains(context.method) && images.isEmpty && detail.isEmpty
+    let isExempt =
+      settings.exemptMethods.contains(context.method) && images.isEmpty && detail.isEmpty
     if isExempt, error?.deniesPermission != true { return }
     if let error, error.notLeader != nil, !error.isAnswer { return }
     if error != nil, isExempt || context.caller == nil, !takeRefusal(context) { return }
@@ -44,7 +45,7 @@ extension AuditLog: CallAuditor {
   }
 
   public func recordRefusal(_ context: CallContext, _ error: RPCError) async {
-    guard error.deniesPermission || !AuditPolicy.exempt.contains(context.method),
+    guard error.deniesPermission || !settings.exemptMethods.contains(context.method),
       error.notLeader == nil, takeRefusal(context)
     else { return }
     var entry = makeEntry(context, detail: "", error: error)
@@ -79,7 +80,8 @@ extension AuditLog: CallAuditor {
     return AuditEntry(
       caller: names.caller, person: names.person, site: names.site,
       purpose: context.purpose?.harmless(Attribution.maximumPurposeBytes) ?? "",
-      action: context.method.harmless(100), detail: details.joined(separator: "; "),
+      action: settings.actionNames[context.method] ?? context.method.harmless(100),
+      detail: details.joined(separator: "; "),
       outcome: (error?.code ?? .ok).description, traceID: context.trace?.traceID ?? [],
       alarm: names.falseClaim != nil && context.caller != nil,
       refused: error?.deniesPermission ?? false)

@@ -20,6 +20,7 @@ public struct CommonConfiguration: Sendable, Equatable {
   /// The address for GET /metrics; nil: none.
   public var metrics: Address?
   public var audit = AuditSettings()
+  public var permissions = PermissionTable.cluster
 
   public init(
     cluster: String, node: String, listen: Address, stateDirectory: String,
@@ -63,7 +64,7 @@ public struct CommonConfiguration: Sendable, Equatable {
 
   /// The server's configuration: address, permissions and traces.
   public func serverConfiguration(logger: Logger) -> ServerConfiguration {
-    var server = ServerConfiguration(address: listen, cluster: cluster, permissions: .cluster)
+    var server = ServerConfiguration(address: listen, cluster: cluster, permissions: permissions)
     // Voters must always be able to connect: without their quorum the cluster serves no calls.
     server.rolesWithReservedConnections = [.master, .witness]
     server.interceptors = [TracingInterceptor(logger: logger)]

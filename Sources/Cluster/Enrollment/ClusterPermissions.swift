@@ -42,24 +42,6 @@ extension PermissionTable {
       TrustMethods.orderErasure.name: [.officer],
       TrustMethods.listErasures.name: [.officer, .auditor],
 
-      FederationMethods.listCampaigns.name: [.imageOwner, .admin, .operator, .officer, .auditor],
-      FederationMethods.describeCampaign.name: [
-        .imageOwner, .admin, .operator, .officer, .auditor,
-      ],
-      FederationMethods.consent.name: [.imageOwner],
-      FederationMethods.leave.name: [.imageOwner],
-      FederationMethods.follow.name: [.imageOwner],
-      FederationMethods.getCommonModel.name: [.imageOwner],
-      FederationMethods.judge.name: [.imageOwner],
-      FederationMethods.decline.name: [.imageOwner],
-      FederationMethods.answer.name: [.imageOwner],
-      FederationMethods.upload.name: [.imageOwner],
-      FederationMethods.startCampaign.name: [.officer],
-      FederationMethods.pauseCampaign.name: [.officer],
-      FederationMethods.resumeCampaign.name: [.officer],
-      FederationMethods.stopCampaign.name: [.officer],
-      FederationMethods.exportCampaign.name: [.officer],
-
       ImageOwnerMethods.storeImage.name: [.uploader, .gateway, .web],
       ImageOwnerMethods.storeSeries.name: [.uploader, .gateway, .web],
       ImageOwnerMethods.checkImages.name: [.uploader, .web],
@@ -71,13 +53,8 @@ extension PermissionTable {
       ImageOwnerMethods.withholdPatient.name: [.uploader, .officer],
       ImageOwnerMethods.listOwnImages.name: [.uploader],
       ImageOwnerMethods.completeID.name: [.uploader],
+      ImageOwnerMethods.supportTraining.name: [.participant],
       ImageOwnerMethods.ownerStatus.name: [.uploader, .admin, .operator],
-
-      MemberMethods.showCampaigns.name: [.admin, .officer],
-      MemberMethods.acceptCampaign.name: [.admin, .officer],
-      MemberMethods.leaveCampaign.name: [.admin, .officer],
-      MemberMethods.memberStatus.name: [.admin, .officer],
-      MemberMethods.checkPictures.name: [.admin, .officer],
 
       ImageUserMethods.queryImages.name: [.reader, .web],
       ImageUserMethods.keepQuery.name: [.reader, .web],
@@ -153,10 +130,5 @@ extension PermissionTable {
       SlaveCloudMethods.slaveStatus.name: [.master, .operator],
       SlaveCloudMethods.keepMark.name: [.master],
     ],
-    open: [KeyControlMethods.join.name, KeyControlMethods.renew.name],
-    clusterWide: [
-      FederationMethods.startCampaign.name, FederationMethods.pauseCampaign.name,
-      FederationMethods.resumeCampaign.name, FederationMethods.stopCampaign.name,
-      FederationMethods.exportCampaign.name,
-    ])
+    open: [KeyControlMethods.join.name, KeyControlMethods.renew.name])
 }

@@ -28,6 +28,8 @@ public struct RoleProfile: Sendable {
     case masters
     /// The owner's and the user's daemon.
     case siteDaemons
+    /// The owner's daemon alone.
+    case owner
     /// The DICOM port and the peers.
     case dicom
     /// The port for browsers, and its URL.
@@ -74,6 +76,10 @@ extension Role {
         title: "web server", program: "sfmedir-web", stage: 5, settings: [.siteDaemons, .http])
     case .coordinator:
       RoleProfile(title: "coordinator of campaigns", program: "sfmedir-coordinator", stage: 1)
+    case .participant:
+      RoleProfile(
+        title: "participant in campaigns", program: "sfmedir-participant", stage: 5,
+        settings: [.owner])
     case .reader: RoleProfile(title: "searches and opens images", program: "sfmedir")
     case .uploader: RoleProfile(title: "stores, lists and removes images", program: "sfmedir")
     case .admin: RoleProfile(title: "maintains the daemons of one site", program: "sfmedir")

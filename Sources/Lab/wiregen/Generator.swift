@@ -26,11 +26,13 @@ struct MessageGenerator {
   /// The statements that copy the fields from or to the C message.
   private var copying: [String] = []
 
-  init(_ descriptor: UnsafePointer<ProtobufCMessageDescriptor>) throws {
+  init(_ descriptor: UnsafePointer<ProtobufCMessageDescriptor>, in schemas: Schemas) throws {
     self.descriptor = descriptor.pointee
     let fields = (0..<Int(self.descriptor.n_fields)).map { index in
       let field = descriptor.pointee.fields + index
-      return (field.pointee, oneof: sfm_oneof_name(descriptor, field).map { String(cString: $0) })
+      return (
+        field.pointee, oneof: schemas.oneofName(descriptor, field).map { String(cString: $0) }
+      )
     }
     var oneofs: Set<String> = []
     for (field, oneof) in fields {

@@ -2,7 +2,7 @@ import Glibc
 
 /// The parameters that the members of a federation share during one stage.
 ///
-/// The coordinator and `sfmedir admin model train --clients` both use this type, so they compute
+/// The coordinator and `sfmedir-learn model train --clients` both use this type, so they compute
 /// the same models.
 public struct CommonModel: Sendable, Equatable {
   /// The parameters with which the next round starts: [P].

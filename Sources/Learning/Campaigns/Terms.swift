@@ -110,7 +110,7 @@ public struct Terms: Sendable, Equatable {
   public let aggregation: Aggregation
   /// Nil if the terms use the default; see ``minimumMembers(accepted:)``.
   public let minimumMembers: Int?
-  /// The owners that must all have accepted before round 1. May be empty.
+  /// The participants that must all have accepted before round 1. May be empty.
   public let members: [String]
   public let weightCap: Int
   /// S of the first round of each stage.

@@ -1,7 +1,7 @@
 import Base
 import Foundation
 
-/// A message between an owner's daemon and its trainer.
+/// A message between a participant and its trainer.
 ///
 /// A frame has the lengths of header and bulk (BE32 each), the header as JSON, and the bulk.
 public protocol TrainerMessage: Codable, Sendable, Equatable {
@@ -73,18 +73,5 @@ private func transfer(_ count: Int, _ call: (_ done: Int) -> Int) throws(Trainer
     if moved < 0 && errno == EINTR { continue }
     guard moved > 0 else { throw moved == 0 || errno == EPIPE ? .closed : .failed(code: errno) }
     done += moved
-  }
-}
-
-/// Converts parameters to and from float32, little-endian, the order of all supported machines.
-public enum ParameterBytes {
-  public static func encode(_ values: [Float]) -> [UInt8] { values.withUnsafeBytes { Array($0) } }
-
-  /// Returns nil if the length is not a multiple of 4.
-  public static func decode(_ bytes: [UInt8]) -> [Float]? {
-    guard bytes.count % 4 == 0 else { return nil }
-    var values = [Float](repeating: 0, count: bytes.count / 4)
-    values.withUnsafeMutableBytes { $0.copyBytes(from: bytes) }
-    return values
   }
 }

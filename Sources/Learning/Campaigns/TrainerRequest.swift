@@ -1,4 +1,4 @@
-/// What an owner's daemon writes to the standard input of `sfmedir-trainer`.
+/// What a participant writes to the standard input of `sfmedir-trainer`.
 ///
 /// The first request is `setup`. Jobs follow, one at a time. A job is answered by any number of
 /// `progress` replies, and then by its result or `failed`. To cancel a job, kill the process.

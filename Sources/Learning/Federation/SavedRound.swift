@@ -1,4 +1,5 @@
 import Base
+import LearningMessages
 import Messages
 
 /// The state of a round, which must be saved in one piece (C1). It has no unmasked update of a

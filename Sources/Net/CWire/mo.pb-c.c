@@ -175,6 +175,42 @@ void   sfmedir__v1__node_status_reply__init
   static const Sfmedir__V1__NodeStatusReply init_value = SFMEDIR__V1__NODE_STATUS_REPLY__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__training_question__init
+                     (Sfmedir__V1__TrainingQuestion         *message)
+{
+  static const Sfmedir__V1__TrainingQuestion init_value = SFMEDIR__V1__TRAINING_QUESTION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__exclusion_question__init
+                     (Sfmedir__V1__ExclusionQuestion         *message)
+{
+  static const Sfmedir__V1__ExclusionQuestion init_value = SFMEDIR__V1__EXCLUSION_QUESTION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__head_question__init
+                     (Sfmedir__V1__HeadQuestion         *message)
+{
+  static const Sfmedir__V1__HeadQuestion init_value = SFMEDIR__V1__HEAD_QUESTION__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__pooled_sums__init
+                     (Sfmedir__V1__PooledSums         *message)
+{
+  static const Sfmedir__V1__PooledSums init_value = SFMEDIR__V1__POOLED_SUMS__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__head_answer__init
+                     (Sfmedir__V1__HeadAnswer         *message)
+{
+  static const Sfmedir__V1__HeadAnswer init_value = SFMEDIR__V1__HEAD_ANSWER__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__training_answer__init
+                     (Sfmedir__V1__TrainingAnswer         *message)
+{
+  static const Sfmedir__V1__TrainingAnswer init_value = SFMEDIR__V1__TRAINING_ANSWER__INIT;
+  *message = init_value;
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__label__field_descriptors[3] =
 {
   {
@@ -2815,7 +2851,508 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__training_question__field_descriptors[2] =
+{
+  {
+    "exclusions",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__TrainingQuestion, subject_case),
+    offsetof(Sfmedir__V1__TrainingQuestion, exclusions),
+    &sfmedir__v1__exclusion_question__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "head",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__TrainingQuestion, subject_case),
+    offsetof(Sfmedir__V1__TrainingQuestion, head),
+    &sfmedir__v1__head_question__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__training_question__field_indices_by_name[] = {
+  0,   /* field[0] = exclusions */
+  1,   /* field[1] = head */
+};
+static const ProtobufCIntRange sfmedir__v1__training_question__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.TrainingQuestion",
+  "TrainingQuestion",
+  "Sfmedir__V1__TrainingQuestion",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__TrainingQuestion),
+  2,
+  sfmedir__v1__training_question__field_descriptors,
+  sfmedir__v1__training_question__field_indices_by_name,
+  1,  sfmedir__v1__training_question__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__training_question__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__exclusion_question__field_descriptors[3] =
+{
+  {
+    "patients",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ExclusionQuestion, n_patients),
+    offsetof(Sfmedir__V1__ExclusionQuestion, patients),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instances",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ExclusionQuestion, n_instances),
+    offsetof(Sfmedir__V1__ExclusionQuestion, instances),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_digests",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ExclusionQuestion, n_file_digests),
+    offsetof(Sfmedir__V1__ExclusionQuestion, file_digests),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__exclusion_question__field_indices_by_name[] = {
+  2,   /* field[2] = file_digests */
+  1,   /* field[1] = instances */
+  0,   /* field[0] = patients */
+};
+static const ProtobufCIntRange sfmedir__v1__exclusion_question__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ExclusionQuestion",
+  "ExclusionQuestion",
+  "Sfmedir__V1__ExclusionQuestion",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ExclusionQuestion),
+  3,
+  sfmedir__v1__exclusion_question__field_descriptors,
+  sfmedir__v1__exclusion_question__field_indices_by_name,
+  1,  sfmedir__v1__exclusion_question__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__exclusion_question__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descriptors[8] =
+{
+  {
+    "label",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, label),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "classes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__HeadQuestion, n_classes),
+    offsetof(Sfmedir__V1__HeadQuestion, classes),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "encoder",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, encoder),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "maximum_pictures",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, maximum_pictures),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "minimum_patients",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, minimum_patients),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "minimum_class_patients",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, minimum_class_patients),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wants_moments",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, wants_moments),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pooled",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, pooled),
+    &sfmedir__v1__pooled_sums__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__head_question__field_indices_by_name[] = {
+  1,   /* field[1] = classes */
+  2,   /* field[2] = encoder */
+  0,   /* field[0] = label */
+  3,   /* field[3] = maximum_pictures */
+  5,   /* field[5] = minimum_class_patients */
+  4,   /* field[4] = minimum_patients */
+  7,   /* field[7] = pooled */
+  6,   /* field[6] = wants_moments */
+};
+static const ProtobufCIntRange sfmedir__v1__head_question__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.HeadQuestion",
+  "HeadQuestion",
+  "Sfmedir__V1__HeadQuestion",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__HeadQuestion),
+  8,
+  sfmedir__v1__head_question__field_descriptors,
+  sfmedir__v1__head_question__field_indices_by_name,
+  1,  sfmedir__v1__head_question__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__head_question__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__pooled_sums__field_descriptors[3] =
+{
+  {
+    "pictures",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PooledSums, pictures),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "rounding_error",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PooledSums, rounding_error),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "contains_this_site",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PooledSums, contains_this_site),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__pooled_sums__field_indices_by_name[] = {
+  2,   /* field[2] = contains_this_site */
+  0,   /* field[0] = pictures */
+  1,   /* field[1] = rounding_error */
+};
+static const ProtobufCIntRange sfmedir__v1__pooled_sums__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__pooled_sums__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PooledSums",
+  "PooledSums",
+  "Sfmedir__V1__PooledSums",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PooledSums),
+  3,
+  sfmedir__v1__pooled_sums__field_descriptors,
+  sfmedir__v1__pooled_sums__field_indices_by_name,
+  1,  sfmedir__v1__pooled_sums__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__pooled_sums__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[7] =
+{
+  {
+    "pictures",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__HeadAnswer, n_pictures),
+    offsetof(Sfmedir__V1__HeadAnswer, pictures),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unlabelled",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, unlabelled),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "withheld",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, withheld),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "obstacle",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, obstacle),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "queries",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, queries),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "precision",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, precision),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "precision_without",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, precision_without),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__head_answer__field_indices_by_name[] = {
+  3,   /* field[3] = obstacle */
+  0,   /* field[0] = pictures */
+  5,   /* field[5] = precision */
+  6,   /* field[6] = precision_without */
+  4,   /* field[4] = queries */
+  1,   /* field[1] = unlabelled */
+  2,   /* field[2] = withheld */
+};
+static const ProtobufCIntRange sfmedir__v1__head_answer__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.HeadAnswer",
+  "HeadAnswer",
+  "Sfmedir__V1__HeadAnswer",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__HeadAnswer),
+  7,
+  sfmedir__v1__head_answer__field_descriptors,
+  sfmedir__v1__head_answer__field_indices_by_name,
+  1,  sfmedir__v1__head_answer__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__head_answer__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__training_answer__field_descriptors[4] =
+{
+  {
+    "is_uploading",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TrainingAnswer, is_uploading),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "excluded",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BOOL,
+    offsetof(Sfmedir__V1__TrainingAnswer, n_excluded),
+    offsetof(Sfmedir__V1__TrainingAnswer, excluded),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "exclusions_version",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TrainingAnswer, exclusions_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "head",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TrainingAnswer, head),
+    &sfmedir__v1__head_answer__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__training_answer__field_indices_by_name[] = {
+  1,   /* field[1] = excluded */
+  2,   /* field[2] = exclusions_version */
+  3,   /* field[3] = head */
+  0,   /* field[0] = is_uploading */
+};
+static const ProtobufCIntRange sfmedir__v1__training_answer__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.TrainingAnswer",
+  "TrainingAnswer",
+  "Sfmedir__V1__TrainingAnswer",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__TrainingAnswer),
+  4,
+  sfmedir__v1__training_answer__field_descriptors,
+  sfmedir__v1__training_answer__field_indices_by_name,
+  1,  sfmedir__v1__training_answer__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__training_answer__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[13] =
 {
   { "StoreImage", &sfmedir__v1__store_image_header__descriptor, &sfmedir__v1__store_image_reply__descriptor },
   { "StoreSeries", &sfmedir__v1__store_series_header__descriptor, &sfmedir__v1__stored_series_file__descriptor },
@@ -2828,6 +3365,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "LabelImages", &sfmedir__v1__label_images_request__descriptor, &sfmedir__v1__label_images_reply__descriptor },
   { "ListOwnImages", &sfmedir__v1__list_own_images_request__descriptor, &sfmedir__v1__list_own_images_reply__descriptor },
   { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
+  { "SupportTraining", &sfmedir__v1__training_question__descriptor, &sfmedir__v1__training_answer__descriptor },
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
@@ -2837,11 +3375,12 @@ const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   8,        /* LabelImages */
   9,        /* ListOwnImages */
   6,        /* MoveImage */
-  11,        /* OwnerStatus */
+  12,        /* OwnerStatus */
   4,        /* RemoveImage */
   5,        /* RestoreImage */
   0,        /* StoreImage */
   1,        /* StoreSeries */
+  11,        /* SupportTraining */
   7         /* WithholdPatient */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
@@ -2851,7 +3390,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  12,
+  13,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

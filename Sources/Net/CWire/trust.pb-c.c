@@ -97,10 +97,10 @@ void   sfmedir__v1__bulletin__init
   static const Sfmedir__V1__Bulletin init_value = SFMEDIR__V1__BULLETIN__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__owner_key__init
-                     (Sfmedir__V1__OwnerKey         *message)
+void   sfmedir__v1__participant_key__init
+                     (Sfmedir__V1__ParticipantKey         *message)
 {
-  static const Sfmedir__V1__OwnerKey init_value = SFMEDIR__V1__OWNER_KEY__INIT;
+  static const Sfmedir__V1__ParticipantKey init_value = SFMEDIR__V1__PARTICIPANT_KEY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__erasure_order__init
@@ -1196,13 +1196,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[1
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owners",
+    "participants",
     21,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__Bulletin, n_owners),
-    offsetof(Sfmedir__V1__Bulletin, owners),
-    &sfmedir__v1__owner_key__descriptor,
+    offsetof(Sfmedir__V1__Bulletin, n_participants),
+    offsetof(Sfmedir__V1__Bulletin, participants),
+    &sfmedir__v1__participant_key__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1213,7 +1213,7 @@ static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   2,   /* field[2] = authorities */
   8,   /* field[8] = coordinator */
   1,   /* field[1] = keys_sequence */
-  9,   /* field[9] = owners */
+  9,   /* field[9] = participants */
   6,   /* field[6] = purge */
   7,   /* field[7] = released */
   3,   /* field[3] = revocations */
@@ -1241,7 +1241,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__bulletin__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__owner_key__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__participant_key__field_descriptors[2] =
 {
   {
     "name",
@@ -1249,7 +1249,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__owner_key__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnerKey, name),
+    offsetof(Sfmedir__V1__ParticipantKey, name),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -1261,35 +1261,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__owner_key__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnerKey, node_key),
+    offsetof(Sfmedir__V1__ParticipantKey, node_key),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__owner_key__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__participant_key__field_indices_by_name[] = {
   0,   /* field[0] = name */
   1,   /* field[1] = node_key */
 };
-static const ProtobufCIntRange sfmedir__v1__owner_key__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__participant_key__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__owner_key__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__participant_key__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.OwnerKey",
-  "OwnerKey",
-  "Sfmedir__V1__OwnerKey",
+  "sfmedir.v1.ParticipantKey",
+  "ParticipantKey",
+  "Sfmedir__V1__ParticipantKey",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__OwnerKey),
+  sizeof(Sfmedir__V1__ParticipantKey),
   2,
-  sfmedir__v1__owner_key__field_descriptors,
-  sfmedir__v1__owner_key__field_indices_by_name,
-  1,  sfmedir__v1__owner_key__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__owner_key__init,
+  sfmedir__v1__participant_key__field_descriptors,
+  sfmedir__v1__participant_key__field_indices_by_name,
+  1,  sfmedir__v1__participant_key__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__participant_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[8] =

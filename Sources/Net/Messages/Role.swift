@@ -11,8 +11,10 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case gateway
   /// The web server of a site. It has no keys, and calls in the name of people.
   case web
-  /// Runs the campaigns in which owners train together. It has no keys.
+  /// Runs the campaigns in which sites train together. It has no keys.
   case coordinator
+  /// Trains for one site in campaigns. It has no keys.
+  case participant
   /// A person who searches and opens images.
   case reader
   /// A person who stores, lists and removes the images of their site.
@@ -31,7 +33,8 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   public var isPerson: Bool { Self.people.contains(self) }
   /// Whether the role works for one site, and not for the whole cluster.
   public var servesOneSite: Bool {
-    isPerson ? self != .operator : [.imageOwner, .imageUser, .gateway, .web].contains(self)
+    isPerson
+      ? self != .operator : [.imageOwner, .imageUser, .gateway, .web, .participant].contains(self)
   }
 
   public var description: String { rawValue }

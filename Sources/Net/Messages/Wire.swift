@@ -20,7 +20,7 @@ public enum WireError: Error, Equatable, Sendable, CustomStringConvertible {
 public struct Arena: ~Copyable {
   let storage: UnsafeMutablePointer<sfm_arena>
   /// Whether fields are copied to the C message, not from it.
-  let encodes: Bool
+  package let encodes: Bool
 
   /// `limitBytes` limits the memory that a hostile message can make the decoder allocate.
   init(limitBytes: Int, encodes: Bool) {

@@ -9,7 +9,9 @@ public protocol WireValue {
 
 extension Arena {
   /// Copies a field from the C message, or to it.
-  func copy<Value: WireValue>(_ value: inout Value, _ field: inout Value.Wire) throws(WireError) {
+  package func copy<Value: WireValue>(_ value: inout Value, _ field: inout Value.Wire)
+    throws(WireError)
+  {
     if encodes {
       field = value.wire(in: self)
     } else {
@@ -18,7 +20,7 @@ extension Arena {
   }
 
   /// Copies a repeated field.
-  func copy<Value: WireValue>(
+  package func copy<Value: WireValue>(
     _ values: inout [Value], _ fields: inout UnsafeMutablePointer<Value.Wire>?, _ count: inout Int
   ) throws(WireError) {
     if encodes {

@@ -76,7 +76,7 @@ public struct HashModel: Sendable {
     let metadata = (try? Safetensors(bytes: bytes))?.metadata ?? [:]
     if let heads = metadata[ModelField.heads] {
       throw unsuitable(
-        "it has several heads (\(heads)): extract one with 'sfmedir admin model compact --bits'")
+        "it has several heads (\(heads)): extract one with 'sfmedir-learn model compact --bits'")
     }
     guard [8, 16, 32, 64].contains(configuration.bits) else {
       throw unsuitable("its codes have \(configuration.bits) bits, not 8, 16, 32 or 64")

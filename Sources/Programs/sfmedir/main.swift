@@ -1,5 +1,6 @@
 import CommandLineTool
 import DaemonSupport
+import Terminal
 
 ProcessProtection.begin()
 await SFMedIR.start()

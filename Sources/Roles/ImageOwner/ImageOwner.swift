@@ -29,6 +29,8 @@ public final class ImageOwner: Sendable {
   let inflating: AdmissionGate
   /// Changes for single files of packs take turns, because they replace the same records.
   let packEdits = AdmissionGate(name: "changes of packs", places: 1, bytes: 1, queueLimit: 256)
+  /// Questions about a pooled head take turns, because each holds thousands of embeddings.
+  let headQuestions = AdmissionGate(name: "sums for heads", places: 1, bytes: 1, queueLimit: 4)
   let readers: ReaderPool
   /// Signalled when there may be images to embed.
   let newImages = Wakeup()
@@ -109,6 +111,7 @@ public final class ImageOwner: Sendable {
       if try await repair($0.imageID, $1) { reply.existed = true }
       return reply
     }
+    router.streaming(ImageOwnerMethods.supportTraining) { [self] in try await supportTraining($0) }
     router.unary(ImageOwnerMethods.moveImage) { [self] in try await moveImage($0, $1) }
     router.unary(ImageOwnerMethods.withholdPatient) { [self] in try await withholdPatient($0, $1) }
     router.unary(ImageOwnerMethods.listOwnImages) { [self] request, context in

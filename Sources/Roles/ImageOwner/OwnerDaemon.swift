@@ -19,7 +19,6 @@ extension NodeDaemon {
     let limits = try ImageOwnerLimits(file, spoolFolder: settings.stateDirectory)
     let rules = try file.tables("rules").map { try CollectionRule($0) }
     let pseudonymises = try file.boolean("pseudonymise", default: true)
-    let trainingSettings = try TrainingSettings(file, stateDirectory: settings.stateDirectory)
     try file.finish()
     @Sendable func load() throws -> (ModelSet, summary: String) {
       let models = try ModelSet(modelPath: modelPath, encoderPath: encoderPath)
@@ -41,25 +40,13 @@ extension NodeDaemon {
         anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
         audit: node.audit, logger: node.logger)
       owner.register(on: &router)
-      let coordinator = CoordinatorRoute {
-        node.followingDialer.channel(
-          to: $0, expecting: PeerExpectation(cluster: settings.cluster, role: .coordinator))
-      }
-      let training = try SiteTraining(
-        trainingSettings, owner: owner, identity: node.certificates.identity,
-        coordinator: coordinator, workers: node.workers)
-      training.register(on: &router)
-      return OwnerServices(
-        owner: owner, training: training, coordinator: coordinator, readers: readers,
-        workers: node.workers)
+      return OwnerServices(owner: owner, readers: readers, workers: node.workers)
     }
   }
 }
 
 private struct OwnerServices: NodeService {
   let owner: ImageOwner
-  let training: SiteTraining
-  let coordinator: CoordinatorRoute
   let readers: ReaderPool
   let workers: Workers
 
@@ -68,18 +55,11 @@ private struct OwnerServices: NodeService {
 
   func start() async {
     owner.start(on: workers)
-    await training.start()
   }
-
-  func follow(_ bulletin: Bulletin) { coordinator.change(to: Address(bulletin.coordinator)) }
-
-  func stop() async { await training.stop() }
 
   func collect(into page: inout MetricsPage) async {
     readers.collect(into: &page)
-    await training.collect(into: &page)
   }
-
 }
 
 extension ImageOwnerLimits {

@@ -1,15 +1,13 @@
 import ArgumentParser
-import DeepHash
-import HashTraining
 import Messages
 import RPC
+import Terminal
 import TestScheduling
 import Testing
 
 @testable import ClusterClient
 @testable import CommandLineTool
 @testable import DevCluster
-@testable import ModelCommands
 
 @Suite(.computes) struct ArgumentTests {
   @Test(arguments: [
@@ -19,7 +17,7 @@ import Testing
     ("--json node list", "admin node list --json"), ("help keys", "help admin keys"),
   ]) func commonOptionsMayPrecedeTheCommand(_ given: String, _ expected: String) {
     func words(_ text: String) -> [String] { text.split(separator: " ").map(String.init) }
-    #expect(CommandWords(words(given)).arguments == words(expected))
+    #expect(CommandWords(words(given), for: SFMedIR.self).arguments == words(expected))
   }
 
   @Test(arguments: [
@@ -35,7 +33,7 @@ import Testing
   }
 
   private func words(_ line: String) -> CommandWords {
-    CommandWords(line.split(separator: " ").map(String.init))
+    CommandWords(line.split(separator: " ").map(String.init), for: SFMedIR.self)
   }
 
   private func parse<Command>(_ line: String, _: Command.Type) throws -> Command {
@@ -121,43 +119,6 @@ import Testing
     #expect(try parse("dev down --wipe", DevDownCommand.self).wipe)
   }
 
-  @Test func federationOptions() throws {
-    let train = try parse(
-      "model train --data d --out o --clients 3 --fraction 0.5 --local-epochs 2 --unweighted "
-        + "--label-skew 0.5 "
-        + "--proximity 0.1", ModelTrainCommand.self)
-    var plan = TrainingPlan(
-      configuration: try NetworkConfiguration(
-        channels: 1, depths: [1, 1, 1, 1], dims: [8, 8, 8, 8], bits: 8), side: 32, stages: [])
-    train.federation.apply(to: &plan)
-    #expect(plan.clients == 3 && plan.fraction == 0.5 && plan.localEpochs == 2)
-    #expect(!plan.weighted && plan.labelSkew == 0.5)
-    #expect(try train.settings().recipe.proximity == 0.1)
-  }
-
-  @Test func aRecipeCanBeRepeatedFromItsDescription() throws {
-    let line = "model train --rate=0.01 --data d --no-flip --optimizer sgd --out o --batch 8"
-    let chosen = try parse(line, ModelTrainCommand.self).settings()
-    #expect(chosen.adversarialRecipe.schedule.rate == 0.01 && chosen.recipe.optimizer == .sgd)
-    #expect(!chosen.recipe.augmentation.flips && chosen.recipe.batchSize == 8)
-    for settings in [chosen, RecipeSettings()] {
-      let again = try RecipeSettings(
-        options: settings.options.split(separator: " ").map(String.init))
-      #expect(again.options == settings.options)
-    }
-    for wrong in ["--rat 1", "--rate", "--rate nan", "--batch 1", "--loss other", "word"] {
-      #expect(exitCode("model train --data d --out o \(wrong)") == 64)
-    }
-  }
-
-  @Test func anAttackIsGivenIn255ths() throws {
-    let line = "model train --data d --out o --attack-steps 7 --attack-step-size 51"
-    let chosen = try parse(line + " --attack-radius 102", ModelTrainCommand.self).settings()
-    let attack = try #require(chosen.adversarialRecipe.attack)
-    #expect(attack.steps == 7 && attack.stepSize == 0.2 && attack.radius == 0.4)
-    #expect(chosen.recipe.attack == nil)
-  }
-
   @Test func otherCommands() throws {
     let id = "00112233445566778899aabbccddeeff"
     #expect(try parse("get \(id) -o f", GetCommand.self).id.whole != nil)
@@ -192,12 +153,7 @@ import Testing
     "rpc call M --address h:1 --role reader", "rpc call", "rpc call M", "rm --erase 001122334455",
     "rpc call M --node a --address h:1 --role mcs", "rpc call M --address h:1",
     "rpc call M --address h --role mcs", "rpc call M --node A", "dev phantom --out p --count 0",
-    "dev phantom", "model train --data d --out o --bits 12",
-    "model train --data d --out o --epochs 0 --adversarial-epochs 0", "model train --data d",
-    "model train --data d --out o --clients 0", "model train --data d --out o --fraction 0.5",
-    "model train --data d --out o --local-epochs 2", "model train --data d --out o --unweighted",
-    "model train --data d --out o --label-skew 0.5", "model train --data d --out o --proximity 0.1",
-    "model compact m --data d", "audit --image 12", "audit --since 2026-02-30",
+    "dev phantom", "audit --image 12", "audit --since 2026-02-30",
   ]) func usageErrorsExitWith64(_ line: String) { #expect(exitCode(line) == 64) }
 
   @Test(arguments: [
@@ -222,7 +178,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 97)
+    #expect(all.count == 72)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

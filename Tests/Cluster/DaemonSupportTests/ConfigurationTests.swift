@@ -165,8 +165,8 @@ import Testing
     #expect(common.joinFile?.parentFolder == common.stateDirectory)
   }
 
-  /// Examples have defaults as comments. Those of witness and coordinator refer to others.
-  @Test(arguments: Role.daemons.filter { $0 != .witness && $0 != .coordinator })
+  /// Examples have defaults as comments. Three short ones refer to others.
+  @Test(arguments: Role.daemons.filter { ![.witness, .coordinator, .participant].contains($0) })
   func theExamplesShowTheDefaults(
     _ role: Role
   ) throws {

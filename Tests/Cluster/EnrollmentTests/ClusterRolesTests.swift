@@ -60,7 +60,7 @@ import Testing
     uploader: ImageOwner/CompleteID
     uploader officer: WithholdPatient
     mo: CheckExcluded
-    admin officer: ShowCampaigns AcceptCampaign LeaveCampaign MemberStatus CheckPictures
+    participant: SupportTraining
     uploader officer auditor: ListGrants
     admin operator: DaemonStatus MasterStatus
     operator: CopyKeyStore RecordBackup ReleaseNode
@@ -71,9 +71,6 @@ import Testing
     officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken
     officer: RevokeMember SignDecision TakeEmergencyAccess OrderErasure
     officer auditor: Progress ListMembers ListDecisions ListErasures
-    mo: Consent Leave Follow GetCommonModel Judge Decline Answer Upload
-    mo admin operator officer auditor: ListCampaigns DescribeCampaign
-    officer: StartCampaign PauseCampaign ResumeCampaign StopCampaign ExportCampaign
     auditor: SearchAudit CopyAudit
     """
 
@@ -88,8 +85,10 @@ import Testing
         row[1].contains { method.hasSuffix("/\($0)") || method.hasSuffix(".\($0)") }
       }
       var roles = Set(try #require(row, "\(method)")[0].compactMap { Role(rawValue: $0) })
-      // The coordinator may call only what all members may.
-      if roles.isSuperset(of: [.slave, .witness, .reader]) { roles.insert(.coordinator) }
+      // Coordinator and participant may call what all members may.
+      if roles.isSuperset(of: [.slave, .witness, .reader]) {
+        roles.formUnion([.coordinator, .participant])
+      }
       #expect(try mayCall(method) == roles, "\(method)")
       let isRefused = table.refusal(of: method, to: person) != nil
       #expect(isRefused == roles.isDisjoint(with: [.reader, .auditor]), "\(method)")
@@ -105,7 +104,7 @@ import Testing
     }
     let names = allowed.compactMap { $0.split(separator: "/").last }.sorted()
     #expect(names == ["Check", "Join", "Renew", "Report", "Watch"])
-    #expect(Role.coordinator.profile.keys.isEmpty)
+    #expect(Role.coordinator.profile.keys.isEmpty && Role.participant.profile.keys.isEmpty)
   }
 
   /// No daemon serves the service Echo.

@@ -3,6 +3,7 @@ import Campaigns
 import DeepHash
 import HashTraining
 import Imaging
+import Messages
 import Testing
 
 /// Small valid terms.

@@ -145,25 +145,22 @@ import Testing
       .deletingLastPathComponent().deletingLastPathComponent()
     let scratch = try TemporaryDirectory("generated")
     try await run("/bin/bash", [root.path + "/Protos/generate.sh", scratch.path])
-    let wire = root.appendingPathComponent("Sources/Net/CWire").path
-    for name in try files(scratch.path("Sources/Net/CWire")) {
-      #expect(
-        FileManager.default.contentsEqual(
-          atPath: "\(wire)/\(name)", andPath: scratch.path("Sources/Net/CWire/\(name)")),
-        "Sources/Net/CWire/\(name) is stale: run Protos/generate.sh")
-    }
-    // The descriptors of this program come from the committed C files, which were compared above.
+    // The descriptors of this program come from the committed C files, which are compared below.
     let generator = try #require(productsFolder()) + "/wiregen"
-    let swift = scratch.path("swift")
-    try FileManager.default.createDirectory(atPath: swift, withIntermediateDirectories: true)
-    try await run(generator, [root.path + "/Protos/reasons.md", swift])
-    let committed = root.appendingPathComponent("Sources/Net/Messages/Generated").path
-    #expect(try files(swift) == files(committed))
-    for name in try files(swift) {
+    let swift = ["Net/Messages", "Learning/LearningMessages"].map { "Sources/\($0)/Generated" }
+    let outputs = swift.map { scratch.path($0) }
+    for folder in outputs {
+      try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    }
+    try await run(generator, [root.path + "/Protos/reasons.md"] + outputs)
+    for folder in swift {
+      #expect(try files(scratch.path(folder)) == files("\(root.path)/\(folder)"))
+    }
+    for name in try files(scratch.path) {
       #expect(
         FileManager.default.contentsEqual(
-          atPath: "\(swift)/\(name)", andPath: "\(committed)/\(name)"),
-        "Sources/Net/Messages/Generated/\(name) is stale: run Protos/generate.sh")
+          atPath: "\(root.path)/\(name)", andPath: scratch.path(name)),
+        "\(name) is stale: run Protos/generate.sh")
     }
   }
 

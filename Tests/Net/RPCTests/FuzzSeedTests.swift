@@ -1,6 +1,7 @@
 import Base
 import CWire
 import Foundation
+import LearningMessages
 import Messages
 import TestScheduling
 import TestSupport
@@ -77,6 +78,7 @@ import Testing
         String(cString: sfm_registered_message_at(index).pointee.descriptor.pointee.name))
     }
     func name<M: WireMessage>(_: M.Type) -> String { M.protobufName }
+    names.formUnion(registeredLearningMessageTypes.map { name($0) })
     #expect(Set(FuzzProgram.messageTypes.map { name($0) }) == names)
   }
 }

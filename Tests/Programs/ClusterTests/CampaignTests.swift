@@ -2,11 +2,13 @@ import Base
 import Foundation
 import Imaging
 import Messages
+import Similarity
 import Testing
 
-private let owners = ["mo-1", "mo-2", "mo-3", "mo-4"]
+let campaignMembers = (1...4).map { "participant-\($0)" }
 let campaignTerms = """
-  {"name": "t", "purpose": "p", "contact": "c", "ends": "2099-12-31", "members": \(owners),
+  {"name": "t", "purpose": "p", "contact": "c", "ends": "2099-12-31",
+   "members": \(campaignMembers),
    "classes": ["c0", "c1"], "network": {"depths": [1, 1, 1, 1], "dims": [4, 4, 8, 8]},
    "input_side": 32, "bits": 16, "begins_with": 1, "aggregation": "secure", "veto_loss": 1,
    "stages": [{"name": "clean", "rounds": 2, "local_steps": 2, "batch": 4}],
@@ -16,78 +18,107 @@ let campaignTerms = """
 /// A whole campaign with real daemons and trainers. `make check WHAT=federation` has the real
 /// network.
 extension EndToEndTests {
-  @Test func aCampaignSurvivesCrashesAndALeaveAndItsModelIsExported() async throws {
-    let options = ["--owners", "4", "--masters", "1", "--coordinator"]
+  @Test func aCampaignSurvivesCrashesAndASiteSwitchesToItsModelAndBack() async throws {
+    let options = ["--owners", "4", "--masters", "1", "--training"]
     try await TestCluster.run(slaves: 3, options: options) { cluster in
-      let officer = cluster.admin
-      try await officer.lines(
-        "campaign", "start", cluster.directory.write("t.json", text: campaignTerms))
-      try await officer.lines("campaign", "pause", "t")
-      var people: [Person] = []
-      for owner in owners { people.append(try await cluster.consent(at: owner)) }
+      var stored = try await cluster.upload(cluster.phantoms(3))
+      let trained = try await cluster.runCampaign()
+      let figures = try await cluster.admin.lines("federation", "measure", trained)
+      #expect(try #require(figures.first?["queries"]?.number) > 0)
 
-      // The round waits for the stopped owner, so both crashes are within it.
-      try cluster.signal("mo-4", SIGSTOP)
-      try await officer.lines("campaign", "resume", "t")
-      try await officer.lines("campaign", "pause", "t")
-      for (node, step) in [("coordinator-1", "joining"), ("mo-1", "joined")] {
-        try await cluster.wait(for: "step saved campaign=t round=1 step=\(step)", at: node)
-        try await cluster.kill(node)
-        try await cluster.restart(node)
-        try await cluster.wait(for: "resumes campaign=t round=1 step=\(step)", at: node)
+      let spaces = try [TestCluster.modelPath, trained].map { try HashModel(path: $0).codeSpace }
+      try await cluster.restart("kce-1", setting: "code_spaces", to: "\(spaces)")
+      try await cluster.switchModel(to: trained, pictures: 3)
+      stored.merge(try await cluster.upload(cluster.phantoms(1, seed: 2))) { old, _ in old }
+      try await cluster.expectToFind(stored)
+      try await cluster.switchModel(to: TestCluster.modelPath, pictures: 4)
+      try await cluster.expectToFind(stored)
+
+      let actions = Set(try await cluster.admin.lines("audit").compactMap { $0["action"]?.text })
+      #expect(actions.isSuperset(of: ["joined campaign", "accepted terms"]))
+      for node in ["coordinator-1", "participant-1"] {
+        let thief = try Thief(of: cluster.state(node), in: cluster)
+        let answers = await [
+          thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1"),
+          thief.tries(MasterCloudMethods.listImages, .init(), at: "mcs-1"),
+          thief.tries(ImageOwnerMethods.listOwnImages, .init(), at: "mo-1"),
+        ]
+        #expect(answers.allSatisfy { $0 == .permissionDenied }, "\(node): \(answers)")
       }
-      try cluster.signal("mo-4", SIGCONT)
-      try await cluster.wait(for: "round=1 step=done", at: "coordinator-1")
-
-      let checkpoints = cluster.state("mo-4") + "/federation/trainer"
-      #expect(try PrivateFile.isThere(checkpoints))
-      try await people[3].lines("federation", "leave")
-      #expect(try !PrivateFile.isThere(checkpoints))
-      try await officer.lines("campaign", "resume", "t")
-      try await cluster.wait(for: "participation has ended", at: "mo-1")
-      let rounds = try await people[0].lines("federation", "status")
-      let rest = Array(owners.prefix(3))
-      #expect(rounds.compactMap { $0["outcome"]?.text } == ["applied", "applied", "checked"])
-      #expect(rounds.compactMap { $0["counted"]?.texts } == [owners, rest, rest])
-
-      let out = cluster.directory.path("export")
-      let export = try await officer.lines("campaign", "export", "t", "--out", out)[0]
-      #expect(try #require(export["digest"]?.text) == rounds.last?["digest"]?.text)
-      let audit = try await officer.lines("audit")
-      #expect(audit.contains { $0["action"]?.text == "joined campaign" })
-
-      let thief = try Thief(of: cluster.state("coordinator-1"), in: cluster)
-      #expect(
-        await thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1") == .permissionDenied)
-      #expect(
-        await thief.tries(MasterCloudMethods.listImages, .init(), at: "mcs-1") == .permissionDenied)
-      let owner = try Thief(of: cluster.state("mo-1"), in: cluster)
-      #expect(await owner.tries(FederationMethods.listCampaigns, .init(), at: "kce-1") != .ok)
     }
   }
 }
 
 extension TestCluster {
-  fileprivate func wait(for text: String, at node: String) async throws {
+  /// Two daemons crash in the first round, and a site leaves after it. Returns the model's path.
+  fileprivate func runCampaign() async throws -> String {
+    try await admin.lines("campaign", "start", directory.write("t.json", text: campaignTerms))
+    try await admin.lines("campaign", "pause", "t")
+    for site in 1...4 { try await consent(at: site) }
+
+    // The round waits for the stopped participant, so both crashes are within it.
+    try signal("participant-4", SIGSTOP)
+    try await admin.lines("campaign", "resume", "t")
+    try await admin.lines("campaign", "pause", "t")
+    for (node, step) in [("coordinator-1", "joining"), ("participant-1", "joined")] {
+      try await wait(for: "step saved campaign=t round=1 step=\(step)", at: node)
+      try await kill(node)
+      try await restart(node)
+      try await wait(for: "resumes campaign=t round=1 step=\(step)", at: node)
+    }
+    try signal("participant-4", SIGCONT)
+    try await wait(for: "round=1 step=done", at: "coordinator-1")
+
+    let checkpoints = state("participant-4") + "/federation/trainer"
+    #expect(try PrivateFile.isThere(checkpoints))
+    try await administrator(of: 4).lines("federation", "leave")
+    #expect(try !PrivateFile.isThere(checkpoints))
+    try await admin.lines("campaign", "resume", "t")
+    try await wait(for: "participation has ended", at: "participant-1")
+    let rounds = try await admin.lines("federation", "status")
+    let rest = Array(campaignMembers.prefix(3))
+    #expect(rounds.compactMap { $0["outcome"]?.text } == ["applied", "applied", "checked"])
+    #expect(rounds.compactMap { $0["counted"]?.texts } == [campaignMembers, rest, rest])
+
+    let export = try await admin.lines("campaign", "export", "t", "--out", directory.path("out"))[0]
+    #expect(try #require(export["digest"]?.text) == rounds.last?["digest"]?.text)
+    return try #require(export["path"]?.text)
+  }
+
+  private func wait(for text: String, at node: String) async throws {
     try await eventually { try log(node).contains(text) }
   }
 
-  /// Gives an owner pictures, and returns the person who has accepted the terms for it.
-  fileprivate func consent(at owner: String) async throws -> Person {
-    let seed = UInt64(owners.firstIndex(of: owner) ?? 0)
-    for index in 0..<16 {
-      let folder = "\(owner)/c\(index % 2)"
+  /// Gives a participant pictures, and accepts the terms for it.
+  private func consent(at site: Int) async throws {
+    let node = "participant-\(site)"
+    for index in 0..<24 {
+      let folder = "\(node)/c\(index % 2)"
       try PrivateFile.makeDirectory(directory.path(folder))
-      let picture = Phantom.pngFile(seed: seed, index: index, side: 64)
+      let picture = Phantom.pngFile(seed: UInt64(site), index: index, side: 64)
       try directory.write("\(folder)/\(index).png", picture)
     }
-    let file = "dev/config/\(owner).toml"
-    try directory.write(
-      file, text: directory.text(file) + "[training]\npictures = \"\(directory.path(owner))\"\n")
-    try await restart(owner)
-    let person = try administrator(of: owner)
+    try await restart(node, setting: "training.pictures", to: "'\(directory.path(node))'")
+    let person = administrator(of: site)
     let offer = try await person.lines("federation", "show", "t")[0]
     try await person.lines("federation", "accept", "t", "--code", offer["code"]?.text ?? "")
-    return person
+  }
+
+  /// Returns when the owner has re-coded all pictures, and the user has their new codes.
+  fileprivate func switchModel(to path: String, pictures: Int) async throws {
+    try await restart("mu-1", setting: "model", to: "'\(path)'")
+    try await eventually { try await backlogs("images_to_recode") == [0, pictures] }
+    try await restart("mo-1", setting: "model", to: "'\(path)'")
+    try await eventually { try await backlogs("images_to_recode") == [0, 0] }
+  }
+
+  /// Both kinds of search find all pictures, and the query's own has the query's code.
+  fileprivate func expectToFind(_ stored: [String: String]) async throws {
+    #expect(stored.count == 4)
+    for (path, id) in stored {
+      #expect(Set(try await admin.ids("query", path, "-k", "9")) == Set(stored.values))
+      let byCode = try await admin.lines("query", path, "-k", "9", "--by-code")
+      #expect(byCode.first { $0["image_id"]?.text == id }?["distance"]?.number == 0)
+    }
   }
 }

@@ -33,20 +33,20 @@ extension EndToEndTests {
   @Test func fourOwnersGetThePooledHead() async throws {
     let (folder, model) = (try TemporaryDirectory("encoder"), try TestEncoder.model())
     let options = [
-      "--owners", "4", "--masters", "1", "--coordinator", "--encoder",
+      "--owners", "4", "--masters", "1", "--training", "--encoder",
       try folder.write("e", model.file),
     ]
     try await TestCluster.run(slaves: 3, options: options) { cluster in
-      let owners = (1...4).map { "mo-\($0)" }
       let terms = """
-        {"name": "h", "purpose": "p", "contact": "c", "ends": "2099-12-31", "members": \(owners),
+        {"name": "h", "purpose": "p", "contact": "c", "ends": "2099-12-31",
+         "members": \(campaignMembers),
          "classes": ["s0", "s1", "rare"], "weight_cap": 100, "model_goes_to": "consortium",
          "head": {"label": "stain", "encoder": "\(model.version)"}, "hours": 1}
         """
       try await cluster.admin.lines("campaign", "start", folder.write("h.json", text: terms))
       var examples: [LabelledPicture] = []
-      for (site, owner) in owners.enumerated() {
-        let person = try cluster.administrator(of: owner)
+      for (site, owner) in campaignMembers.enumerated() {
+        let person = cluster.administrator(of: site + 1)
         // The class with one patient must stay out of the sums.
         for (label, count) in [("s0", 10 + site), ("s1", 12), ("rare", 1)] {
           try PrivateFile.makeDirectory(folder.path(owner + label))
@@ -62,7 +62,9 @@ extension EndToEndTests {
         let offer = try await person.lines("federation", "show", "h")[0]
         try await person.lines("federation", "accept", "h", "--code", offer["code"]?.text ?? "")
       }
-      try await cluster.eventually { try cluster.log("mo-1").contains("participation has ended") }
+      try await cluster.eventually {
+        try cluster.log("participant-1").contains("participation has ended")
+      }
       try await cluster.admin.lines("campaign", "export", "h", "--out", folder.path("out"))
       let head = try PooledHead(file: folder.read("out/head.safetensors")).head
       let pooled = try #require(HeadSums(examples, classes: 3).solve()).values

@@ -3,6 +3,8 @@ import ClusterClient
 import Enrollment
 import Foundation
 import Keys
+import LearningMessages
+import LearningPolicy
 import Logging
 import Messages
 import RPC
@@ -44,12 +46,11 @@ extension TestCluster {
       cluster: self, config: directory.path("dev/cli.toml"), stateDirectory: state("operator-1"))
   }
 
-  /// The same person, who calls another owner.
-  func administrator(of owner: String) throws -> Person {
-    let settings = try directory.text("dev/cli.toml")
-      .replacing(address("mo-1"), with: address(owner)).replacing("mo-1", with: owner)
+  /// The same person, who calls the owner and the participant with this number.
+  func administrator(of number: Int) -> Person {
+    if number == 1 { return admin }
     return Person(
-      cluster: self, config: try directory.write("\(owner).toml", text: settings),
+      cluster: self, config: directory.path("dev/cli-\(number).toml"),
       stateDirectory: admin.stateDirectory)
   }
 
@@ -223,9 +224,9 @@ final class Thief: Sendable {
 
   /// The methods that the certificate's roles may call.
   var permittedMethods: [any AnyMethod] {
-    registeredMethods.filter { method in
-      PermissionTable.cluster.isOpen(method.name)
-        || !PermissionTable.cluster.roles(of: method.name).isDisjoint(with: identity.roles)
+    (registeredMethods + registeredLearningMethods).filter { method in
+      PermissionTable.learning.isOpen(method.name)
+        || !PermissionTable.learning.roles(of: method.name).isDisjoint(with: identity.roles)
     }
   }
 

@@ -9,6 +9,7 @@ import Testing
 @Suite(.calls, .serialized) struct ModelCommandTests {
   private let directory: TemporaryDirectory
   private let sfmedir: String
+  private var learn: String { sfmedir + "-learn" }
   private var pictures: String { directory.path("pictures") }
 
   /// Synthetic images of four classes: six training and two test images each.
@@ -30,7 +31,7 @@ import Testing
   private func run(
     _ arguments: [String], status: Set<Int32> = [0]
   ) async throws -> TestCluster.Outcome {
-    let program = ["eval", "attack"].contains(arguments[0]) ? sfmedir + "-lab" : sfmedir
+    let program = ["eval", "attack"].contains(arguments[0]) ? sfmedir + "-lab" : learn
     let outcome = TestCluster.Outcome(
       try await runProgram(program, ["model"] + arguments + ["--json"]))
     #expect(status.contains(outcome.status), "\(arguments): \(outcome.errors)")
@@ -60,7 +61,7 @@ import Testing
     // Reset ignored signals, which a program would inherit, for example from nohup.
     process.executableURL = URL(filePath: "/usr/bin/env")
     process.arguments =
-      ["--default-signal", sfmedir, "model", "train", "--data", pictures] + Self.options + more
+      ["--default-signal", learn, "model", "train", "--data", pictures] + Self.options + more
     let said = Pipe()
     process.standardOutput = said
     process.standardError = said

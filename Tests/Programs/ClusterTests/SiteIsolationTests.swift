@@ -2,6 +2,8 @@ import Base
 import ClusterClient
 import Enrollment
 import Foundation
+import LearningMessages
+import LearningPolicy
 import Messages
 import RPC
 import TestScheduling
@@ -12,10 +14,10 @@ import Testing
 @Suite(.calls, .serialized) struct SiteIsolationTests {
   /// The gateway has a fixed port, so it runs only in the full check.
   private static let daemons =
-    ["kce-1", "mcs-1", "mcs-2", "witness-1", "scs-1", "mo-1", "mu-1", "web-1", "coordinator-1"]
-    + (SafetyCheck.isFull ? ["gateway-1"] : [])
+    ["kce-1", "mcs-1", "mcs-2", "witness-1", "scs-1", "mo-1", "mu-1", "web-1"]
+    + ["coordinator-1", "participant-1"] + (SafetyCheck.isFull ? ["gateway-1"] : [])
   private static let options =
-    [TestCluster.withWeb, "--coordinator"] + (SafetyCheck.isFull ? ["--pacs"] : [])
+    [TestCluster.withWeb, "--training"] + (SafetyCheck.isFull ? ["--pacs"] : [])
 
   /// Requests that aim at the site "main" and at the cluster.
   private func targets(_ record: ImageRecord, campaign: [UInt8]) -> [[String: String]] {
@@ -46,13 +48,10 @@ import Testing
   /// Everything that "main" and the cluster have.
   private func world(_ cluster: TestCluster) async throws -> [String] {
     var facts: [String] = []
-    for command in [
-      "ls --all", "grant list", "keys list", "member list", "quota list", "campaign status",
-    ] {
-      facts += try await cluster.require([
-        "sfmedir \(command.hasPrefix("ls") ? "" : "admin ")\(command) --json"
-      ])
-      .split(separator: "\n").filter { !$0.contains("north") }.map(String.init)
+    let lists = ["grant", "keys", "member", "quota"].map { "sfmedir admin \($0) list" }
+    for command in lists + ["sfmedir ls --all", "sfmedir-learn campaign status"] {
+      facts += try await cluster.require(["\(command) --json"])
+        .split(separator: "\n").filter { !$0.contains("north") }.map(String.init)
     }
     return facts + (try cluster.files(in: cluster.state("kce-1") + "/tokens"))
   }
@@ -70,7 +69,7 @@ import Testing
       var thieves = try [north.stateDirectory, cluster.state("mo-2"), cluster.state("mu-2")].map {
         try Thief(of: $0, in: cluster)
       }
-      for role in ["gateway", "web"] {
+      for role in ["gateway", "web", "participant"] {
         let token = cluster.directory.path("\(role).join")
         try await north.lines("member", "add", "north/\(role)-2", "--role", role, "--out", token)
         thieves.append(try await Thief(joiningWith: token, in: cluster))
@@ -105,7 +104,7 @@ import Testing
         }
       }
       #expect(try await world(cluster) == before)
-      for method in PermissionTable.cluster.clusterWide {
+      for method in PermissionTable.learning.clusterWide {
         #expect(outcomes[method] == ["PERMISSION_DENIED"], "\(method)")
       }
       #expect(try await cluster.get(stored[0], like: cluster.files(in: folder)[0]).isIdentical)
@@ -117,12 +116,13 @@ import Testing
 
   private func printTable(_ outcomes: [String: Set<String>]) {
     print("table: | method | roles of a site that may call it | answers from outside the site |")
-    for method in registeredMethods.map(\.name)
-    where PermissionTable.cluster.methods.contains(method) {
+    for method in (registeredMethods + registeredLearningMethods).map(\.name)
+    where PermissionTable.learning.methods.contains(method) {
       let roles =
-        PermissionTable.cluster.isOpen(method)
+        PermissionTable.learning.isOpen(method)
         ? ["anybody"]
-        : PermissionTable.cluster.roles(of: method).filter(\.servesOneSite).map(\.rawValue).sorted()
+        : PermissionTable.learning.roles(of: method).filter(\.servesOneSite).map(\.rawValue)
+          .sorted()
       #expect(roles.isEmpty || outcomes[method] != nil, "no daemon has answered \(method)")
       let answers = outcomes[method]?.sorted().joined(separator: ", ") ?? "-"
       let callers = roles.isEmpty ? "none" : roles.joined(separator: ", ")

@@ -108,7 +108,7 @@ final class TestCluster: Sendable {
     try directory.text("dev/logs/\(node).log")
   }
 
-  /// Runs `sfmedir` with `--json` until it exits.
+  /// Runs `sfmedir`, or `sfmedir-learn` for its commands, with `--json` until it exits.
   @discardableResult
   func run(
     _ arguments: [String], environment: [String: String] = [:]
@@ -116,8 +116,10 @@ final class TestCluster: Sendable {
     var variables = environment
     variables["SFMEDIR_CONFIG"] = directory.path("dev/cli.toml")
     variables["SFMEDIR_ENCODER"] = "none"
+    let isLearning = ["campaign", "federation"].contains(arguments.first)
+    let program = isLearning ? sfmedir + "-learn" : sfmedir
     return Outcome(
-      try await runProgram(sfmedir, arguments + ["--json"], environment: variables))
+      try await runProgram(program, arguments + ["--json"], environment: variables))
   }
 
   /// Runs `sfmedir`, which must succeed.

@@ -70,12 +70,13 @@ public final class TestNetwork: Sendable {
   /// person at the command line.
   public func serve(
     _ role: Role, _ node: String, interceptors: [any ServerInterceptor] = [],
-    _ register: (inout Router) -> Void
+    permissions: PermissionTable = .cluster, _ register: (inout Router) -> Void
   ) throws -> (server: Server, channel: Channel) {
     var router = Router()
     register(&router)
     let server = Self.makeServer(
-      router, Address(host: node, port: 1), group, audit: audit, interceptors: interceptors)
+      router, Address(host: node, port: 1), group, audit: audit, interceptors: interceptors,
+      permissions: permissions)
     try network.listen(server, as: identity(role, node), at: server.address)
     let person = Identity(
       uri: "sfmedir://test/\(Identity.site(of: node))/reader+uploader+admin/person")!
@@ -135,10 +136,10 @@ public final class TestNetwork: Sendable {
 
   static func makeServer(
     _ router: Router, _ address: Address, _ group: EventLoopGroup, audit: CapturedAudit? = nil,
-    interceptors: [any ServerInterceptor] = []
+    interceptors: [any ServerInterceptor] = [], permissions: PermissionTable = .cluster
   ) -> Server {
     var configuration = ServerConfiguration(
-      address: address, cluster: cluster, permissions: .cluster)
+      address: address, cluster: cluster, permissions: permissions)
     configuration.auditor = audit
     configuration.interceptors = interceptors
     return Server(

@@ -3,12 +3,14 @@
 kce: {count: 1, port: 7400, callers: []}
 voter: {count: {{ len .Values.voters }}, port: 7410, callers: [voter, mo, mu, operator, backup]}
 scs: {count: {{ .Values.scs.replicas }}, port: 7431, callers: [voter, operator]}
-mo: {count: 1, port: 7403, callers: [web, gateway, operator]}
+mo: {count: 1, port: 7403, callers: [web, gateway, participant, operator]}
 mu: {count: 1, port: 7404, callers: [web, gateway, operator]}
 web: {count: {{ min 1 .Values.web.replicas }}, port: 7406, callers: [operator], public: 7480}
 gateway:
   {count: {{ min 1 .Values.gateway.replicas }}, port: 7405, callers: [operator], public: 11112}
-coordinator: {count: {{ min 1 .Values.coordinator.replicas }}, port: 7407, callers: [mo, operator]}
+coordinator:
+  {count: {{ min 1 .Values.coordinator.replicas }}, port: 7407, callers: [participant, operator]}
+participant: {count: {{ min 1 .Values.participant.replicas }}, port: 7408, callers: [operator]}
 operator: {count: 1}
 backup: {count: {{ if .Values.backup.publicKey }}1{{ else }}0{{ end }}}
 {{- end }}
@@ -53,7 +55,7 @@ image_owner_node = "mo-1"
 image_user = "mu-1.sfmedir:7404"
 image_user_node = "mu-1"
 {{- end }}
-{{- range $other := list "web" "gateway" }}
+{{- range $other := list "web" "gateway" "participant" }}
 {{- if and (eq $role "operator") (get $roles $other).count }}
 {{ $other }} = "{{ $other }}-1.sfmedir:{{ (get $roles $other).port }}"
 {{ $other }}_node = "{{ $other }}-1"
@@ -70,6 +72,9 @@ page_url = {{ quote $values.web.url }}
 dicom_listen = "0.0.0.0:11112"
 {{- else if eq $role "coordinator" }}
 public_address = "coordinator-1.sfmedir:7407"
+{{- else if eq $role "participant" }}
+image_owner = "mo-1.sfmedir:7403"
+image_owner_node = "mo-1"
 {{- end }}
 {{- if ne $kind "witness" }}
 {{ $own.settings }}

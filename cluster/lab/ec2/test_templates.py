@@ -17,7 +17,7 @@ PORTS = {
     "Node": {22, 9464},
     "Operator": set(),
     "KeyControl": {7400},
-    "ImageOwner": {7403},
+    "ImageOwner": {7403, 7408},
     "ImageUser": {7404},
     "Master": {7410},
     "Witness": {7410},

@@ -155,13 +155,13 @@ def trainings(name, models, runs):
     for part, (path, run) in parts.items():
         command = metadata(path)["training"]
         text = f"{part}: {start(command, runs)}, one seed, {hours(run):.1f} hours on one core."
-        yield from (paragraph(text), "", "```", f"sfmedir admin model train {command}", "```", "")
+        yield from (paragraph(text), "", "```", f"sfmedir-learn model train {command}", "```", "")
         initial = initial_model(command)
         if initial is not None and initial.name not in shown and (runs / initial.name).exists():
             shown.add(initial.name)
             first = metadata(runs / initial.name)["training"]
             yield from (f"`{initial.name}`: {start(first, runs)}.", "")
-            yield from ("```", f"sfmedir admin model train {first}", "```", "")
+            yield from ("```", f"sfmedir-learn model train {first}", "```", "")
 
 
 def properties(name, rows, models):

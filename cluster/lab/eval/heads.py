@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures heads with real daemons, on a folder with the manifest of `sfmedir admin bench search`.
+"""Measures heads with real daemons, on a folder with the manifest of `sfmedir-learn bench search`.
 
   heads.py labels DIR   one site stores all pictures, and imports the classes of the train part
   heads.py sites DIR    four sites share the train part, and fit a head in a campaign (needs numpy)
@@ -174,7 +174,7 @@ def main(run, folder):
     with tempfile.TemporaryDirectory() as work, contextlib.ExitStack() as daemons:
         os.chdir(work)
         os.environ["SFMEDIR_CONFIG"] = f"{work}/sfmedir-dev/cli.toml"
-        sfmedir("dev", "up", "--coordinator")
+        sfmedir("dev", "up", "--training")
         daemons.callback(sfmedir, "dev", "down")
         run(*([row for row in rows if row["split"] == part] for part in ("train", "test")), daemons)
 

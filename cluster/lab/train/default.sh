@@ -5,7 +5,7 @@
 # on one core, and an interrupted training continues. The result is
 # OUT/fifth/adversarial-16.safetensors. "clean" trains a network without adversarial training, for
 # comparison. It takes 20 minutes; the result is OUT/clean/clean-16.safetensors. Exits with 64 after
-# wrong arguments, otherwise like 'sfmedir admin model'.
+# wrong arguments, otherwise like 'sfmedir-learn model'.
 set -euo pipefail
 
 if [ $# -lt 2 ] || [ $# -gt 3 ] || [ "${3:-clean}" != clean ]; then
@@ -13,7 +13,7 @@ if [ $# -lt 2 ] || [ $# -gt 3 ] || [ "${3:-clean}" != clean ]; then
   exit 64
 fi
 root=$(cd "$(dirname "$0")/../../.." && pwd)
-program=${SFMEDIR_BIN:-$root/.build/release}/sfmedir
+program=${SFMEDIR_BIN:-$root/.build/release}/sfmedir-learn
 data=$1 out=$2
 mkdir -p "$out"
 export OPENBLAS_NUM_THREADS=1

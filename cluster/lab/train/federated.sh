@@ -9,7 +9,7 @@ set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
-program=${SFMEDIR_BIN:-$root/.build/release}/sfmedir
+program=${SFMEDIR_BIN:-$root/.build/release}/sfmedir-learn
 # shellcheck source=cluster/lab/train/running.sh
 . "$here/running.sh"
 

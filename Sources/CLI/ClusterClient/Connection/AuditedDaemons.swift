@@ -41,6 +41,7 @@ extension ClusterConnection {
     add(.imageUser, configuration.imageUserNode, configuration.imageUser)
     add(.gateway, configuration.gatewayNode, configuration.gateway)
     add(.web, configuration.webNode, configuration.web)
+    add(.participant, configuration.participantNode, configuration.participant)
     let views = await configuration.masters.concurrentMap { [self] in
       try? await channel(to: $0.address, role: .master, node: $0.node)
         .unary(ConsensusMethods.consensusStatus, Empty(), options)
@@ -69,7 +70,7 @@ extension ClusterConnection {
     for node in nodes ?? [] where node.role == Role.coordinator.rawValue {
       add(.coordinator, node.node, Address(node.address))
     }
-    for role in [Role.imageOwner, .imageUser, .gateway, .web] {
+    for role in [Role.imageOwner, .imageUser, .gateway, .web, .participant] {
       let own =
         nodes?.filter { $0.role == role.rawValue && Identity.site(of: $0.node) == person.site }
         ?? []

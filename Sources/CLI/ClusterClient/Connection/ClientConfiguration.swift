@@ -10,18 +10,20 @@ import Terminal
 package struct ClientConfiguration: Sendable {
   package var path: String
   package var cluster: String
-  var stateDirectory: String
+  package var stateDirectory: String
   package var joinFile: String?
   package var keyControl: Address
   package var imageOwner: Address?
   package var imageUser: Address?
   package var gateway: Address?
   package var web: Address?
+  package var participant: Address?
   /// The names that these daemons' certificates must have; nil accepts any node with the role.
   var imageOwnerNode: String?
   var imageUserNode: String?
   var gatewayNode: String?
   var webNode: String?
+  var participantNode: String?
   /// Where backups are copied to.
   package var bucket: BucketSettings?
   var masterList: MasterList
@@ -90,6 +92,7 @@ package struct ClientConfiguration: Sendable {
       text += line("image_user", imageUser) + line("image_user_node", imageUserNode)
       text += line("gateway", gateway) + line("gateway_node", gatewayNode)
       text += line("web", web) + line("web_node", webNode)
+      text += line("participant", participant) + line("participant_node", participantNode)
     }
     let named = masters.filter { $0.node != nil }
     if named.isEmpty { text += line("master", masters.first?.address) }
@@ -129,6 +132,8 @@ package struct ClientConfiguration: Sendable {
     gatewayNode = gateway == nil ? nil : try file.nodeName("gateway_node")
     web = try file.optionalAddress("web")
     webNode = web == nil ? nil : try file.nodeName("web_node")
+    participant = try file.optionalAddress("participant")
+    participantNode = participant == nil ? nil : try file.nodeName("participant_node")
     masterList = MasterList(configured: try file.masters(), stateDirectory: stateDirectory)
     masters = masterList.configured + masterList.learned()
     if file.has("bucket") {

@@ -91,6 +91,11 @@ package final class ClusterConnection: Sendable {
     case .gateway: remote(role, at: try gateway())
     case .web:
       remote(role, at: try channel(configuration.web, "web", role, node: configuration.webNode))
+    case .participant:
+      remote(
+        role,
+        at: try channel(
+          configuration.participant, "participant", role, node: configuration.participantNode))
     case .keyControl: remote(role, at: keyControl())
     default: preconditionFailure("the configuration names no \(role)")
     }
@@ -98,21 +103,6 @@ package final class ClusterConnection: Sendable {
 
   package func remote(_ role: Role, at channel: Channel) -> Remote {
     Remote(cluster: self, role: role, route: .channel(channel))
-  }
-
-  /// The coordinator that the bulletin names.
-  package func coordinator() async throws -> Remote {
-    // It reports each second, and may have started a moment ago.
-    for attempt in 0..<4 {
-      if attempt > 0 { try await Task.sleep(for: .milliseconds(500)) }
-      await enrollment.refreshBulletin(isUrgent: true)
-      let bulletin = BulletinFile(stateDirectory: configuration.stateDirectory).load()
-      guard let address = Address(bulletin.coordinator) else { continue }
-      return remote(.coordinator, at: channel(to: address, role: .coordinator))
-    }
-    throw CommandFailure(
-      RPCError(.noCoordinator, "the key control entity names none"),
-      during: "finding the coordinator")
   }
 
   package func imageOwner() throws -> Channel {

@@ -88,6 +88,7 @@ struct StatusCommand: ClusterCommand {
     var others: [ClusterReport.Daemon] = []
     for case (let role, let address?) in [
       (Role.gateway, cluster.configuration.gateway), (.web, cluster.configuration.web),
+      (.participant, cluster.configuration.participant),
     ] { others.append(ClusterReport.Daemon(role: role, address: "\(address)")) }
     others = await others.concurrentMap { [timeout = connection.timeouts.small] in
       var daemon = $0

@@ -84,7 +84,8 @@ struct DevUpCommand: ToolCommand {
   @Flag(help: "Add a DICOM gateway at \(DevPlan.dicomAddress); see docs/pacs.md.")
   var pacs = false
 
-  @Flag(help: "Add a coordinator of campaigns; see docs/federation.md.") var coordinator = false
+  @Flag(help: "Add a coordinator, and a participant for each owner; see docs/federation.md.")
+  var training = false
 
   @Flag(help: "Do not add a web server.") var noWeb = false
 
@@ -174,7 +175,7 @@ struct DevUpCommand: ToolCommand {
       slaves: slaves, owners: owners, users: users, masters: masters, sharing: try sharing(),
       repair: repairSettings, model: model)
     settings.addedRoles = (pacs ? [.gateway] : []) + (noWeb ? [] : [.web])
-    if coordinator { settings.addedRoles.append(.coordinator) }
+    if training { settings.addedRoles += [.coordinator, .participant] }
     settings.encoder =
       try EncoderSource.chosenPath(option: encoder) ?? folder.loadPlan()?.encoderPath
       ?? EncoderSource.standardPath

@@ -1,5 +1,6 @@
 import Base
 import Campaigns
+import Messages
 
 /// A site's pictures of some classes, decoded and split by ``HoldOut``.
 struct SitePictures {

@@ -1,5 +1,6 @@
 import Base
 import Campaigns
+import Messages
 
 /// A member's work on one order.
 ///

@@ -2,6 +2,7 @@ import Base
 import Campaigns
 import DeepHash
 import Imaging
+import Messages
 
 /// Does the jobs of `sfmedir-trainer`, one at a time. Pictures and network stay in memory between
 /// them.

@@ -1,4 +1,4 @@
-/// The settings of a training that a person chooses: as options of `sfmedir admin model train`, or
+/// The settings of a training that a person chooses: as options of `sfmedir-learn model train`, or
 /// as keys of a stage in the terms of a campaign.
 public struct RecipeSettings: Sendable {
   /// One setting, with its name in terms: `warm_up` for the option `--warm-up`.

@@ -39,6 +39,12 @@ typedef struct Sfmedir__V1__OwnImage Sfmedir__V1__OwnImage;
 typedef struct Sfmedir__V1__ListOwnImagesReply Sfmedir__V1__ListOwnImagesReply;
 typedef struct Sfmedir__V1__HeadStatus Sfmedir__V1__HeadStatus;
 typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
+typedef struct Sfmedir__V1__TrainingQuestion Sfmedir__V1__TrainingQuestion;
+typedef struct Sfmedir__V1__ExclusionQuestion Sfmedir__V1__ExclusionQuestion;
+typedef struct Sfmedir__V1__HeadQuestion Sfmedir__V1__HeadQuestion;
+typedef struct Sfmedir__V1__PooledSums Sfmedir__V1__PooledSums;
+typedef struct Sfmedir__V1__HeadAnswer Sfmedir__V1__HeadAnswer;
+typedef struct Sfmedir__V1__TrainingAnswer Sfmedir__V1__TrainingAnswer;
 
 
 /* --- enums --- */
@@ -703,6 +709,154 @@ struct  Sfmedir__V1__NodeStatusReply
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0,NULL, 0 }
 
 
+typedef enum {
+  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT__NOT_SET = 0,
+  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT_EXCLUSIONS = 1,
+  SFMEDIR__V1__TRAINING_QUESTION__SUBJECT_HEAD = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__TRAINING_QUESTION__SUBJECT__CASE)
+} Sfmedir__V1__TrainingQuestion__SubjectCase;
+
+/*
+ * What a site's participant asks its owner, because it has no keys (docs/design/federation.md).
+ */
+struct  Sfmedir__V1__TrainingQuestion
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__TrainingQuestion__SubjectCase subject_case;
+  union {
+    Sfmedir__V1__ExclusionQuestion *exclusions;
+    Sfmedir__V1__HeadQuestion *head;
+  };
+};
+#define SFMEDIR__V1__TRAINING_QUESTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__training_question__descriptor) \
+    , SFMEDIR__V1__TRAINING_QUESTION__SUBJECT__NOT_SET, {0} }
+
+
+/*
+ * At most 1000 names in all.
+ */
+struct  Sfmedir__V1__ExclusionQuestion
+{
+  ProtobufCMessage base;
+  /*
+   * Patient IDs and SOP Instance UIDs, in UTF-8.
+   */
+  size_t n_patients;
+  ProtobufCBinaryData *patients;
+  size_t n_instances;
+  ProtobufCBinaryData *instances;
+  /*
+   * SHA-256 of files.
+   */
+  size_t n_file_digests;
+  ProtobufCBinaryData *file_digests;
+};
+#define SFMEDIR__V1__EXCLUSION_QUESTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__exclusion_question__descriptor) \
+    , 0,NULL, 0,NULL, 0,NULL }
+
+
+/*
+ * Selects the stored pictures for a pooled head (docs/design/heads.md).
+ */
+struct  Sfmedir__V1__HeadQuestion
+{
+  ProtobufCMessage base;
+  char *label;
+  /*
+   * Values of the label.
+   */
+  size_t n_classes;
+  char **classes;
+  /*
+   * The first digits of the encoder's version.
+   */
+  char *encoder;
+  uint32_t maximum_pictures;
+  /*
+   * The owner refuses less than 10 and 3.
+   */
+  uint32_t minimum_patients;
+  uint32_t minimum_class_patients;
+  /*
+   * The moments of the pictures follow the answer as bulk, unless the answer has an obstacle.
+   */
+  protobuf_c_boolean wants_moments;
+  /*
+   * Sums to validate on the pictures. Their moments follow the question as bulk.
+   */
+  Sfmedir__V1__PooledSums *pooled;
+};
+#define SFMEDIR__V1__HEAD_QUESTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_question__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, NULL }
+
+
+struct  Sfmedir__V1__PooledSums
+{
+  ProtobufCMessage base;
+  uint32_t pictures;
+  /*
+   * The bits of a float64.
+   */
+  uint64_t rounding_error;
+  protobuf_c_boolean contains_this_site;
+};
+#define SFMEDIR__V1__POOLED_SUMS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__pooled_sums__descriptor) \
+    , 0, 0, 0 }
+
+
+struct  Sfmedir__V1__HeadAnswer
+{
+  ProtobufCMessage base;
+  /*
+   * For each class.
+   */
+  size_t n_pictures;
+  uint32_t *pictures;
+  uint64_t unlabelled;
+  uint64_t withheld;
+  /*
+   * Why the site cannot take part; empty if it can.
+   */
+  char *obstacle;
+  /*
+   * The validation of pooled sums. Precisions are the bits of a float64.
+   */
+  uint32_t queries;
+  uint64_t precision;
+  uint64_t precision_without;
+};
+#define SFMEDIR__V1__HEAD_ANSWER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_answer__descriptor) \
+    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0 }
+
+
+struct  Sfmedir__V1__TrainingAnswer
+{
+  ProtobufCMessage base;
+  /*
+   * An upload is running, or has ended within the last 10 s.
+   */
+  protobuf_c_boolean is_uploading;
+  /*
+   * For each name, in the order of the question: whether it is withheld or erased.
+   */
+  size_t n_excluded;
+  protobuf_c_boolean *excluded;
+  /*
+   * Earlier answers about exclusions hold as long as this value is the same.
+   */
+  ProtobufCBinaryData exclusions_version;
+  Sfmedir__V1__HeadAnswer *head;
+};
+#define SFMEDIR__V1__TRAINING_ANSWER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__training_answer__descriptor) \
+    , 0, 0,NULL, {0,NULL}, NULL }
+
+
 /* Sfmedir__V1__Label methods */
 void   sfmedir__v1__label__init
                      (Sfmedir__V1__Label         *message);
@@ -787,6 +941,24 @@ void   sfmedir__v1__head_status__init
 /* Sfmedir__V1__NodeStatusReply methods */
 void   sfmedir__v1__node_status_reply__init
                      (Sfmedir__V1__NodeStatusReply         *message);
+/* Sfmedir__V1__TrainingQuestion methods */
+void   sfmedir__v1__training_question__init
+                     (Sfmedir__V1__TrainingQuestion         *message);
+/* Sfmedir__V1__ExclusionQuestion methods */
+void   sfmedir__v1__exclusion_question__init
+                     (Sfmedir__V1__ExclusionQuestion         *message);
+/* Sfmedir__V1__HeadQuestion methods */
+void   sfmedir__v1__head_question__init
+                     (Sfmedir__V1__HeadQuestion         *message);
+/* Sfmedir__V1__PooledSums methods */
+void   sfmedir__v1__pooled_sums__init
+                     (Sfmedir__V1__PooledSums         *message);
+/* Sfmedir__V1__HeadAnswer methods */
+void   sfmedir__v1__head_answer__init
+                     (Sfmedir__V1__HeadAnswer         *message);
+/* Sfmedir__V1__TrainingAnswer methods */
+void   sfmedir__v1__training_answer__init
+                     (Sfmedir__V1__TrainingAnswer         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor;
@@ -817,6 +989,12 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__pooled_sums__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor;
 
 PROTOBUF_C__END_DECLS

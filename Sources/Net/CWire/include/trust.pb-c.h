@@ -27,7 +27,7 @@ typedef struct Sfmedir__V1__PurgeRound Sfmedir__V1__PurgeRound;
 typedef struct Sfmedir__V1__Release Sfmedir__V1__Release;
 typedef struct Sfmedir__V1__PurgeResult Sfmedir__V1__PurgeResult;
 typedef struct Sfmedir__V1__Bulletin Sfmedir__V1__Bulletin;
-typedef struct Sfmedir__V1__OwnerKey Sfmedir__V1__OwnerKey;
+typedef struct Sfmedir__V1__ParticipantKey Sfmedir__V1__ParticipantKey;
 typedef struct Sfmedir__V1__ErasureOrder Sfmedir__V1__ErasureOrder;
 typedef struct Sfmedir__V1__ErasureOutcome Sfmedir__V1__ErasureOutcome;
 typedef struct Sfmedir__V1__Receipt Sfmedir__V1__Receipt;
@@ -338,17 +338,17 @@ struct  Sfmedir__V1__Bulletin
    */
   char *coordinator;
   /*
-   * The owners with a valid key. Only the coordinator gets them.
+   * The participants with a valid key. Only the coordinator gets them.
    */
-  size_t n_owners;
-  Sfmedir__V1__OwnerKey **owners;
+  size_t n_participants;
+  Sfmedir__V1__ParticipantKey **participants;
 };
 #define SFMEDIR__V1__BULLETIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__bulletin__descriptor) \
     , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
 
 
-struct  Sfmedir__V1__OwnerKey
+struct  Sfmedir__V1__ParticipantKey
 {
   ProtobufCMessage base;
   char *name;
@@ -357,8 +357,8 @@ struct  Sfmedir__V1__OwnerKey
    */
   ProtobufCBinaryData node_key;
 };
-#define SFMEDIR__V1__OWNER_KEY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__owner_key__descriptor) \
+#define SFMEDIR__V1__PARTICIPANT_KEY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__participant_key__descriptor) \
     , (char *)protobuf_c_empty_string, {0,NULL} }
 
 
@@ -659,9 +659,9 @@ void   sfmedir__v1__purge_result__init
 /* Sfmedir__V1__Bulletin methods */
 void   sfmedir__v1__bulletin__init
                      (Sfmedir__V1__Bulletin         *message);
-/* Sfmedir__V1__OwnerKey methods */
-void   sfmedir__v1__owner_key__init
-                     (Sfmedir__V1__OwnerKey         *message);
+/* Sfmedir__V1__ParticipantKey methods */
+void   sfmedir__v1__participant_key__init
+                     (Sfmedir__V1__ParticipantKey         *message);
 /* Sfmedir__V1__ErasureOrder methods */
 void   sfmedir__v1__erasure_order__init
                      (Sfmedir__V1__ErasureOrder         *message);
@@ -709,7 +709,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__purge_round__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__release__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__owner_key__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__participant_key__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__receipt__descriptor;

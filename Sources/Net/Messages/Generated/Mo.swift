@@ -876,6 +876,187 @@ public struct NodeStatusReply: WireMessage, Equatable {
   }
 }
 
+public struct TrainingQuestion: WireMessage, Equatable {
+  public enum Subject: Equatable, Sendable {
+    case exclusions(ExclusionQuestion)
+    case head(HeadQuestion)
+  }
+
+  public var subject: Subject?
+
+  public init() {}
+  public init(
+    subject: Subject? = nil
+  ) {
+    self.subject = subject
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TrainingQuestion>) { sfmedir__v1__training_question__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__TrainingQuestion, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch subject {
+      case .exclusions(let v):
+        c.subject_case.rawValue = 1
+        c.exclusions = v.wire(in: a)
+      case .head(let v):
+        c.subject_case.rawValue = 2
+        c.head = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.subject_case.rawValue {
+      case 1: subject = .exclusions(try .init(wire: c.exclusions, in: a))
+      case 2: subject = .head(try .init(wire: c.head, in: a))
+      default: break
+      }
+    }
+  }
+}
+
+public struct ExclusionQuestion: WireMessage, Equatable {
+  public var patients: [[UInt8]] = []
+  public var instances: [[UInt8]] = []
+  public var fileDigests: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    patients: [[UInt8]] = [], instances: [[UInt8]] = [], fileDigests: [[UInt8]] = []
+  ) {
+    self.patients = patients
+    self.instances = instances
+    self.fileDigests = fileDigests
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ExclusionQuestion>) { sfmedir__v1__exclusion_question__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ExclusionQuestion, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&patients, &c.patients, &c.n_patients)
+    try a.copy(&instances, &c.instances, &c.n_instances)
+    try a.copy(&fileDigests, &c.file_digests, &c.n_file_digests)
+  }
+}
+
+public struct HeadQuestion: WireMessage, Equatable {
+  public var label: String = ""
+  public var classes: [String] = []
+  public var encoder: String = ""
+  public var maximumPictures: UInt32 = 0
+  public var minimumPatients: UInt32 = 0
+  public var minimumClassPatients: UInt32 = 0
+  public var wantsMoments: Bool = false
+  public var pooled: PooledSums?
+
+  public init() {}
+  public init(
+    label: String = "", classes: [String] = [], encoder: String = "", maximumPictures: UInt32 = 0,
+    minimumPatients: UInt32 = 0, minimumClassPatients: UInt32 = 0, wantsMoments: Bool = false,
+    pooled: PooledSums? = nil
+  ) {
+    self.label = label
+    self.classes = classes
+    self.encoder = encoder
+    self.maximumPictures = maximumPictures
+    self.minimumPatients = minimumPatients
+    self.minimumClassPatients = minimumClassPatients
+    self.wantsMoments = wantsMoments
+    self.pooled = pooled
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadQuestion>) { sfmedir__v1__head_question__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HeadQuestion, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&label, &c.label)
+    try a.copy(&classes, &c.classes, &c.n_classes)
+    try a.copy(&encoder, &c.encoder)
+    try a.copy(&maximumPictures, &c.maximum_pictures)
+    try a.copy(&minimumPatients, &c.minimum_patients)
+    try a.copy(&minimumClassPatients, &c.minimum_class_patients)
+    try a.copy(&wantsMoments, &c.wants_moments)
+    try a.copy(&pooled, &c.pooled)
+  }
+}
+
+public struct PooledSums: WireMessage, Equatable {
+  public var pictures: UInt32 = 0
+  public var roundingError: UInt64 = 0
+  public var containsThisSite: Bool = false
+
+  public init() {}
+  public init(
+    pictures: UInt32 = 0, roundingError: UInt64 = 0, containsThisSite: Bool = false
+  ) {
+    self.pictures = pictures
+    self.roundingError = roundingError
+    self.containsThisSite = containsThisSite
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PooledSums>) { sfmedir__v1__pooled_sums__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PooledSums, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&pictures, &c.pictures)
+    try a.copy(&roundingError, &c.rounding_error)
+    try a.copy(&containsThisSite, &c.contains_this_site)
+  }
+}
+
+public struct HeadAnswer: WireMessage, Equatable {
+  public var pictures: [UInt32] = []
+  public var unlabelled: UInt64 = 0
+  public var withheld: UInt64 = 0
+  public var obstacle: String = ""
+  public var queries: UInt32 = 0
+  public var precision: UInt64 = 0
+  public var precisionWithout: UInt64 = 0
+
+  public init() {}
+  public init(
+    pictures: [UInt32] = [], unlabelled: UInt64 = 0, withheld: UInt64 = 0, obstacle: String = "",
+    queries: UInt32 = 0, precision: UInt64 = 0, precisionWithout: UInt64 = 0
+  ) {
+    self.pictures = pictures
+    self.unlabelled = unlabelled
+    self.withheld = withheld
+    self.obstacle = obstacle
+    self.queries = queries
+    self.precision = precision
+    self.precisionWithout = precisionWithout
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadAnswer>) { sfmedir__v1__head_answer__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HeadAnswer, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&pictures, &c.pictures, &c.n_pictures)
+    try a.copy(&unlabelled, &c.unlabelled)
+    try a.copy(&withheld, &c.withheld)
+    try a.copy(&obstacle, &c.obstacle)
+    try a.copy(&queries, &c.queries)
+    try a.copy(&precision, &c.precision)
+    try a.copy(&precisionWithout, &c.precision_without)
+  }
+}
+
+public struct TrainingAnswer: WireMessage, Equatable {
+  public var isUploading: Bool = false
+  public var excluded: [Bool] = []
+  public var exclusionsVersion: [UInt8] = []
+  public var head: HeadAnswer?
+
+  public init() {}
+  public init(
+    isUploading: Bool = false, excluded: [Bool] = [], exclusionsVersion: [UInt8] = [],
+    head: HeadAnswer? = nil
+  ) {
+    self.isUploading = isUploading
+    self.excluded = excluded
+    self.exclusionsVersion = exclusionsVersion
+    self.head = head
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TrainingAnswer>) { sfmedir__v1__training_answer__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__TrainingAnswer, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&isUploading, &c.is_uploading)
+    try a.copy(&excluded, &c.excluded, &c.n_excluded)
+    try a.copy(&exclusionsVersion, &c.exclusions_version)
+    try a.copy(&head, &c.head)
+  }
+}
+
 /// Methods of the service ImageOwner.
 public enum ImageOwnerMethods {
   public static let storeImage = Method<StoreImageHeader, StoreImageReply>(
@@ -900,6 +1081,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/ListOwnImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let completeID = Method<CompletionRequest, CompletionReply>(
     "sfmedir.v1.ImageOwner/CompleteID", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let supportTraining = Method<TrainingQuestion, TrainingAnswer>(
+    "sfmedir.v1.ImageOwner/SupportTraining", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let ownerStatus = Method<Empty, NodeStatusReply>(
     "sfmedir.v1.ImageOwner/OwnerStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

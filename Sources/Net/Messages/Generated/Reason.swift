@@ -267,7 +267,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case noKey = "NoKey"
   /// the owner or user does not have this key or version
   case keyMissing = "KeyMissing"
-  /// two keys have the same name and version, as after the restore of an old key store; or a campaign lists another key for this owner
+  /// two keys have the same name and version, as after the restore of an old key store; or a campaign lists another key for this participant
   case otherKey = "OtherKey"
   /// the key store is an [older copy](../docs/formats/key-delivery.md)
   case keyStoreBehind = "KeyStoreBehind"
@@ -355,8 +355,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case notAccepted = "NotAccepted"
   /// the terms or owners differ from those that were shown
   case notAsShown = "NotAsShown"
-  /// the owner is not among those that were shown
-  case noSuchOwner = "NoSuchOwner"
+  /// the participant is not among those that were shown
+  case noSuchParticipant = "NoSuchParticipant"
   /// too few or too many members were chosen
   case memberCount = "MemberCount"
   /// the terms would reveal too much of this site's pictures
@@ -595,7 +595,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .badConsent: .invalidArgument
     case .notAccepted: .notFound
     case .notAsShown: .failedPrecondition
-    case .noSuchOwner: .failedPrecondition
+    case .noSuchParticipant: .failedPrecondition
     case .memberCount: .failedPrecondition
     case .unsuitableTerms: .failedPrecondition
     case .otherCampaign: .failedPrecondition
@@ -698,13 +698,13 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .nameTaken: "'sfmedir admin member list NAME' shows its key"
     case .noSuchMember: "'sfmedir admin member list' lists the members"
     case .noCoordinator: "start sfmedir-coordinator (docs/federation.md)"
-    case .noSuchCampaign: "'sfmedir admin campaign status' lists the campaigns"
+    case .noSuchCampaign: "'sfmedir-learn campaign status' lists the campaigns"
     case .campaignExists: "change 'name' in the terms"
     case .campaignEnded: "a new campaign can begin with its model"
     case .tooManyCampaigns: "stop a campaign, or archive one (cluster/runbooks/campaign-halted.md)"
     case .campaignNotSaved: "see cluster/runbooks/campaign-halted.md"
     case .campaignUnreadable: "see cluster/runbooks/campaign-halted.md"
-    case .noResult: "'sfmedir admin campaign status NAME' shows the rounds"
+    case .noResult: "'sfmedir-learn campaign status NAME' shows the rounds"
     default: nil
     }
   }

@@ -329,14 +329,14 @@ public struct Bulletin: WireMessage, Equatable {
   public var purge: PurgeRound?
   public var released: [String] = []
   public var coordinator: String = ""
-  public var owners: [OwnerKey] = []
+  public var participants: [ParticipantKey] = []
 
   public init() {}
   public init(
     sequence: UInt64 = 0, keysSequence: UInt64 = 0, authorities: [[UInt8]] = [],
     revocations: [Revocation] = [], alarms: [Alarm] = [], voters: [String] = [],
     purge: PurgeRound? = nil, released: [String] = [], coordinator: String = "",
-    owners: [OwnerKey] = []
+    participants: [ParticipantKey] = []
   ) {
     self.sequence = sequence
     self.keysSequence = keysSequence
@@ -347,7 +347,7 @@ public struct Bulletin: WireMessage, Equatable {
     self.purge = purge
     self.released = released
     self.coordinator = coordinator
-    self.owners = owners
+    self.participants = participants
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Bulletin>) { sfmedir__v1__bulletin__init(c) }
@@ -361,11 +361,11 @@ public struct Bulletin: WireMessage, Equatable {
     try a.copy(&purge, &c.purge)
     try a.copy(&released, &c.released, &c.n_released)
     try a.copy(&coordinator, &c.coordinator)
-    try a.copy(&owners, &c.owners, &c.n_owners)
+    try a.copy(&participants, &c.participants, &c.n_participants)
   }
 }
 
-public struct OwnerKey: WireMessage, Equatable {
+public struct ParticipantKey: WireMessage, Equatable {
   public var name: String = ""
   public var nodeKey: [UInt8] = []
 
@@ -377,8 +377,8 @@ public struct OwnerKey: WireMessage, Equatable {
     self.nodeKey = nodeKey
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OwnerKey>) { sfmedir__v1__owner_key__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__OwnerKey, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ParticipantKey>) { sfmedir__v1__participant_key__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ParticipantKey, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&name, &c.name)
     try a.copy(&nodeKey, &c.node_key)
   }

@@ -1,7 +1,7 @@
 import Messages
 
 /// The roles that may call each method. Methods that are not in the table are refused.
-public struct PermissionTable: Sendable {
+public struct PermissionTable: Sendable, Equatable {
   private var allowed: [String: Set<Role>]
   private var open: Set<String>
   /// Methods that affect all sites, so that only callers of ``Identity/mainSite`` may call them.
@@ -11,6 +11,13 @@ public struct PermissionTable: Sendable {
   public init(_ allowed: [String: Set<Role>], open: Set<String> = [], clusterWide: Set<String> = [])
   {
     (self.allowed, self.open, self.clusterWide) = (allowed, open, clusterWide)
+  }
+
+  /// This table with further methods. The methods that it already has keep their roles.
+  public func adding(_ more: [String: Set<Role>], clusterWide: Set<String>) -> PermissionTable {
+    PermissionTable(
+      allowed.merging(more) { own, _ in own }, open: open,
+      clusterWide: self.clusterWide.union(clusterWide))
   }
 
   /// Whether the caller must name a person who may call the method. A method that all members may

@@ -18,7 +18,7 @@ struct Proposal: Sendable {
   static let addedAlone: Set<Role> = [.reader, .uploader]
   /// A stolen key must end quickly, but one officer must not be able to stop other sites.
   static let revokedAlone = addedAlone.union([
-    .admin, .auditor, .imageOwner, .imageUser, .gateway, .web,
+    .admin, .auditor, .imageOwner, .imageUser, .gateway, .web, .participant,
   ])
 
   /// The site that must agree to a change of a member with these roles.

@@ -30,12 +30,12 @@ extension KeyStoreContents {
   func member(named name: String) -> MemberRecord? { state.members.first { $0.answers(to: name) } }
 
   /// - Parameter known: an earlier result. It saves reading the certificates again.
-  func ownerKeys(reusing known: [OwnerKey]) -> [OwnerKey] {
+  func participantKeys(reusing known: [ParticipantKey]) -> [ParticipantKey] {
     let keys = Dictionary(known.map { (sha256($0.nodeKey), $0.nodeKey) }) { first, _ in first }
-    return state.members.filter { $0.isActive && $0.roles == Role.imageOwner.rawValue }.compactMap {
-      member in
+    let participants = state.members.filter { $0.isActive && $0.roles == Role.participant.rawValue }
+    return participants.compactMap { member in
       (keys[member.keyDigest] ?? Certificate(der: member.certificate)?.publicKey.point).map {
-        OwnerKey(name: member.name, nodeKey: $0)
+        ParticipantKey(name: member.name, nodeKey: $0)
       }
     }
   }

@@ -56,7 +56,7 @@ extension KeyControlService {
     let bulletin = bulletin
     if bulletin.sequence != report.sequence { reply.bulletin = bulletin }
     if caller.role.isPerson { reply.bulletin?.alarms = [] }
-    if caller.role != .coordinator { reply.bulletin?.owners = [] }
+    if caller.role != .coordinator { reply.bulletin?.participants = [] }
     return reply
   }
 

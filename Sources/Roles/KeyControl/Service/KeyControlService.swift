@@ -113,7 +113,7 @@ final class KeyControlService: Sendable {
         revocations: state.revocations.suffix(Self.publishedRevocations), alarms: state.alarms,
         voters: state.voters, purge: state.purge, released: state.releases.map(\.node))
       new.coordinator = reports.coordinatorAddress(contents)
-      new.owners = contents.ownerKeys(reusing: old.owners)
+      new.participants = contents.participantKeys(reusing: old.participants)
       if state.keys != published.keys || state.grants != published.grants {
         new.keysSequence = max(now, old.keysSequence + 1)
       }

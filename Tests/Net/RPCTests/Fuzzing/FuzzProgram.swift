@@ -1,5 +1,6 @@
 import Base
 import CWire
+import LearningMessages
 import Messages
 
 @testable import RPC
@@ -177,7 +178,7 @@ final class FuzzProgram {
   }
 
   /// All messages of Protos/.
-  static let messageTypes = registeredMessageTypes.compactMap {
+  static let messageTypes = (registeredMessageTypes + registeredLearningMessageTypes).compactMap {
     $0 as? any (WireMessage & Equatable).Type
   }
 }

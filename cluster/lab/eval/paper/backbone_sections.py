@@ -46,7 +46,7 @@ METHOD = """\
 All get the same pictures, head (mean, layer normalization, linear layer), losses, optimizer and
 learning rates. These settings were chosen for ConvNeXt, and were not tuned for any other backbone.
 The losses are the product's (`--loss central --adversarial-loss central`). ConvNeXt is trained
-twice, by the peers' code and by `sfmedir admin model train`, as a check of the peers' code. The
+twice, by the peers' code and by `sfmedir-learn model train`, as a check of the peers' code. The
 two use different random numbers, and their mAP@100 differs by up to {twins:.3f}.
 
 **What was cut**, so that all trainings fit into {hours:.1f} hours of one core:

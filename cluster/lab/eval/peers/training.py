@@ -15,7 +15,7 @@ BACKGROUND = 0.02
 
 @dataclasses.dataclass(frozen=True)
 class Recipe:
-    """Each field is the option of `sfmedir admin model train` with the same name and unit."""
+    """Each field is the option of `sfmedir-learn model train` with the same name and unit."""
 
     epochs: int = 10
     adversarial_epochs: int = 3

@@ -148,7 +148,7 @@ class Consortium:
     def _create(self):
         try:
             sfmedir("dev", "up", "--dir", self._cluster, "--masters", 1, "--slaves", 3, "--model",
-                    DEFAULT_MODEL, "--encoder", "none", "--coordinator")
+                    DEFAULT_MODEL, "--encoder", "none", "--training")
             for number, port in enumerate(free_ports(len(OWNERS) - 1), 1):
                 self._add_site(number, f"{HOST}:{port}")
         finally:

@@ -1,0 +1,60 @@
+import ArgumentParser
+import Logging
+import Messages
+import RPC
+import Terminal
+
+/// Options for every command that calls a cluster.
+package struct ConnectionOptions: ParsableArguments, Sendable {
+  @Option(
+    help: ArgumentHelp(
+      "Configuration file (default: $SFMEDIR_CONFIG, ~/.config/sfmedir/cli.toml or "
+        + "./sfmedir-dev/cli.toml).",
+      valueName: "file"))
+  package var config: String?
+
+  @Option(help: ArgumentHelp("Timeout for each call.", valueName: "seconds"))
+  package var timeout: Int?
+
+  @Flag(help: "Log connections on standard error, and trace the calls.")
+  package var verbose = false
+
+  @Option(help: ArgumentHelp("The reason for this command, for the audit.", valueName: "text"))
+  package var purpose: String?
+
+  @OptionGroup package var output: OutputOptions
+
+  package init() {}
+
+  package mutating func validate() throws {
+    try (1...3600).check(timeout, of: "--timeout", unit: " seconds")
+    try (1...Attribution.maximumPurposeBytes).check(
+      purpose?.utf8.count, of: "--purpose", unit: " bytes")
+  }
+
+  package var timeouts: CallTimeouts { CallTimeouts(chosenSeconds: timeout) }
+
+  package func connect(_ output: Output) async throws -> ClusterConnection {
+    let configuration = try ClientConfiguration.load(option: config)
+    let trace = CommandTrace(verbose: verbose)
+    if let trace { output.remark("trace \(trace.id)") }
+    let interceptors: [(any ClientInterceptor)?] = [trace, purpose.map(CommandPurpose.init)]
+    return try await ClusterConnection(
+      configuration, timeouts: timeouts,
+      logger: WarningLog.logger(output: output, verbose: verbose),
+      interceptors: interceptors.compactMap { $0 })
+  }
+
+  package func remote(_ role: Role, _ output: Output) async throws -> Remote {
+    try await connect(output).remote(role)
+  }
+}
+
+/// A command that calls a cluster.
+package protocol ClusterCommand: ToolCommand {
+  var connection: ConnectionOptions { get }
+}
+
+extension ClusterCommand {
+  package var outputOptions: OutputOptions { connection.output }
+}

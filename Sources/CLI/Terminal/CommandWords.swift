@@ -1,0 +1,92 @@
+import ArgumentParser
+import Base
+
+/// The words that a person has typed, prepared for the parser.
+package struct CommandWords {
+  /// Options that all commands have are behind the command, so that 'sfmedir --config FILE status'
+  /// works. A missing 'admin' is added.
+  package let arguments: [String]
+  private let root: any ParsableCommand.Type
+
+  package init(_ typed: [String], for root: any ParsableCommand.Type) {
+    self.root = root
+    let flags: Set = ["--json", "--verbose"]
+    let withValue: Set = ["--config", "--timeout", "--purpose"]
+    var leading: [String] = []
+    var rest = typed[...]
+    while let first = rest.first {
+      let name = keyAndValue(first)?.key ?? first
+      if flags.contains(first) || (withValue.contains(name) && name != first) {
+        leading.append(rest.removeFirst())
+      } else if withValue.contains(first), rest.count > 1 {
+        leading += [rest.removeFirst(), rest.removeFirst()]
+      } else {
+        break
+      }
+    }
+    let place = rest.startIndex + (rest.first == "help" ? 1 : 0)
+    if rest.indices.contains(place), root.children["admin"]?.children[rest[place]] != nil {
+      rest.insert("admin", at: place)
+    }
+    // Arguments after "--" are not options.
+    let end = rest.firstIndex(of: "--") ?? rest.endIndex
+    arguments = rest[..<end] + leading + rest[end...]
+  }
+
+  /// The first word that is no command, and the whole command that it resembles most.
+  package var suggestion: (typed: String, meant: String)? {
+    var (command, path): (any ParsableCommand.Type, String) = (root, root._commandName)
+    for word in arguments.prefix(while: { !$0.hasPrefix("-") && $0 != "help" }) {
+      if let child = command.children[word] {
+        (command, path) = (child, "\(path) \(word)")
+        continue
+      }
+      // The word may also name a command one level further down.
+      let candidates = command.children.flatMap { name, child in
+        [(0, name, "\(path) \(name)")]
+          + child.children.keys.map { (1, $0, "\(path) \(name) \($0)") }
+      }
+      let best = candidates.map { (Self.distance(word, $1), $0, $2) }.min { $0 < $1 }
+      return best.flatMap { $0.0 <= (word.count + 1) / 3 ? (word, $0.2) : nil }
+    }
+    return nil
+  }
+
+  /// The number of letters that must be added, removed, replaced or swapped with a neighbour.
+  private static func distance(_ first: String, _ second: String) -> Int {
+    let (a, b) = (Array(first.utf8.prefix(40)), Array(second.utf8))
+    var table = (0...a.count).map { row in (0...b.count).map { max(row, $0) } }
+    for i in a.indices {
+      for j in b.indices {
+        var best = min(
+          table[i][j + 1] + 1, table[i + 1][j] + 1, table[i][j] + (a[i] == b[j] ? 0 : 1))
+        if i > 0, j > 0, a[i] == b[j - 1], a[i - 1] == b[j] {
+          best = min(best, table[i - 1][j - 1] + 1)
+        }
+        table[i + 1][j + 1] = best
+      }
+    }
+    return table[a.count][b.count]
+  }
+}
+
+extension ParsableCommand {
+  fileprivate static var children: [String: any ParsableCommand.Type] {
+    Dictionary(configuration.subcommands.map { ($0._commandName, $0) }) { first, _ in first }
+  }
+}
+
+extension AsyncParsableCommand {
+  /// Runs the command in the process's arguments, and exits with its exit code.
+  package static func start() async {
+    let words = CommandWords(Array(CommandLine.arguments.dropFirst()), for: self)
+    // A default subcommand may take a word that only resembles a command.
+    if let (typed, meant) = words.suggestion, (try? parseAsRoot(words.arguments)) == nil {
+      Output(json: false).fail(
+        CommandFailure(.usage, "there is no command '\(typed)'", advice: "did you mean '\(meant)'?")
+      )
+      exit(withError: ExitCode(ExitStatus.usage.rawValue))
+    }
+    await main(words.arguments)
+  }
+}

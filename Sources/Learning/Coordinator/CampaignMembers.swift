@@ -1,0 +1,116 @@
+import Campaigns
+import Federation
+import LearningMessages
+import Messages
+import RPC
+
+/// Node keys by the names of participants.
+typealias NodeKeys = [String: [UInt8]]
+
+/// Who has consented to a campaign, and whom each of them accepts.
+struct CampaignMembers: Equatable, Sendable {
+  private struct Entry: Equatable {
+    let consent: ConsentRequest
+    /// Invariant: it has the member itself.
+    let accepted: NodeKeys
+
+    init(_ consent: ConsentRequest) {
+      self.consent = consent
+      accepted = Dictionary(consent.members.map { ($0.name, $0.nodeKey) }) { first, _ in first }
+    }
+  }
+
+  private var entries: [String: Entry] = [:]
+  /// The members of the last order that have not left since.
+  var invited: [String] = []
+
+  init(_ stored: StoredConsents = StoredConsents()) {
+    for member in stored.consents { entries[member.name] = member.consent.map(Entry.init) }
+    invited = stored.invited
+  }
+
+  var stored: StoredConsents {
+    StoredConsents(
+      consents: names.map { StoredConsent(name: $0, consent: consent(of: $0)) }, invited: invited)
+  }
+
+  var names: [String] { entries.keys.sorted() }
+
+  func consent(of name: String) -> ConsentRequest? { entries[name]?.consent }
+
+  func key(of name: String) -> [UInt8]? { entries[name]?.accepted[name] }
+
+  /// - Parameter key: the member's key in the register.
+  mutating func add(
+    _ consent: ConsentRequest, of name: String, key: [UInt8], to terms: Terms
+  ) throws(RPCError) {
+    let members = consent.members
+    guard members.count <= Order.maximumMembers,
+      members.allSatisfy({ Identity.isNodeName($0.name) && $0.nodeKey.count == key.count }),
+      zip(members, members.dropFirst()).allSatisfy({ $0.name < $1.name }),
+      members.contains(AcceptedMember(name: name, nodeKey: key))
+    else {
+      throw RPCError(
+        .badConsent,
+        "a consent has the names and keys of at most \(Order.maximumMembers) members in "
+          + "ascending order, and \(name) with its registered key is one of them")
+    }
+    let entry = Entry(consent)
+    let text = Consent.text(termsDigest: terms.digest, members: entry.accepted)
+    guard StandardCryptography().isValid(consent.signature, for: text, nodeKey: key) else {
+      throw FederationError(.badSignature, "\(name) has not signed these terms").rpcError
+    }
+    // Other participants cannot take the places of those that the terms name.
+    guard Set(names + terms.members + [name]).count <= Order.maximumMembers else {
+      throw RPCError(.campaignFull, "a campaign takes \(Order.maximumMembers) members")
+    }
+    entries[name] = entry
+  }
+
+  mutating func remove(_ name: String) {
+    entries[name] = nil
+    invited.removeAll { $0 == name }
+  }
+
+  /// The members that have not accepted this member with its key.
+  func missingAcceptances(of name: String) -> [String] { names.filter { !accepts($0, name) } }
+
+  /// Chooses members that have all accepted one another.
+  ///
+  /// - Parameter preferred: they are chosen first, so no number of newcomers can displace them.
+  func invitation(preferring preferred: [String]) -> [String] {
+    let core = withoutConflicts(names.filter(preferred.contains))
+    let newcomers = names.filter { name in
+      !core.contains(name) && core.allSatisfy { agree($0, name) }
+    }
+    return (core + withoutConflicts(newcomers)).sorted()
+  }
+
+  private func accepts(_ member: String, _ other: String) -> Bool {
+    entries[member]?.accepted[other] == key(of: other)
+  }
+
+  private func agree(_ one: String, _ other: String) -> Bool {
+    accepts(one, other) && accepts(other, one)
+  }
+
+  /// Removes the member with the most conflicts until none is left. In a tie it removes the one
+  /// that refuses, so a single member cannot expel another.
+  private func withoutConflicts(_ names: [String]) -> [String] {
+    var rest = names
+    while true {
+      let ranks = rest.map { name in
+        (rest.count { !agree(name, $0) }, rest.count { !accepts(name, $0) }, name)
+      }
+      guard let (conflicts, _, name) = ranks.max(by: <), conflicts > 0 else { return rest }
+      rest.removeAll { $0 == name }
+    }
+  }
+}
+
+extension FederationError: RPCErrorConvertible {
+  public var rpcError: RPCError {
+    // Unlike an officer's, a member's signature is only a part of its message.
+    RPCError(reason == .badSignature ? .invalidArgument : reason.status, text, reason: reason)
+  }
+}

@@ -1,0 +1,39 @@
+import DaemonSupport
+import LearningMessages
+import RPC
+
+extension CommonConfiguration {
+  /// The settings of a coordinator or a participant, with the permissions and the audit of their
+  /// methods.
+  public static func learning(_ file: ConfigurationFile) throws -> CommonConfiguration {
+    var settings = try CommonConfiguration(file)
+    settings.permissions = .learning
+    settings.audit.exemptMethods.formUnion([
+      FederationMethods.listCampaigns.name,
+      FederationMethods.describeCampaign.name,
+      FederationMethods.follow.name,
+      FederationMethods.getCommonModel.name,
+      FederationMethods.judge.name,
+      FederationMethods.decline.name,
+      FederationMethods.answer.name,
+      FederationMethods.upload.name,
+      MemberMethods.memberStatus.name,
+    ])
+    settings.audit.actionNames = [
+      MemberMethods.showCampaigns.name: "read terms",
+      MemberMethods.acceptCampaign.name: "accepted terms",
+      MemberMethods.leaveCampaign.name: "left campaign",
+      MemberMethods.checkPictures.name: "checked pictures",
+      FederationMethods.consent.name: "joined campaign",
+      FederationMethods.leave.name: "left campaign",
+      FederationMethods.judge.name: "objected to model",
+      FederationMethods.startCampaign.name: "started campaign",
+      FederationMethods.pauseCampaign.name: "paused campaign",
+      FederationMethods.resumeCampaign.name: "resumed campaign",
+      FederationMethods.stopCampaign.name: "stopped campaign",
+      FederationMethods.exportCampaign.name: "exported model",
+      MemberMethods.measureModel.name: "measured model",
+    ]
+    return settings
+  }
+}

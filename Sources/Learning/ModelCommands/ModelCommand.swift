@@ -1,0 +1,96 @@
+import ArgumentParser
+import Base
+import DeepHash
+import Glibc
+import HashTraining
+import ImageEncoder
+import Terminal
+
+/// The commands that need no cluster.
+package struct LocalModelCommand: AsyncParsableCommand {
+  package static let configuration = CommandConfiguration(
+    commandName: "model", abstract: "Train, describe and compact hash networks.",
+    subcommands: [ModelTrainCommand.self, ModelInfoCommand.self, ModelCompactCommand.self])
+
+  package init() {}
+}
+
+package enum NetworkThreads {
+  package static let accepted = 1...64
+  /// - Parameter asked: Nil for one thread per core.
+  package static func count(_ asked: Int? = nil) -> Int {
+    asked ?? min(accepted.upperBound, max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))))
+  }
+}
+
+extension ToolCommand {
+  /// Runs a computation on a thread of its own, and converts its errors.
+  package func compute<Value: Sendable>(
+    _ body: @escaping @Sendable () throws -> Value
+  ) async throws -> Value {
+    do { return try await offloadToOwnThread(body) } catch { throw CommandFailure(model: error) }
+  }
+}
+
+extension ModelFile {
+  /// Reads a model and the bytes of its file. Errors contain its path.
+  package static func read(_ path: String) throws -> (model: ModelFile, bytes: [UInt8]) {
+    let bytes = try RegularFile.contents(of: path, maximumBytes: maximumBytes)
+    do { return (try ModelFile(safetensors: bytes), bytes) } catch {
+      throw CommandFailure(.badInput, "\(path): \(error)")
+    }
+  }
+
+  /// The head with this code length; without `bits`, the only head.
+  package static func read(_ path: String, bits: Int?) throws -> ModelFile {
+    let model = try read(path).model
+    if let bits { return try model.only(bits: bits, path) }
+    guard model.heads.count == 1 else {
+      throw CommandFailure(
+        .badInput, "\(path) makes codes with \(model.lengths)",
+        advice: "choose one with --bits")
+    }
+    return model
+  }
+
+  /// The head with this code length.
+  package func only(bits: Int, _ path: String) throws -> ModelFile {
+    guard let head = try head(bits: bits) else {
+      throw CommandFailure(
+        .badInput, "\(path) makes no codes with \(bits) bits", advice: "its codes have \(lengths)")
+    }
+    return head
+  }
+
+  /// The code lengths, for messages.
+  package var lengths: String { heads.map { "\($0)" }.joined(separator: ", ") + " bits" }
+}
+
+extension CommandFailure {
+  private static func printableLines(_ text: String) -> String {
+    text.split(separator: "\n", omittingEmptySubsequences: false).map { printable(String($0)) }
+      .joined(separator: "\n")
+  }
+
+  /// Converts errors of pictures, models and trainings.
+  package init(model error: any Error) {
+    switch error {
+    case PictureFolderError.unreadable, RunFolderError.disk: self.init(.inputOutput, "\(error)")
+    case PictureFolderError.notFound: self.init(.notFound, "\(error)", advice: "check the path")
+    case is PictureFolderError: self.init(.badInput, Self.printableLines("\(error)"))
+    case TrainingError.notFinite: self.init(.someFailed, "\(error)")
+    case RunFolderError.otherTraining, RunFolderError.otherOrigin:
+      self.init(
+        .badInput, "\(error)", advice: "use the original options, or another folder with --out")
+    case RunFolderError.locked:
+      self.init(.temporary, "\(error)", advice: "wait until it has finished, or stop it")
+    case RunFolderError.inUse:
+      self.init(
+        .badInput, "\(error)",
+        advice: "continue from its checkpoint with --resume, or use another folder with --out")
+    case is RunFolderError, is TrainingError, is ModelFileError, is NetworkError, is EncoderError:
+      self.init(.badInput, "\(error)")
+    default: self.init(error)
+    }
+  }
+}

@@ -1,0 +1,89 @@
+import Base
+import Campaigns
+import Foundation
+import Logging
+import RPC
+
+/// Starts a trainer when a job needs one, and keeps withheld patients from it. Runs one job at a
+/// time, which the caller must ensure.
+actor LocalTrainer {
+  private let site: TrainingSite
+  private let setup: TrainerSetup
+  private var process: (any TrainerConnection)?
+  /// Invariant: both describe what ``process`` knows.
+  private var scan: (pictures: [PictureIdentity], at: Double)?
+  private var exclusions = Exclusions()
+  private static let rescanSeconds = 86_400.0
+
+  init(_ site: TrainingSite, _ setup: TrainerSetup) {
+    self.site = site
+    self.setup = setup
+  }
+
+  func run(
+    _ request: TrainerRequest, bulk: [UInt8] = [], _ supervisor: Supervisor = { _ in .working }
+  ) async throws -> (reply: TrainerReply, bulk: [UInt8]) {
+    if process == nil { try await start() }
+    if scan.map({ site.seconds - $0.at > Self.rescanSeconds }) ?? true {
+      guard case .scanned(let pictures) = try await call(.scan, [], supervisor).reply else {
+        throw TrainingError.unexpectedReply
+      }
+      (scan, exclusions.version) = ((pictures, site.seconds), nil)
+    }
+    _ = try await excludesMore()
+    return try await call(request, bulk, supervisor)
+  }
+
+  /// Asks the masters. Returns whether the last job has used pictures that are now excluded.
+  func excludesMore() async throws -> Bool {
+    let before = exclusions.files
+    exclusions = try await site.owner.exclusions(among: scan?.pictures ?? [], known: exclusions)
+    if exclusions.files != before { process?.send(.exclude(files: exclusions.files.sorted())) }
+    return !exclusions.files.isSubset(of: before)
+  }
+
+  func stop() async {
+    let stopped = process
+    (process, scan, exclusions) = (nil, nil, Exclusions())
+    await stopped?.stop()
+  }
+
+  /// Stops the trainer, and deletes its checkpoints.
+  func wipe() async throws {
+    await stop()
+    guard try PrivateFile.isThere(setup.workFolder) else { return }
+    try FileManager.default.removeItem(atPath: setup.workFolder)
+    try PrivateFile.synchronizeDirectory(of: setup.workFolder)
+  }
+
+  private func start() async throws {
+    guard site.settings.trainsNetworks else {
+      throw TrainingError.jobFailed(
+        "add [training] to the participant's configuration and restart it")
+    }
+    try PrivateFile.makePrivateDirectory(setup.workFolder)
+    process = site.startTrainer()
+    // No pause yet: the child must first arrange to die with the daemon.
+    guard case .ready(let missing) = try await call(.setup(setup), [], { _ in .working }).reply
+    else { throw TrainingError.unexpectedReply }
+    if !missing.isEmpty {
+      site.workers.logger.warning(
+        "the kernel lacks protections for the trainer",
+        metadata: ["missing": "\(missing.joined(separator: ", ").shortened(toBytes: 200))"])
+    }
+  }
+
+  private func call(_ request: TrainerRequest, _ bulk: [UInt8], _ supervisor: Supervisor)
+    async throws -> (reply: TrainerReply, bulk: [UInt8])
+  {
+    guard let process else { throw CancellationError() }
+    do {
+      let result = try await process.run(request, bulk: bulk, supervisor)
+      guard case .failed(let reason) = result.reply else { return result }
+      throw TrainingError.jobFailed(reason.shortened(toBytes: 400))
+    } catch {
+      await stop()
+      throw error
+    }
+  }
+}

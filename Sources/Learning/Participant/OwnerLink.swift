@@ -1,0 +1,87 @@
+import Campaigns
+import Federation
+import LearningMessages
+import Messages
+import RPC
+import Similarity
+
+/// The calls of a participant to the owner of its site, which has the keys.
+struct OwnerLink: Sendable {
+  let channel: Channel
+
+  /// An owner that is down has no uploads, but one that answers too slowly is busy.
+  func isUploading() async -> Bool {
+    do {
+      return try await ask(about: nil, timeout: .seconds(2)).isUploading
+    } catch {
+      return (error as? RPCError)?.code == .deadlineExceeded
+    }
+  }
+
+  func ask(about subject: TrainingQuestion.Subject?, timeout: Duration) async throws
+    -> TrainingAnswer
+  {
+    let call = try await channel.open(
+      ImageOwnerMethods.supportTraining, CallOptions(timeout: timeout))
+    try await call.sendLast(TrainingQuestion(subject: subject))
+    return try await call.receiveOnly()
+  }
+
+  /// - Parameter pooled: the moments of the question's pooled sums, if it has any.
+  /// - Returns: the moments are empty unless the question wants them and there is no obstacle.
+  func head(_ question: HeadQuestion, pooled: [UInt8] = []) async throws -> (
+    answer: HeadAnswer, moments: [Float]
+  ) {
+    let call = try await channel.open(
+      ImageOwnerMethods.supportTraining, CallOptions(timeout: .seconds(3600)))
+    defer { call.cancel() }
+    do {
+      try await call.send(TrainingQuestion(subject: .head(question)))
+      if !pooled.isEmpty { try await call.send(bulk: pooled) }
+      try await call.finishSending()
+      guard let answer = try await call.receiveMessage()?.head else {
+        throw RPCError(.internalError, "the owner has not answered for the head")
+      }
+      var bytes: [UInt8] = []
+      if question.wantsMoments, answer.obstacle.isEmpty {
+        let size = 4 * HeadSums.momentCount(classes: question.classes.count)
+        bytes = try await call.receiveBulk(count: UInt64(size), maximum: size)
+      }
+      _ = try await call.receive()
+      return (answer, ParameterBytes.decode(bytes) ?? [])
+    } catch let error as RPCError where error.code == .invalidArgument {
+      // The terms and the sums come from the coordinator, so a retry would not help.
+      throw TrainingError.badOrder(error.message)
+    }
+  }
+}
+
+extension HeadQuestion {
+  init(_ terms: Terms, _ head: Terms.Head) {
+    self.init(
+      label: head.label, classes: terms.classes.map(\.name), encoder: head.encoder,
+      maximumPictures: UInt32(terms.weightCap), minimumPatients: UInt32(head.minimumPatients),
+      minimumClassPatients: UInt32(head.minimumClassPatients))
+  }
+}
+
+extension HeadAnswer {
+  var riders: [UInt32] {
+    func sum(ofMean bits: UInt64) -> Riders.Precision {
+      Riders.Precision(queries: Int(queries), sum: Double(bitPattern: bits) * Double(queries))
+    }
+    let counts = pictures.map { Int($0) }
+    return Riders(
+      weight: counts.reduce(0, +), steps: 0, loss: 0, clean: sum(ofMean: precision),
+      attacked: sum(ofMean: precisionWithout), pictures: counts
+    ).words
+  }
+
+  func report(for terms: Terms) -> SitePictures {
+    let rows = zip(terms.classes, pictures).map {
+      ClassPictures(name: $0.name, training: UInt64($1))
+    }
+    return SitePictures(
+      classes: rows, unlabelled: unlabelled, excluded: withheld, obstacle: obstacle)
+  }
+}

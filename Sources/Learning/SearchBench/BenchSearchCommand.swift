@@ -1,0 +1,147 @@
+import ArgumentParser
+import Base
+import DevCluster
+import HashTraining
+import ImageEncoder
+import ModelCommands
+import Processes
+import Similarity
+import Terminal
+
+package struct BenchSearchCommand: ToolCommand {
+  package static let configuration = CommandConfiguration(
+    commandName: "search",
+    abstract: "Measure the quality and speed of the search on your pictures, without a cluster.",
+    discussion: """
+      DIR has manifest.csv, or folders with one each. All pictures form one database. The \
+      manifest needs the column path. A result is right if it has the query's class; without that \
+      column, its modality, plane and region. A group is a patient. With the column split, the \
+      test rows are the queries, and the train rows have labels. A box (x y width height) \
+      marks a finding.
+
+      P@10 is the share of right results among the ten nearest other patients. Embedding takes \
+      about a minute for 500 pictures on one core, and an attack 10 seconds.
+
+      EXAMPLE
+        sfmedir-learn bench search --data pictures/
+        sfmedir-learn bench search --data tumours/ --attacks 100 --cache embeddings/
+
+      JSON: a line {"type":"set"} for each set with name, pictures, queries, head (verdict, \
+      precision, precision_without), and the figures that apply: chance, by_code, robust, \
+      no_labels, labels, other_set, self_first, changed, cropped, mirrored, region, \
+      region_without_box, nothing_alike, unknown_noticed, unknown_auroc, alarms, \
+      alarms_with_labels, attack_robust_clean, attack_robust, attack_clean, attack_unguarded, \
+      attack_guarded, attack_no_labels, attack_alarms; then one line {"type":"search"} with \
+      model, encoder, encode_ms, query_ms_1m, robust_ms_1m, open_seconds_1m, memory_mib_1m.
+
+      Exit codes: 0 done; 65 invalid manifest or model; 66 no such folder.
+      """)
+
+  @OptionGroup package var outputOptions: OutputOptions
+
+  @Option(
+    help: ArgumentHelp("A folder with a manifest; repeatable.", valueName: "dir"),
+    completion: .directory)
+  var data: [String] = []
+
+  @Option(help: ArgumentHelp("The hash network (default: as for 'dev up').", valueName: "file"))
+  var model: String?
+
+  @Option(
+    help: ArgumentHelp("The encoder, or 'none' (default: as for 'dev up').", valueName: "file"))
+  var encoder: String?
+
+  @Option(help: ArgumentHelp("Attack this many queries of each set.", valueName: "count"))
+  var attacks = 0
+
+  @Option(
+    help: ArgumentHelp("Keep the embeddings here, unencrypted, for later runs.", valueName: "dir"))
+  var cache: String?
+
+  private static let names: KeyValuePairs<SearchEvaluation.Figure, String> = [
+    .chance: "P@10 by chance", .byCode: "P@10 with --by-code", .robust: "P@10 with --robust",
+    .noLabels: "P@10 without labels", .labels: "P@10 with the train part's labels",
+    .otherSet: "results from another set", .selfFirst: "stored picture comes first",
+    .changed: "changed copy: in the top ten", .cropped: "copy cut to 80 %: in the top ten",
+    .mirrored: "mirrored copy: in the top ten", .region: "results with a finding, by its box",
+    .regionWithoutBox: "the same by the whole picture", .nothingAlike: "'nothing like it', wrongly",
+    .unknownNoticed: "'nothing like it', if its set is absent",
+    .unknownAUROC: "AUROC of that remark",
+    .alarms: "false alarms of the guard", .alarmsWithLabels: "the same with labels",
+    .attackRobustClean: "attack: P@10 with --robust before",
+    .attackRobust: "attack: P@10 with --robust after",
+    .attackClean: "attack: P@10 before", .attackUnguarded: "attack: P@10 after, without the guard",
+    .attackGuarded: "attack: P@10 after", .attackWithoutLabels: "the same without labels",
+    .attackAlarms: "attack: alarms at its last step",
+  ]
+
+  package init() {}
+
+  package func validate() throws { try (0...1000).check(attacks, of: "--attacks") }
+
+  package func execute(_ output: Output) async throws -> ExitStatus {
+    output.warnOfDebugBuild()
+    var encoderPath = try EncoderSource.chosenPath(option: encoder)
+    if encoderPath == nil {
+      try await EncoderSource.provideStandard(output)
+      encoderPath = Files.exists(EncoderSource.standardPath) ? EncoderSource.standardPath : ""
+    }
+    if let cache { try Files.createDirectories(cache, mode: 0o700) }
+    return try await compute { [encoderPath] in
+      let path = try DefaultModel.find(
+        option: model, executableDirectory: ChildProcess.programFolder)
+      let encoder = try encoderPath.flatMap { $0.isEmpty ? nil : try EncoderModel(path: $0) }
+      let networks = SearchNetworks(
+        model: try HashModel(path: path), encoder: encoder, cache: cache)
+      if !data.isEmpty { show(try evaluate(networks, output).sets, to: output) }
+      var report = SearchSpeed.report(encoder)
+      report.add("type", "search")
+      report.add("model", .string(path))
+      report.add("encoder", .string(encoder?.configuration.name ?? ""))
+      report.show("processor time on one core", to: output)
+      return .success
+    }
+  }
+
+  private func evaluate(_ networks: SearchNetworks, _ output: Output) throws -> SearchEvaluation {
+    var effort = SearchEvaluation.Effort()
+    effort.attacks = attacks
+    let line = ProgressLine(output, messageSeconds: 60)
+    defer { line.end() }
+    return try SearchEvaluation(SearchManifest(folders: data), networks, effort) {
+      title, done, total in
+      if Interruption.happened { throw CancellationError() }
+      if done == 0 { line.begin(title) }
+      line.show("\(done) of \(total)")
+    }
+  }
+
+  private func show(_ sets: [SearchEvaluation.SetResult], to output: Output) {
+    var table = Table([.init("figure")] + sets.map { .init(printable($0.name), .right) })
+    table.add(["pictures"] + sets.map { "\($0.pictures)" })
+    table.add(["queries"] + sets.map { "\($0.queries)" })
+    for (figure, name) in Self.names where sets.contains(where: { $0.figures[figure] != nil }) {
+      table.add([name] + sets.map { $0.figures[figure].map { Units.fixed($0, digits: 3) } ?? "-" })
+    }
+    table.add(
+      ["the labels recommend"] + sets.map { $0.head?.validation.verdict.rawValue ?? "-" })
+    output.print(table)
+    output.print()
+    for set in sets {
+      var line: JSONObject = [
+        "type": "set", "name": .string(set.name), "pictures": JSONValue(set.pictures),
+        "queries": JSONValue(set.queries),
+      ]
+      for (figure, _) in Self.names {
+        line[figure.rawValue] = set.figures[figure].map { JSONValue($0) }
+      }
+      line["head"] = (set.head?.validation).map {
+        .object([
+          "verdict": .string($0.verdict.rawValue), "precision": JSONValue($0.precision),
+          "precision_without": JSONValue($0.precisionWithout),
+        ])
+      }
+      output.emit(line)
+    }
+  }
+}

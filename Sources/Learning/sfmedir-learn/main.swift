@@ -1,0 +1,6 @@
+import DaemonSupport
+import LearnTool
+import Terminal
+
+ProcessProtection.begin()
+await LearnCommand.start()

@@ -1,0 +1,12 @@
+/// Float32 values as bulk, little-endian.
+public enum ParameterBytes {
+  public static func encode(_ values: [Float]) -> [UInt8] { values.withUnsafeBytes { Array($0) } }
+
+  /// Returns nil if the length is not a multiple of 4.
+  public static func decode(_ bytes: [UInt8]) -> [Float]? {
+    guard bytes.count % 4 == 0 else { return nil }
+    var values = [Float](repeating: 0, count: bytes.count / 4)
+    values.withUnsafeMutableBytes { $0.copyBytes(from: bytes) }
+    return values
+  }
+}

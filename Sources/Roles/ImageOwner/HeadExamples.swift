@@ -1,0 +1,81 @@
+import Base
+import Enrollment
+import ImageCipher
+import ImagePipeline
+import Keys
+import Messages
+import RPC
+import Similarity
+
+/// The stored pictures with which a site takes part in a campaign for a head
+/// (docs/design/heads.md).
+struct HeadExamples: Sendable {
+  /// Invariant: each class has none, or those of enough patients.
+  private(set) var pictures: [LabelledPicture] = []
+  private(set) var report = HeadAnswer()
+
+  /// Reads the owner's records. Withheld patients are left out.
+  init(for head: HeadQuestion, at owner: ImageOwner) async throws {
+    guard let encoder = owner.models.encoder, encoder.version.hasPrefix(head.encoder) else {
+      report.obstacle =
+        "\(owner.identity.node) does not use the encoder \(head.encoder.prefix(16))"
+      return
+    }
+    let numbers = Dictionary(head.classes.enumerated().map { ($1.lowercased(), $0) }) {
+      first, _ in first
+    }
+    var seen: Set<[UInt8]> = []
+    // Ids are random, so the first pictures are a fair sample.
+    let most = min(Int(head.maximumPictures), Head.maximumPictures)
+    for coding in try await owner.countCodes() where coding.encoder == encoder.id {
+      var request = ListRecordsRequest(selection: .coding(coding), abridged: true)
+      while pictures.count < most {
+        let page = try await owner.ask(MasterCloudMethods.listRecords, request, .background())
+        for record in page.records
+        where record.removedAtMilliseconds == 0 && seen.insert(record.imageID).inserted {
+          var record = record
+          record.pictures = record.visiblePictures
+          let value = try? await owner.opened(record).tags.labels(sharedBy: record.pictures)[
+            head.label]
+          guard let label = value.flatMap({ numbers[$0.lowercased()] }) else {
+            report.unlabelled += 1
+            continue
+          }
+          let found = record.labelledPictures(
+            as: label, encoder: encoder.id, opener: DescriptorOpener(owner.keys.ring))
+          if record.withheld { report.withheld += UInt64(found.count) } else { pictures += found }
+        }
+        guard page.more, let last = page.records.last,
+          request.after.lexicographicallyPrecedes(last.imageID)
+        else { break }
+        request.after = last.imageID
+      }
+    }
+    pictures = Array(pictures.prefix(most))
+    applyMinimums(of: head)
+  }
+
+  /// The sum of a class with few patients, or mostly of one, would reveal their embeddings.
+  private mutating func applyMinimums(of head: HeadQuestion) {
+    let limits = Dictionary(grouping: pictures, by: \.label).mapValues { pictures in
+      let counts = Dictionary(grouping: pictures, by: \.patient).values.map(\.count).sorted(by: >)
+      return 4 * (counts.dropFirst(Int(head.minimumClassPatients) - 1).first ?? 0)
+    }
+    var taken: [[UInt64]: Int] = [:]
+    pictures = pictures.filter {
+      let key = [UInt64($0.label), $0.patient]
+      taken[key, default: 0] += 1
+      return taken[key, default: 0] <= limits[$0.label, default: 0]
+    }
+    report.pictures = head.classes.indices.map { label in
+      UInt32(pictures.count { $0.label == label })
+    }
+    let count = Set(pictures.map(\.patient)).count
+    if count < head.minimumPatients {
+      report.obstacle =
+        "the terms need \(head.minimumPatients) patients with embeddings and the label"
+        + " \(head.label), in classes of at least \(head.minimumClassPatients) patients;"
+        + " this site has \(count)"
+    }
+  }
+}

@@ -1,0 +1,89 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+import Similarity
+
+/// Answers the site's participant, which trains but has no keys (docs/design/federation.md).
+extension ImageOwner {
+  typealias TrainingCall = ServerCall<TrainingQuestion, TrainingAnswer>
+
+  func supportTraining(_ call: TrainingCall) async throws {
+    switch try await call.receiveMessage().subject {
+    case nil: try await call.send(TrainingAnswer(isUploading: !uploads.isQuiet(for: .seconds(10))))
+    case .exclusions(let question): try await call.send(exclusions(question, call.context))
+    case .head(let question): try await answer(question, call)
+    }
+  }
+
+  private func exclusions(
+    _ question: ExclusionQuestion, _ context: CallContext
+  ) async throws -> TrainingAnswer {
+    let count = question.patients.count + question.instances.count + question.fileDigests.count
+    guard count <= Self.idsPerQuestion, question.fileDigests.allSatisfy({ $0.count == 32 }) else {
+      throw RPCError(.invalidArgument, "too many names, or a file digest without 32 bytes")
+    }
+    let naming = try naming
+    var names = question.patients.map { naming.patientToken(String(decoding: $0, as: UTF8.self)) }
+    names += question.instances.map { naming.token(.instance, String(decoding: $0, as: UTF8.self)) }
+    names += question.fileDigests.map { naming.imageID(fileDigest: $0).bytes }
+    // Sorted, so that masters do not see which names belong together.
+    let asked = names.sorted { $0.lexicographicallyPrecedes($1) }
+    let reply = try await master.unary(
+      MasterCloudMethods.checkExcluded, CheckExcludedRequest(names: asked),
+      CallOptions(within: context, atMost: .seconds(30)))
+    guard reply.excluded.count == asked.count else {
+      throw RPCError(.internalError, "the master has not answered for all pictures")
+    }
+    let excluded = Set(zip(asked, reply.excluded).filter(\.1).map(\.0))
+    return TrainingAnswer(excluded: names.map(excluded.contains), exclusionsVersion: reply.version)
+  }
+
+  private func answer(_ question: HeadQuestion, _ call: TrainingCall) async throws {
+    let classes = question.classes.count
+    // The participant must not be able to ask for the sum of a single patient.
+    guard question.minimumPatients >= 10, question.minimumClassPatients >= 3 else {
+      throw RPCError(.invalidArgument, "sums need at least 10 patients, and 3 in each class")
+    }
+    guard (1...Head.maximumClasses).contains(classes) else {
+      throw RPCError(.invalidArgument, "a head has 1 to \(Head.maximumClasses) classes")
+    }
+    let pass = try await headQuestions.enter()
+    defer { pass.leave() }
+    let pooled = try await receivePooledSums(of: question, call)
+    let examples = try await HeadExamples(for: question, at: self)
+    var report = examples.report
+    guard report.obstacle.isEmpty else { return try await call.send(TrainingAnswer(head: report)) }
+    call.context.audit(
+      detail: "\(question.wantsMoments ? "sums" : "figures") of \(examples.pictures.count)"
+        + " pictures with the label \(question.label)")
+    if let pooled {
+      let isCounted = question.pooled?.containsThisSite == true
+      let figures = try await offload {
+        HeadValidation(examples.pictures, of: pooled, containsThem: isCounted)
+      }
+      report.queries = UInt32(clamping: figures.queries)
+      report.precision = figures.precision.bitPattern
+      report.precisionWithout = figures.precisionWithout.bitPattern
+    }
+    try await call.send(TrainingAnswer(head: report))
+    guard question.wantsMoments else { return }
+    let moments = try await offload { HeadSums(examples.pictures, classes: classes).moments }
+    try await call.send(bulk: ParameterBytes.encode(moments))
+  }
+
+  private func receivePooledSums(
+    of question: HeadQuestion, _ call: TrainingCall
+  ) async throws -> HeadSums? {
+    guard let pooled = question.pooled else { return nil }
+    let size = 4 * HeadSums.momentCount(classes: question.classes.count)
+    let bytes = try await call.receiveBulk(count: UInt64(size), maximum: size)
+    let error = Double(bitPattern: pooled.roundingError)
+    guard error.isFinite,
+      let sums = HeadSums(
+        moments: ParameterBytes.decode(bytes) ?? [], pictures: Int(pooled.pictures),
+        classes: question.classes.count, error: error)
+    else { throw RPCError(.invalidArgument, "the sums are not those of pictures") }
+    return sums
+  }
+}

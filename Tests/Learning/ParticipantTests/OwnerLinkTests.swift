@@ -1,0 +1,105 @@
+import Base
+import Campaigns
+import DaemonSupport
+import ImageOwner
+import ImageTestSupport
+import Messages
+import RPC
+import Similarity
+import TestScheduling
+import Testing
+
+@testable import Participant
+
+/// A real owner with a real master.
+struct SiteOwner {
+  static let options = CallOptions(timeout: .seconds(300))
+  let network: TestNetwork
+  let server: Server
+  let client: Channel
+
+  init() async throws {
+    network = try await .withRealMaster()
+    let owner = ImageOwner(
+      identity: try network.identity(.imageOwner, "mo-1"),
+      certificateExpiresAtMilliseconds: { 42 }, models: .init(try TestImages.model()),
+      readers: network.readers(workers: 1), keys: network.keySource(TestImages.keys()),
+      master: ServiceClient(
+        over: [try network.masterChannel(as: .imageOwner, "mo-1")],
+        configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
+      logger: network.log.logger)
+    (server, client) = try network.serve(
+      .imageOwner, "mo-1", interceptors: owner.interceptors, owner.register)
+  }
+
+  func link(of participant: String = "site-1") throws -> OwnerLink {
+    OwnerLink(
+      channel: try network.channel(
+        to: server.address, of: .imageOwner, as: .participant, participant))
+  }
+
+  func withhold(_ patient: String) async throws {
+    _ = try await client.unary(
+      ImageOwnerMethods.withholdPatient, .init(patient: patient, withheld: true), Self.options)
+  }
+
+  func stop() async { await network.stop([server]) }
+}
+
+@Suite(.calls) struct OwnerLinkTests {
+  private let owner: SiteOwner
+  private let question = HeadQuestion(
+    label: "l", classes: ["a", "b"], minimumPatients: 10, minimumClassPatients: 3,
+    wantsMoments: true)
+
+  init() async throws { owner = try await SiteOwner() }
+
+  @Test func theParticipantLearnsOfUploads() async throws {
+    let link = try owner.link()
+    #expect(try await !link.ask(about: nil, timeout: .seconds(300)).isUploading)
+    let file = TestImages.png()
+    let call = try await owner.client.open(ImageOwnerMethods.storeImage, SiteOwner.options)
+    try await call.send(StoreImageHeader(fileName: "a.png", fileBytes: UInt64(file.count)))
+    try await call.send(bulk: file)
+    try await call.finishSending()
+    _ = try await call.receiveOnly()
+    #expect(await link.isUploading())
+    await owner.stop()
+  }
+
+  @Test func withheldPatientsAreFoundAmongMoreNamesThanOneQuestionTakes() async throws {
+    let patients = (0..<1200).map { "p\($0)" } + [String(repeating: "x", count: 2 << 20)]
+    let pictures = patients.enumerated().map {
+      PictureIdentity(file: "\($0)", patients: [$1], instance: "1.\($0)")
+    }
+    for patient in ["p0", "p700", "p1199"] { try await owner.withhold(patient) }
+    let found = try await owner.link().exclusions(among: pictures, known: Exclusions())
+    #expect(found.files == ["0", "700", "1199", "1200"])
+    await owner.stop()
+  }
+
+  @Test func theOwnerRefusesTooFewPatientsAndFalseSums() async throws {
+    let link = try owner.link()
+    let (answer, moments) = try await link.head(question)
+    #expect(answer.obstacle.contains("encoder") && moments.isEmpty)
+    for minimum in [\HeadQuestion.minimumPatients, \.minimumClassPatients] {
+      var greedy = question
+      greedy[keyPath: minimum] -= 1
+      await #expect(throws: TrainingError.self) { try await link.head(greedy) }
+    }
+    var closing = question
+    closing.pooled = PooledSums(pictures: 50)
+    let sums = [Float](repeating: .nan, count: HeadSums.momentCount(classes: 2))
+    await #expect(throws: TrainingError.badOrder("the sums are not those of pictures")) {
+      try await link.head(closing, pooled: ParameterBytes.encode(sums))
+    }
+    await owner.stop()
+  }
+
+  @Test func theParticipantOfAnotherSiteIsRefused() async throws {
+    let link = try owner.link(of: "north/site-2")
+    let error = await #expect(throws: RPCError.self) { try await link.head(question) }
+    #expect(error?.reason == .otherSite)
+    await owner.stop()
+  }
+}
