@@ -80,7 +80,7 @@ package.targets += layer(
   .target(name: "Base", dependencies: ["COpenSSL", "CSystem", logging], swiftSettings: fast),
   .target(name: "Secrets", dependencies: ["Base", crypto]),
   .target(name: "Processes", dependencies: ["Base"]),
-  .target(name: "SQLite", dependencies: ["CSQLite"]),
+  .target(name: "SQLite", dependencies: ["Base", "CSQLite"]),
   .target(name: "PostgreSQL", dependencies: ["Base", "CPostgreSQL"]),
   .testTarget(name: "BaseTests", dependencies: ["Base", "TestScheduling", "TestSupport"]))
 
@@ -238,7 +238,8 @@ package.targets += layer(
     "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline", "ImageTestSupport", "ImageUser",
     "Imaging", "Keys", "Messages", "RPC", "Similarity", "TestScheduling", "TestSupport"]),
   .testTarget(name: "KeyControlTests", dependencies: ["Audit", "Base", "DaemonSupport",
-    "Enrollment", "KeyControl", "Keys", "Messages", "RPC", "TestScheduling", "TestSupport",
+    "Enrollment", "KeyControl", "Keys", "Messages", "RPC", "Simulator", "SlaveCloud",
+    "TestScheduling", "TestSupport", "Transport",
     logging], resources: [.copy("Resources")]),
   .testTarget(name: "MasterCloudTests", dependencies: ["Base", "Consensus", "Enrollment", "Keys",
     "MasterCloud", "MasterState", "Messages", "RPC", "RPCTesting", "Raft", "SQLite", "SegmentStore",
@@ -370,7 +371,7 @@ package.targets += [
   .testTarget(name: "TidyTests", dependencies: ["TestScheduling"], path: "Tests/TidyTests",
     swiftSettings: fast),
   .target(name: "TestSupport", dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC",
-    logging], path: "Tests/Support/TestSupport"),
+    "TestScheduling", logging], path: "Tests/Support/TestSupport"),
   .target(name: "TestScheduling", dependencies: ["Base"], path: "Tests/Support/TestScheduling"),
   .target(name: "RPCTesting", dependencies: ["Base", "RPC", logging],
     path: "Tests/Support/RPCTesting", swiftSettings: onLoops),

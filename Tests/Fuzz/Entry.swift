@@ -9,7 +9,7 @@ public func prepareFuzzing(_: UnsafeRawPointer?, _: UnsafeRawPointer?) -> CInt {
     let seeds = try select(getenv("FUZZ").map { String(cString: $0) } ?? "")
     guard let folder = getenv("FUZZ_SEEDS").map({ String(cString: $0) }) else { return 0 }
     for (index, seed) in seeds.enumerated() {
-      try Files.write(seed, to: "\(folder)/seed-\(index)")
+      try Runtime.disk.write(seed, to: "\(folder)/seed-\(index)")
     }
   } catch { fatalError("cannot write the seeds: \(error)") }
   return 0

@@ -20,6 +20,10 @@ import Testing
     expectNone(code.flatMap(LayoutRules.longFunctions))
   }
 
+  @Test func theProductReachesTheMachineThroughItsRuntime() {
+    expectNone(code.flatMap(ConcurrencyRules.bypassesOfRuntime))
+  }
+
   @Test func filesAreShort() {
     expectNone(code.flatMap(LayoutRules.longFile))
   }

@@ -13,15 +13,17 @@ package enum DefaultModel {
   package static func find(option: String?, executableDirectory: String) throws -> String {
     let named = option ?? getenv("SFMEDIR_MODEL").map { String(cString: $0) }
     if let named, !named.isEmpty {
-      guard Files.exists(named) else {
+      guard Runtime.disk.exists(named) else {
         throw CommandFailure(DiskError(.open, named, code: ENOENT), during: "the model")
       }
-      return Files.absolute(named)
+      return named.absolutePath
     }
     for folder in folders(executableDirectory: executableDirectory) {
-      let names = ((try? Files.names(in: folder)) ?? []).filter { $0.hasSuffix(fileExtension) }
-      if names.contains(defaultName) { return Files.absolute("\(folder)/\(defaultName)") }
-      if names.count == 1 { return Files.absolute("\(folder)/\(names[0])") }
+      let names = ((try? Runtime.disk.names(in: folder)) ?? []).filter {
+        $0.hasSuffix(fileExtension)
+      }
+      if names.contains(defaultName) { return "\(folder)/\(defaultName)".absolutePath }
+      if names.count == 1 { return "\(folder)/\(names[0])".absolutePath }
       if names.count > 1 {
         throw CommandFailure(
           .usage, "\(folder) contains several models: \(names.joined(separator: ", "))",

@@ -100,7 +100,7 @@ package struct DevCluster: Sendable {
       return (cluster, stopped, health)
     } catch {
       // Use a separate task, so that the daemons are stopped even if this task is cancelled.
-      await Task.detached { _ = try? cluster.stop(stopped) }.value
+      await blocking { _ = try? cluster.stop(stopped) }
       throw error
     }
   }
@@ -110,8 +110,8 @@ package struct DevCluster: Sendable {
     _ settings: DevSettings, output: Output, verbose: Bool,
     _ body: (DevCluster) async throws -> Figures
   ) async throws -> Figures {
-    let folder = DevFolder(try Files.makeTemporaryDirectory(prefix: "sfmedir-bench"))
-    defer { try? Files.removeTree(folder.path) }
+    let folder = DevFolder(try Runtime.disk.makeTemporaryDirectory(prefix: "sfmedir-bench"))
+    defer { try? Runtime.disk.removeTree(folder.path) }
     let (cluster, _, _) = try await up(
       folder, settings: settings, waitSeconds: 60,
       logger: WarningLog.logger(output: output, verbose: verbose)
@@ -123,8 +123,8 @@ package struct DevCluster: Sendable {
       outcome = .failure(error)
     }
     // Use a separate task, so that the cluster is stopped even if this task is cancelled.
-    try await Task.detached { _ = try cluster.stop(cluster.plan.nodes) }.value
-    try Files.removeTree(folder.path)
+    try await blocking { _ = try cluster.stop(cluster.plan.nodes) }
+    try Runtime.disk.removeTree(folder.path)
     return try outcome.get()
   }
 
@@ -232,7 +232,7 @@ package struct DevCluster: Sendable {
     _ nodes: [DevNode], waitSeconds: Int, remark: (String) -> Void
   ) async throws -> [(DevNode, DevHealth)] {
     let deadline =
-      SystemClock().monotonicNanoseconds() + UInt64(waitSeconds) * 1_000_000_000
+      Runtime.clock.monotonicNanoseconds() + UInt64(waitSeconds) * 1_000_000_000
     for node in nodes where node.role == .keyControl {
       remark("starting \(node.name)")
       _ = try processes.start(node)
@@ -254,17 +254,17 @@ package struct DevCluster: Sendable {
   /// A voter's log is initialized once, before its first start.
   private func initializeLog(of node: DevNode) throws {
     guard node.role == .witness || (node.role == .master && plan.nodes(.master).count > 1),
-      !Files.exists("\(folder.state(node.name))/raft")
+      !Runtime.disk.exists("\(folder.state(node.name))/raft")
     else { return }
     try Self.run("--initialize", node.arguments, of: node, processes)
   }
 
   /// A token is needed only until the node has a certificate.
   private func makeToken(roles: Set<Role>, name: String) throws {
-    guard !Files.exists("\(folder.state(name))/identity/certificate.pem") else { return }
+    guard !Runtime.disk.exists("\(folder.state(name))/identity/certificate.pem") else { return }
     let file = folder.joinFile(name)
     // A token from an earlier start may have expired.
-    try Files.removeTree(file)
+    try Runtime.disk.removeTree(file)
     try Self.run(
       "token",
       [
@@ -280,10 +280,10 @@ package struct DevCluster: Sendable {
       if processes.running(node) == nil {
         throw DevReadiness.failure("\(node.name) exited during its start", node, processes)
       }
-      if SystemClock().monotonicNanoseconds() > deadline {
+      if Runtime.clock.monotonicNanoseconds() > deadline {
         throw DevReadiness.failure("\(node.name) does not listen on its port", node, processes)
       }
-      try await Task.sleep(for: .milliseconds(20))
+      try await Runtime.clock.sleep(for: .milliseconds(20))
     }
   }
 

@@ -41,7 +41,7 @@ struct DevConfigurationText {
       lines.append("join_file = \(quoted(folder.joinFile(node.name)))")
     }
     lines += node.role.profile.settings.flatMap { text($0, of: node) }
-    let own = try? RegularFile.contents(of: folder.additions(node.role), maximumBytes: 1 << 16)
+    let own = try? Runtime.disk.read(folder.additions(node.role), maximumBytes: 1 << 16)
     if let own { lines.append(String(decoding: own, as: UTF8.self)) }
     return lines.joined(separator: "\n") + "\n"
   }
@@ -56,7 +56,8 @@ struct DevConfigurationText {
     case .officers: return ["officers_needed = 1"]
     case .model:
       // Once the file is fetched, the new line restarts the daemon.
-      let encoder = Files.exists(plan.encoderPath) ? ["encoder = \(quoted(plan.encoderPath))"] : []
+      let encoder =
+        Runtime.disk.exists(plan.encoderPath) ? ["encoder = \(quoted(plan.encoderPath))"] : []
       return ["model = \(quoted(plan.modelPath))"] + encoder
     case .diskReserve: return ["reserve_free_mib = \(Self.reserveMebibytes)"]
     case .sharing: return sharing

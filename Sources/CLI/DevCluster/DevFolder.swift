@@ -7,7 +7,7 @@ package struct DevFolder: Sendable, Equatable {
   /// Absolute.
   package let path: String
 
-  package init(_ path: String) { self.path = Files.absolute(path) }
+  package init(_ path: String) { self.path = path.absolutePath }
 
   var planFile: String { "\(path)/cluster.json" }
   var sealKeyFile: String { "\(path)/secrets/kce-1.seal" }
@@ -28,16 +28,16 @@ package struct DevFolder: Sendable, Equatable {
   ]
 
   func create() throws(DiskError) {
-    try Files.createDirectories(path)
+    try Runtime.disk.createDirectories(path, mode: 0o755)
     for (name, mode) in Self.subfolders {
-      try Files.createDirectories("\(path)/\(name)", mode: mode)
+      try Runtime.disk.createDirectories("\(path)/\(name)", mode: mode)
     }
   }
 
   /// Nil if there is no cluster in the folder.
   package func loadPlan() throws -> DevPlan? {
-    guard Files.exists(planFile) else { return nil }
-    let bytes = try RegularFile.contents(of: planFile, maximumBytes: 1 << 20)
+    guard Runtime.disk.exists(planFile) else { return nil }
+    let bytes = try Runtime.disk.read(planFile, maximumBytes: 1 << 20)
     guard let value = try? JSONValue(parsing: String(decoding: bytes, as: UTF8.self)),
       case .object(let object) = value, let plan = DevPlan(object)
     else {
@@ -49,35 +49,35 @@ package struct DevFolder: Sendable, Equatable {
   }
 
   func save(_ plan: DevPlan) throws(DiskError) {
-    try Files.write(Array((plan.json.line + "\n").utf8), to: planFile)
+    try Runtime.disk.write(Array((plan.json.line + "\n").utf8), to: planFile)
   }
 
   /// Whether the file that the node read at its start differs from the plan.
   func isOutdated(_ node: DevNode, _ plan: DevPlan) -> Bool {
     let text = DevConfigurationText(plan: plan, folder: self).daemon(node)
-    return (try? RegularFile.contents(of: configuration(node.name), maximumBytes: 1 << 20))
+    return (try? Runtime.disk.read(configuration(node.name), maximumBytes: 1 << 20))
       != Array(text.utf8)
   }
 
   func writeConfigurations(_ plan: DevPlan) throws(DiskError) {
     let text = DevConfigurationText(plan: plan, folder: self)
     for node in plan.nodes {
-      try Files.write(Array(text.daemon(node).utf8), to: configuration(node.name))
+      try Runtime.disk.write(Array(text.daemon(node).utf8), to: configuration(node.name))
     }
     for number in 1...max(plan.nodes(.imageOwner).count, plan.nodes(.imageUser).count) {
-      try Files.write(Array(text.client(number).utf8), to: client(number))
+      try Runtime.disk.write(Array(text.client(number).utf8), to: client(number))
     }
   }
 
   /// Removes the files that `dev` created, and the folder if it is then empty.
   package func wipe() throws(DiskError) {
-    let names = try Files.names(in: path)
-    for (name, _) in Self.subfolders { try Files.removeTree("\(path)/\(name)") }
+    let names = try Runtime.disk.names(in: path)
+    for (name, _) in Self.subfolders { try Runtime.disk.removeTree("\(path)/\(name)") }
     for name in names where name == "lock" || name == "cli.toml" || Self.isClientFile(name) {
-      try Files.removeTree("\(path)/\(name)")
+      try Runtime.disk.removeTree("\(path)/\(name)")
     }
     // Remove this file last, so that an interrupted wipe can be repeated.
-    try Files.removeTree(planFile)
+    try Runtime.disk.removeTree(planFile)
     guard rmdir(path) == 0 || errno == ENOTEMPTY || errno == EEXIST else {
       throw DiskError(.remove, path)
     }
@@ -90,7 +90,7 @@ package struct DevFolder: Sendable, Equatable {
 
   package func lastLogLines(_ node: String, count: Int) -> [String] {
     var bytes = [UInt8](repeating: 0, count: 64 << 10)
-    guard let file = try? SystemDisk().open(log(node), mode: .readOnly),
+    guard let file = try? Runtime.disk.open(log(node), mode: .readOnly),
       let size = try? file.sizeBytes(),
       let got = try? bytes.withUnsafeMutableBytes({
         try file.read(into: $0, at: size - min(size, UInt64($0.count)))
@@ -104,7 +104,7 @@ package struct DevFolder: Sendable, Equatable {
   package func lock() throws -> any DiskLock {
     let file = "\(path)/lock"
     let lock: (any DiskLock)?
-    do throws(DiskError) { lock = try SystemDisk().lock(file) } catch {
+    do throws(DiskError) { lock = try Runtime.disk.lock(file) } catch {
       throw DiskError(.create, file, code: error.code)
     }
     guard let lock else {

@@ -1,3 +1,4 @@
+import Base
 import Glibc
 import Terminal
 
@@ -10,7 +11,7 @@ package enum DevPorts {
     let highest = max(lowest + 1024, firstEphemeralPort()) - 1
     var ports: [UInt16] = []
     for _ in 0..<100 * count where ports.count < count {
-      let port = UInt16.random(in: lowest...highest)
+      let port = UInt16.random(in: lowest...highest, using: &Runtime.random)
       if !ports.contains(port), isFree(port), claim(port) { ports.append(port) }
     }
     guard ports.count == count else {

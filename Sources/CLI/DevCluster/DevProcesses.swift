@@ -22,13 +22,13 @@ package struct DevProcesses: Sendable {
     throw CommandFailure(
       .notFound, "\(missing.joined(separator: ", ")) missing or not executable",
       advice: "build the daemons into the same folder as sfmedir: "
-        + "swift build --product \(Files.lastComponent(of: first))")
+        + "swift build --product \(first.lastPathPart)")
   }
 
   /// Nil if the node does not run.
   package func running(_ node: DevNode) -> ProcessIdentity? {
     guard
-      let bytes = try? RegularFile.contents(of: folder.processFile(node.name), maximumBytes: 4096),
+      let bytes = try? Runtime.disk.read(folder.processFile(node.name), maximumBytes: 4096),
       let value = try? JSONValue(parsing: String(decoding: bytes, as: UTF8.self)),
       case .object(let object) = value, let process = ProcessIdentity(object),
       ProcessTable.isRunning(process)
@@ -42,7 +42,7 @@ package struct DevProcesses: Sendable {
       log: folder.log(node.name))
     var object = process.json
     object["node"] = .string(node.name)
-    try Files.write(Array((object.line + "\n").utf8), to: folder.processFile(node.name))
+    try Runtime.disk.write(Array((object.line + "\n").utf8), to: folder.processFile(node.name))
     return process
   }
 
@@ -68,7 +68,7 @@ package struct DevProcesses: Sendable {
       throw DiskError(.end, "process \(stuck.pid)", code: ETIMEDOUT)
     }
     return processes.map { node, process in
-      unlink(folder.processFile(node.name))
+      try? Runtime.disk.remove(folder.processFile(node.name))
       guard let process else { return (node, .notRunning) }
       return (node, left.contains(process) ? .killed : .stopped)
     }
@@ -81,7 +81,7 @@ package struct DevProcesses: Sendable {
     if !waitForEnd([process], milliseconds: 10_000).isEmpty {
       throw DiskError(.end, "process \(process.pid)", code: ETIMEDOUT)
     }
-    unlink(folder.processFile(node.name))
+    try? Runtime.disk.remove(folder.processFile(node.name))
     return true
   }
 
@@ -93,7 +93,7 @@ package struct DevProcesses: Sendable {
     var left = processes.filter(ProcessTable.isRunning)
     var waited = 0
     while !left.isEmpty, waited < milliseconds {
-      usleep(UInt32(pollMilliseconds * 1000))
+      Runtime.clock.block(for: .milliseconds(pollMilliseconds))
       waited += pollMilliseconds
       left = left.filter(ProcessTable.isRunning)
     }

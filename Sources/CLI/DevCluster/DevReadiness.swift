@@ -108,7 +108,7 @@ package struct DevReadiness: Sendable {
 
   static func waitUntilReady(
     _ node: DevNode, _ processes: DevProcesses, _ deadlineNanoseconds: UInt64,
-    clock: any Clock = SystemClock(), check: () async -> DevHealth
+    clock: any Clock = Runtime.clock, check: () async -> DevHealth
   ) async throws -> DevHealth {
     var firstProblem: UInt64?
     while true {
@@ -130,7 +130,7 @@ package struct DevReadiness: Sendable {
         default: throw failure("\(node.name): \(health.text)", node, processes)
         }
       }
-      try await Task.sleep(for: .milliseconds(50))
+      try await Runtime.clock.sleep(for: .milliseconds(50))
     }
   }
 

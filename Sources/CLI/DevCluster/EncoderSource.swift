@@ -38,27 +38,27 @@ package enum EncoderSource {
   package static var standardPath: String {
     let packaged =
       "\(ChildProcess.programFolder.parentFolder)/share/sfmedir/models/encoder.safetensors"
-    return Files.exists(packaged) ? packaged : cachedPath
+    return Runtime.disk.exists(packaged) ? packaged : cachedPath
   }
 
   package static var cachedPath: String {
     let cache = variable("XDG_CACHE_HOME") ?? "\(variable("HOME") ?? ".")/.cache"
-    return Files.absolute("\(cache)/sfmedir/encoder.safetensors")
+    return "\(cache)/sfmedir/encoder.safetensors".absolutePath
   }
 
   /// The option, else SFMEDIR_ENCODER, as an absolute path. Empty for "none", and nil without both.
   package static func chosenPath(option: String?) throws -> String? {
     guard let named = option ?? variable("SFMEDIR_ENCODER") else { return nil }
     if named == none { return "" }
-    guard Files.exists(named) else {
+    guard Runtime.disk.exists(named) else {
       throw CommandFailure(DiskError(.open, named, code: ENOENT), during: "the encoder")
     }
-    return Files.absolute(named)
+    return named.absolutePath
   }
 
   /// Fetches the standard encoder unless it is there. A failure is only remarked.
   package static func provideStandard(_ output: Output) async throws {
-    if Files.exists(standardPath) { return }
+    if Runtime.disk.exists(standardPath) { return }
     do { try await fetch(standardName, digest: nil, to: standardPath, output) } catch let failure
       as CommandFailure
     {
@@ -80,11 +80,11 @@ package enum EncoderSource {
     -> EncoderModel
   {
     do {
-      try Files.createDirectories(path.parentFolder)
+      try Runtime.disk.createDirectories(path.parentFolder, mode: 0o755)
       let model: EncoderModel
-      if Files.isDirectory(source) {
+      if Runtime.disk.isDirectory(source) {
         model = try convert(
-          read(source), named: Files.lastComponent(of: Files.absolute(source)), digest: digest)
+          read(source), named: source.absolutePath.lastPathPart, digest: digest)
       } else {
         let files = try await download(source, output)
         let expected = digest ?? (source == standardName ? standardWeights : files.statedDigest)
@@ -93,7 +93,7 @@ package enum EncoderSource {
         }
         model = try convert(files, named: source, digest: expected)
       }
-      let file = try FileWriter(path, mode: 0o644)
+      let file = try AtomicFile(path, mode: 0o644)
       try file.write(model.file)
       try file.commit(replacing: true)
       return model
@@ -105,13 +105,13 @@ package enum EncoderSource {
   }
 
   private static func read(_ folder: String) throws -> ModelFiles {
-    let present = settings.filter { $0 == settings[0] || Files.exists("\(folder)/\($0)") }
+    let present = settings.filter { $0 == settings[0] || Runtime.disk.exists("\(folder)/\($0)") }
     return ModelFiles(
       settings: try present.map {
-        try RegularFile.contents(of: "\(folder)/\($0)", maximumBytes: maximumSettingBytes)
+        try Runtime.disk.read("\(folder)/\($0)", maximumBytes: maximumSettingBytes)
       },
-      weights: try RegularFile.contents(
-        of: "\(folder)/\(weights)", maximumBytes: maximumWeightBytes))
+      weights: try Runtime.disk.read(
+        "\(folder)/\(weights)", maximumBytes: maximumWeightBytes))
   }
 
   private static func convert(_ files: ModelFiles, named name: String, digest: String?) throws

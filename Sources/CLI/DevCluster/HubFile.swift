@@ -18,7 +18,7 @@ struct HubFile: Sendable {
     let client = HTTPClient()
     try Task.checkCancellation()
     return try await withTaskCancellationHandler {
-      try await offloadToOwnThread {
+      try await blocking {
         var file = HubFile()
         for attempt in 1...attempts {
           do throws(HTTPClient.Failure) {

@@ -49,7 +49,7 @@ package enum ProcessTable {
 
   /// The user and system time that a process and its children have used, in seconds.
   package static func processorSeconds(of pid: pid_t) -> Double {
-    let pids = ((try? Files.names(in: "/proc")) ?? []).compactMap { pid_t($0) }
+    let pids = ((try? Runtime.disk.names(in: "/proc")) ?? []).compactMap { pid_t($0) }
     let ticks = pids.reduce(0 as UInt64) { sum, other in
       guard let line = try? text("/proc/\(other)/stat"), let bracket = line.lastIndex(of: ")")
       else { return sum }
@@ -65,7 +65,7 @@ package enum ProcessTable {
   package static var processorCount: Int { max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) }
 
   package static func text(_ path: String) throws(DiskError) -> String {
-    String(decoding: try RegularFile.contents(of: path, maximumBytes: 1 << 20), as: UTF8.self)
+    String(decoding: try Runtime.disk.read(path, maximumBytes: 1 << 20), as: UTF8.self)
   }
 
   static func bootID() -> String {

@@ -79,6 +79,11 @@ extension ParsableCommand {
 extension AsyncParsableCommand {
   /// Runs the command in the process's arguments, and exits with its exit code.
   package static func start() async {
+    // The validation of arguments examines files.
+    await BlockingQueue().host { await parseAndRun() }
+  }
+
+  private static func parseAndRun() async {
     let words = CommandWords(Array(CommandLine.arguments.dropFirst()), for: self)
     // A default subcommand may take a word that only resembles a command.
     if let (typed, meant) = words.suggestion, (try? parseAsRoot(words.arguments)) == nil {

@@ -7,12 +7,12 @@ package enum OutputPaths {
   package static func check(_ outputs: [String?], inputs: [String] = []) throws {
     let outputs = outputs.compactMap { $0 }
     for (number, path) in outputs.enumerated() {
-      try Files.checkCanWrite(path)
+      try Runtime.disk.checkCanWrite(path)
       let others = outputs[..<number]
-      if others.contains(where: { Files.absolute($0) == Files.absolute(path) }) {
+      if others.contains(where: { $0.absolutePath == path.absolutePath }) {
         throw CommandFailure(.usage, "\(printable(path)) is given for two outputs")
       }
-      if (others + inputs).contains(where: { Files.isSame($0, path) }) {
+      if (others + inputs).contains(where: { Runtime.disk.isSame($0, path) }) {
         throw CommandFailure(
           .usage, "\(printable(path)) is also an input or another output")
       }
@@ -21,7 +21,7 @@ package enum OutputPaths {
 
   /// Creates a folder for patients' images that no other user can open.
   package static func makeImageFolder(_ path: String) throws(DiskError) {
-    try Files.createDirectories(path, mode: 0o700)
+    try Runtime.disk.createDirectories(path, mode: 0o700)
     guard access(path, W_OK | X_OK) == 0 else { throw DiskError(.write, path) }
   }
 }

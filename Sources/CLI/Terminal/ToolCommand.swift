@@ -34,7 +34,8 @@ extension ToolCommand {
           await output.idleMessages.run(say: { output.remark($0) })
         }
         defer { remarks.cancel() }
-        return try await command.execute(output)
+        // Commands read files and wait for terminals wherever they need to.
+        return try await BlockingQueue.forProgram().host { try await command.execute(output) }
       }
     } catch {
       var failure = CommandFailure(error)

@@ -1,12 +1,11 @@
 import Base
-import Dispatch
 
 /// The files of a journal. All methods block.
 public struct AuditFolder: Sendable {
   let path: String
   let disk: any Disk
 
-  public init(_ path: String, disk: any Disk = SystemDisk()) {
+  public init(_ path: String, disk: any Disk = Runtime.disk) {
     self.path = path
     self.disk = disk
   }
@@ -43,16 +42,5 @@ struct JournalPosition: Sendable, Comparable {
 
   static func < (left: Self, right: Self) -> Bool {
     (left.segment, left.offset) < (right.segment, right.offset)
-  }
-}
-
-extension DispatchQueue {
-  /// Runs work that may block for long, which must not occupy one of Swift's few threads.
-  func perform<Value: Sendable>(
-    _ body: @escaping @Sendable () throws -> Value
-  ) async throws -> Value {
-    try await withCheckedThrowingContinuation { continuation in
-      self.async { continuation.resume(with: Result { try body() }) }
-    }
   }
 }

@@ -1,5 +1,4 @@
 import Base
-import Dispatch
 import Messages
 
 /// Orders, writes and flushes the entries of many threads.
@@ -66,8 +65,8 @@ final class AuditJournal: Sendable {
   private let node: String
   private let clock: any Clock
   private let state: Locked<State>
-  private let writing = DispatchQueue(label: "audit-write")
-  private let flushing = DispatchQueue(label: "audit-flush")
+  private let writing = BlockingQueue()
+  private let flushing = BlockingQueue()
 
   /// The first entry opens the folder.
   init(_ folder: AuditFolder, node: String, clock: any Clock, segmentBytes: Int = 8 << 20) {
@@ -140,7 +139,8 @@ final class AuditJournal: Sendable {
     }
     guard let writer else { return nil }
     defer { giveBack(writer) }
-    return write(item, writer)
+    // The conditions above have shown that the page cache takes the entry at once.
+    return withoutWaiting { write(item, writer) }
   }
 
   /// Returns whether the continuation will be resumed.
@@ -176,7 +176,7 @@ final class AuditJournal: Sendable {
       state.pending.isEmpty || (state.lastWriteFailed && !isRetry) ? nil : state.writer.take()
     }
     guard let writer else { return }
-    writing.async { [self] in
+    writing.submit { [self] in
       defer { giveBack(writer) }
       do throws(DiskError) {
         for note in try writer.open() {
@@ -223,9 +223,9 @@ final class AuditJournal: Sendable {
       return state.flushWaiters.count == 1 ? 0 : nil
     }
     if delay == 0 {
-      flushing.async { self.flush() }
+      flushing.submit { self.flush() }
     } else if let delay {
-      flushing.asyncAfter(deadline: .now() + .milliseconds(delay)) { self.flush() }
+      flushing.submit(after: .milliseconds(delay)) { self.flush() }
     }
     if item.durability == .written, let waiter = item.waiter { resume([waiter], true) }
     return true

@@ -1,5 +1,4 @@
 import Base
-import Dispatch
 import Messages
 import Monitoring
 import RPC
@@ -43,13 +42,12 @@ public final class AuditLog: AuditTrail {
   /// Records the start, and begins export and expiry. A failing disk does not stop the daemon.
   public func start() async {
     await journal.append(AuditEntry(settings.isEnabled ? .started : .disabled), .flushed)
-    let queue = DispatchQueue(label: "audit-expiry")
     workers.start(Worker("audit of refusals", every: .seconds(10), after: .seconds(10))) {
       await self.summarizeRefusals()
       return .idle
     }
     workers.start(Worker("audit expiry", every: .seconds(3600), after: .seconds(3600))) {
-      try await self.expire(on: queue)
+      try await self.expire()
       return .idle
     }
     guard let export else { return }
@@ -130,10 +128,10 @@ public final class AuditLog: AuditTrail {
     }
   }
 
-  private func expire(on queue: DispatchQueue) async throws {
+  private func expire() async throws {
     let now = clock.wallMilliseconds()
     try await journal.expire(
       beforeMilliseconds: now - min(now, UInt64(settings.retentionDays) * 86_400_000),
-      keeping: export?.cursor.segment ?? .max, on: queue)
+      keeping: export?.cursor.segment ?? .max)
   }
 }

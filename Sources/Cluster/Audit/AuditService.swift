@@ -1,5 +1,4 @@
 import Base
-import Dispatch
 import Messages
 import RPC
 
@@ -20,7 +19,7 @@ private struct AuditService: Sendable {
 
   let node: Identity
   let journal: AuditJournal
-  let reading = DispatchQueue(label: "audit-read")
+  let reading = BlockingQueue()
   let running = Locked<[Identity: Int]>([:])
 
   /// The site to which an auditor is limited, because this journal covers other sites too.
@@ -37,7 +36,7 @@ private struct AuditService: Sendable {
     let namesImage = 2 * filter.imageID.count >= ImageID.Prefix.shownDigits
     let site = namesImage ? nil : limit(of: call.context.identity)
     try await forEachSegment(call.context, newestFirst: true) { segment in
-      for reply in try await reading.perform({ Self.matches(filter, of: site, in: segment) }) {
+      for reply in await reading.run({ Self.matches(filter, of: site, in: segment) }) {
         try await call.send(reply)
       }
     }
@@ -66,10 +65,10 @@ private struct AuditService: Sendable {
     // If the disk has been full since the start, nothing was flushed, and all files are old.
     let flushed = journal.status.flushed
     let end = flushed == JournalPosition() ? JournalPosition(segment: .max) : flushed
-    let numbers = try await reading.perform { try journal.folder.numbers() }
+    let numbers = try await reading.run { try journal.folder.numbers() }
     for number in newestFirst ? numbers.reversed() : numbers where number <= end.segment {
       try Task.checkCancellation()
-      let segment = try await reading.perform {
+      let segment = try await reading.run {
         try journal.folder.read(from: JournalPosition(segment: number), before: end)
       }
       try await body(segment)

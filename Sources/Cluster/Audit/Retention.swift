@@ -1,4 +1,4 @@
-import Dispatch
+import Base
 import Messages
 
 extension AuditJournal {
@@ -6,10 +6,10 @@ extension AuditJournal {
   ///
   /// - Parameter kept: the first segment that must stay.
   func expire(
-    beforeMilliseconds limit: UInt64, keeping kept: UInt64, on queue: DispatchQueue
+    beforeMilliseconds limit: UInt64, keeping kept: UInt64
   ) async throws {
     let kept = min(kept, status.flushed.segment)
-    let last = try await queue.perform { [folder] in
+    let last = try await blocking { [folder] in
       var last: (segment: UInt64, sequence: UInt64)?
       for number in try folder.numbers() where number < kept {
         let entries = try folder.read(number).records().compactMap(\.entry)
@@ -21,7 +21,7 @@ extension AuditJournal {
     guard let last,
       await append(AuditEntry(.expired, "\(JournalEvent.expiryPrefix)\(last.sequence)"), .flushed)
     else { return }
-    try await queue.perform { [folder] in
+    try await blocking { [folder] in
       for number in try folder.numbers() where number <= last.segment {
         try folder.disk.remove(folder.path(of: number))
         // A crash must not leave a gap.

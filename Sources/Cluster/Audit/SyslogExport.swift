@@ -1,5 +1,4 @@
 import Base
-import Dispatch
 import Logging
 import RPC
 
@@ -12,7 +11,6 @@ final class SyslogExport: Sendable {
   private let journal: AuditJournal
   private let socketPath: String
   private let logger: Logger
-  private let queue = DispatchQueue(label: "audit-export")
   private let failing = Locked(false)
   /// Nil until the file of the cursor has been read.
   private let position = Locked<JournalPosition?>(nil)
@@ -33,7 +31,7 @@ final class SyslogExport: Sendable {
     let end = journal.status.flushed
     do {
       while cursor < end, !Task.isCancelled {
-        try await queue.perform { try self.sendBatch(before: end) }
+        try await blocking { try self.sendBatch(before: end) }
         if failing.withLock({ exchange(&$0, with: false) }) {
           logger.notice("audit export works again")
         }
@@ -68,7 +66,7 @@ final class SyslogExport: Sendable {
     bytes.append(bigEndian: next.segment)
     bytes.append(bigEndian: next.offset)
     bytes.append(bigEndian: Checksum.crc32c(bytes))
-    try PrivateFile.write(bytes, to: cursorPath)
+    try Runtime.disk.write(bytes, to: cursorPath)
   }
 
   /// Syslog has no acknowledgements, but rsyslog closes a stream only after it has queued all its
@@ -83,7 +81,7 @@ final class SyslogExport: Sendable {
 
   /// The start of the journal if the file is missing or invalid.
   private func storedCursor(before end: JournalPosition) -> JournalPosition {
-    guard let bytes = try? RegularFile.contents(of: cursorPath, maximumBytes: 20),
+    guard let bytes = try? Runtime.disk.read(cursorPath, maximumBytes: 20),
       UInt32(bigEndian: bytes, at: 16) == Checksum.crc32c(Array(bytes.prefix(16))),
       let segment = UInt64(bigEndian: bytes, at: 0), let offset = UInt64(bigEndian: bytes, at: 8),
       JournalPosition(segment: segment, offset: offset) <= end

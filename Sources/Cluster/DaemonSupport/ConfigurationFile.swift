@@ -69,7 +69,7 @@ public struct ConfigurationFile: ConfigurationSection {
   private static func read(_ path: String) throws(ConfigurationError) -> String {
     let content: [UInt8]
     do throws(DiskError) {
-      content = try RegularFile.contents(of: path, maximumBytes: maximumBytes)
+      content = try Runtime.disk.read(path, maximumBytes: maximumBytes)
     } catch { throw .unreadable(path: path, reason: error.reason) }
     // The parser takes a C string and would ignore everything after a zero byte.
     guard !content.contains(0), let text = String(validating: content, as: UTF8.self) else {

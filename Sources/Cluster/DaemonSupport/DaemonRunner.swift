@@ -13,7 +13,7 @@ public struct DaemonContext: Sendable {
   let stop = StopRequest()
   let process = ProcessMetrics()
 
-  public init(logger: Logger, group: EventLoopGroup, clock: any Clock = SystemClock()) {
+  public init(logger: Logger, group: EventLoopGroup, clock: any Clock = Runtime.clock) {
     self.logger = logger
     self.group = group
     workers = Workers(clock: clock, logger: logger)
@@ -116,7 +116,9 @@ private struct DaemonLife: Sendable {
     _ start: @escaping @Sendable (DaemonContext) async throws -> any RunningDaemon
   ) async throws {
     let (context, stop) = (context, context.stop)
-    let starting = Task { try await start(context) }
+    // A start and a reload read files between their calls.
+    let queue = BlockingQueue.forProgram()
+    let starting = Task { try await queue.host { try await start(context) } }
     stop.whenMade { starting.cancel() }
     let daemon: any RunningDaemon
     do {
@@ -130,7 +132,7 @@ private struct DaemonLife: Sendable {
     manager.notify("READY=1")
     context.logger.notice("ready")
     let watchdog = startWatchdog()
-    let reloading = Task { await reloadAtEachHangUp(daemon) }
+    let reloading = Task { await queue.host { await reloadAtEachHangUp(daemon) } }
     await stop.wait()
     reloading.cancel()
     // Wait for a reload in progress, because its READY=1 must not follow STOPPING=1.
@@ -148,7 +150,7 @@ private struct DaemonLife: Sendable {
       context.logger.notice("reloading")
       // systemd's "notify-reload" waits for RELOADING=1 and READY=1, even if the reload fails.
       manager.notify(
-        "RELOADING=1\nMONOTONIC_USEC=\(SystemClock().monotonicNanoseconds() / 1000)")
+        "RELOADING=1\nMONOTONIC_USEC=\(Runtime.clock.monotonicNanoseconds() / 1000)")
       do {
         try await daemon.reload()
         context.logger.notice("reloaded")

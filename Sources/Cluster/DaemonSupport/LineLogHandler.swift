@@ -26,7 +26,7 @@ public struct LineLogHandler: LogHandler {
   ///   - write: a function that writes a line, which includes its line feed.
   public init(
     logLevel: Logger.Level, forJournal: Bool = getenv("JOURNAL_STREAM") != nil,
-    clock: any Clock = SystemClock(),
+    clock: any Clock = Runtime.clock,
     write: @escaping @Sendable (String) -> Void = LineLogHandler.writeToStandardError
   ) {
     self.logLevel = logLevel

@@ -1,3 +1,4 @@
+import Base
 import Logging
 import RPC
 
@@ -51,13 +52,11 @@ extension ServiceClient {
     var configuration = Configuration()
     configuration.followsLeader = true
     configuration.retries.maximumAttempts = 1
-    configuration.retries.firstDelayMilliseconds = 15
-    configuration.retries.delayFactor = 1.3
-    configuration.retries.maximumDelayMilliseconds = 100
+    configuration.retries.backoff = Backoff(
+      first: .milliseconds(15), longest: .milliseconds(100), factor: 1.3)
     configuration.retries.maximumLeaderWaits = 60
     configuration.retries.waitsForLostLeader = true
-    configuration.health.firstEjectionMilliseconds = 50
-    configuration.health.maximumEjectionMilliseconds = 500
+    configuration.health.ejection = Backoff(first: .milliseconds(50), longest: .milliseconds(500))
     configuration.health.probeTimeout = .seconds(1)
     configuration.limits = limits
     configuration.limits.maximumReconnectMilliseconds = 300

@@ -28,7 +28,7 @@ public struct MasterList: Sendable {
     let masters = additions(in: list)
     guard masters != learned() else { return }
     let entries = masters.map { MasterEntry(node: $0.node ?? "", address: "\($0.address)") }
-    try PrivateFile.write(ListMastersReply(masters: entries).encoded(), to: path)
+    try Runtime.disk.write(ListMastersReply(masters: entries).encoded(), to: path)
   }
 
   /// The valid masters of the list that the configuration lacks. Its addresses count.
@@ -44,7 +44,7 @@ public struct MasterList: Sendable {
   }
 
   private var stored: ListMastersReply {
-    let bytes = try? PrivateFile.read(path, maximumBytes: 16 << 10, secret: false)
+    let bytes = try? Runtime.disk.read(path, maximumBytes: 16 << 10)
     return bytes.flatMap { try? ListMastersReply(decoding: $0) } ?? ListMastersReply()
   }
 }

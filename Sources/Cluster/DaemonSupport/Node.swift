@@ -55,8 +55,8 @@ public final class Node: Sendable {
       "sfmedir_build_info", "The version and kind of this program.", true,
       [("version", Build.version), ("build", Build.kind)])
     // The call may block.
-    let free = try? await offload { [settings] in
-      try SystemDisk().freeSpaceBytes(settings.stateDirectory)
+    let free = try? await blocking { [settings] in
+      try Runtime.disk.freeSpaceBytes(settings.stateDirectory)
     }
     if let free {
       page.gauge(
@@ -178,7 +178,7 @@ public final class Node: Sendable {
       guard let list = try? await leader.unary(MasterCloudMethods.listMasters, Empty(), options)
       else { return .idle }
       for client in [leader, anyMaster] { client.add(known.additions(in: list)) }
-      try await offload { try known.store(list) }
+      try await blocking { try known.store(list) }
       return .idle
     }
     onClose {

@@ -62,7 +62,7 @@ public struct NodeDaemon: Sendable {
 
   private let settings: CommonConfiguration
   private let check: @Sendable () throws -> String
-  private let start: @Sendable (DaemonContext) async throws -> RunningNode
+  let start: @Sendable (DaemonContext) async throws -> RunningNode
 
   /// Describes a node that joins the cluster with a token and renews its certificate.
   ///
@@ -90,7 +90,7 @@ public struct NodeDaemon: Sendable {
     self.init(settings) {
       try [load().summary, more()].compactMap { $0 }.joined(separator: "; ")
     } start: { context in
-      let loaded = try await offload { try load().0 }
+      let loaded = try await blocking { try load().0 }
       return try await RunningNode.start(Node.join(as: role, settings, context)) {
         try await setUp($0, &$1, loaded)
       }
@@ -115,6 +115,12 @@ public struct NodeDaemon: Sendable {
   ///   - make: a function that returns the daemon, or nil if the program needs none.
   /// - Returns: the exit status.
   public static func main(
+    _ path: String, check: Bool, _ make: () async throws -> NodeDaemon?
+  ) async -> ExitStatus {
+    await BlockingQueue.forProgram().host { await run(path, check: check, make) }
+  }
+
+  private static func run(
     _ path: String, check: Bool, _ make: () async throws -> NodeDaemon?
   ) async -> ExitStatus {
     do {
@@ -199,10 +205,10 @@ public final class RunningNode: RunningDaemon {
       group: node.group, logger: node.logger)
     let metrics = try await listenForMetrics(node, service, server)
     await node.auditLog.start()
-    let watch = try await offload { TrustWatch(node, service) }
+    let watch = await blocking { TrustWatch(node, service) }
     await service.start()
     // The lookup of the host name may block.
-    try await offload { try server.start() }
+    try await blocking { try server.start() }
     metrics?.start()
     node.certificates.start()
     health.setAll(.serving)
@@ -219,7 +225,7 @@ public final class RunningNode: RunningDaemon {
   ) async throws -> HTTPServer? {
     guard let address = node.settings.metrics else { return nil }
     // The lookup of the host name may block.
-    return try await offload {
+    return try await blocking {
       do {
         return try HTTPServer.metrics(address: address, loop: node.group.nextLoop()) {
           var page = MetricsPage()

@@ -28,13 +28,13 @@ actor PurgeSchedule {
     self.logger = logger
     self.purge = purge
     if let stored = try? PurgeResult(
-      decoding: PrivateFile.read(path, maximumBytes: 1 << 20, secret: false))
+      decoding: Runtime.disk.read(path, maximumBytes: 1 << 20))
     {
       result = stored
     } else {
       // The first interval begins with the node's first start.
       let first = PurgeResult(atMilliseconds: clock.wallMilliseconds())
-      try? PrivateFile.write(first.encoded(), to: path)
+      try? Runtime.disk.write(first.encoded(), to: path)
       result = first
     }
   }
@@ -53,7 +53,7 @@ actor PurgeSchedule {
       let remarks = try await purge(isRequested ? round.logIndex : 0)
       let done = PurgeResult(
         round: max(round.number, result.round), atMilliseconds: now, remarks: remarks)
-      try await offload { [path] in try PrivateFile.write(done.encoded(), to: path) }
+      try await blocking { [path] in try Runtime.disk.write(done.encoded(), to: path) }
       (result, problem) = (done, "")
       logger.notice("deleted bytes purged", metadata: ["left": "\(remarks)"])
     } catch {

@@ -130,7 +130,7 @@ actor TrustWatch {
       try await node.audit.record(AuditEvent(alarm))
       lastAlarm = alarm.atMilliseconds
     }
-    try await offload { [file, bulletin] in if file.load() != bulletin { try file.store(bulletin) }
+    try await blocking { [file, bulletin] in if file.load() != bulletin { try file.store(bulletin) }
     }
   }
 }

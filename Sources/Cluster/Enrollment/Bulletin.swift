@@ -60,11 +60,11 @@ public struct BulletinFile: Sendable {
 
   /// A missing or damaged file counts as empty, until the next report. Blocks.
   public func load() -> Bulletin {
-    (try? Bulletin(decoding: PrivateFile.read(path, maximumBytes: 4 << 20, secret: false)))
+    (try? Bulletin(decoding: Runtime.disk.read(path, maximumBytes: 4 << 20)))
       ?? Bulletin()
   }
 
   public func store(_ bulletin: Bulletin) throws(DiskError) {
-    try PrivateFile.write(bulletin.encoded(), to: path)
+    try Runtime.disk.write(bulletin.encoded(), to: path)
   }
 }

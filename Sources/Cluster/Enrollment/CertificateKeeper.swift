@@ -29,7 +29,7 @@ public final class CertificateKeeper: Sendable {
   /// - Parameter random: returns 0 to 1, to spread the renewals of several nodes.
   public init(
     _ identity: NodeIdentity, from source: any CertificateSource, workers: Workers,
-    random: @escaping @Sendable () -> Double = { Double.random(in: 0...1) }
+    random: @escaping @Sendable () -> Double = { Double.random(in: 0...1, using: &Runtime.random) }
   ) {
     self.source = source
     self.workers = workers
@@ -130,7 +130,9 @@ public final class CertificateKeeper: Sendable {
   private func renewIfDue(at now: UInt64) async -> Duration {
     if state.withLock({ $0.plan.isDue(at: now) }) {
       do {
-        try install(await source.renew(), "certificate renewed")
+        // A renewal reads and writes the identity's files around its call.
+        let renewed = try await BlockingQueue().host { try await source.renew() }
+        try install(renewed, "certificate renewed")
       } catch {
         if Task.isCancelled { return .zero }
         let (left, wait) = state.withLock { state in

@@ -19,7 +19,7 @@ extension Enrollment {
 
   public func logOut() {
     store.session?.end()
-    try? PrivateFile.remove(emergencyPath)
+    try? Runtime.disk.removeDurably(emergencyPath)
   }
 
   /// Signs a decision with the person's registered key.
@@ -32,7 +32,7 @@ extension Enrollment {
     guard let certificate = Certificate(der: reply.certificate) else {
       throw EnrollmentError.malformedReply("its certificate cannot be read")
     }
-    try PrivateFile.write(Array(certificate.pem.utf8), to: emergencyPath)
+    try Runtime.disk.write(Array(certificate.pem.utf8), to: emergencyPath)
     return certificate.expiresAtMilliseconds
   }
 

@@ -15,7 +15,7 @@ public struct Enrollment: CertificateSource {
   /// - Parameter node: the identity of a node; nil for a person.
   public init(
     stateDirectory: String, keyControl: Address, cluster: String, node: Identity?,
-    group: EventLoopGroup, logger: Logger, clock: any Clock = SystemClock()
+    group: EventLoopGroup, logger: Logger, clock: any Clock = Runtime.clock
   ) {
     store = IdentityStore(stateDirectory: stateDirectory, cluster: cluster, node: node)
     self.keyControl = KeyControlPeer(
@@ -78,7 +78,7 @@ public struct Enrollment: CertificateSource {
   }
 
   private static func exists(_ joinFile: String) throws(EnrollmentError) -> Bool {
-    do { return try PrivateFile.isThere(joinFile) } catch { throw .file(error) }
+    do { return try Runtime.disk.contains(joinFile) } catch { throw .file(error) }
   }
 
   /// Joins with a new key, which replaces the one in the folder, and removes the join file.
@@ -112,7 +112,7 @@ public struct Enrollment: CertificateSource {
       at: clock.wallMilliseconds())
     do {
       // The unit removes the source of a credential.
-      if !ServiceCredentials().contain(path) { try PrivateFile.remove(path) }
+      if !ServiceCredentials().contain(path) { try Runtime.disk.removeDurably(path) }
     } catch {
       logger.warning("cannot remove the used join file", metadata: ["reason": "\(error)"])
     }
@@ -131,7 +131,7 @@ public struct Enrollment: CertificateSource {
     do {
       // Show the certificate if possible, because strangers share few connections.
       let tls: TLSContext =
-        try stored.certificate.isValid(at: SystemClock().wallMilliseconds())
+        try stored.certificate.isValid(at: Runtime.clock.wallMilliseconds())
         ? .client(credentials) : .stranger(authorityPEM: credentials.authorityPEM)
       reply = try await keyControl.call(KeyControlMethods.renew, request, tls, timeout)
     } catch {
@@ -160,7 +160,7 @@ struct KeyControlPeer: Sendable {
       logger: logger)
     defer { channel.close() }
     // Callers without a certificate share few connections, so many that join at once take turns.
-    let deadline = ContinuousClock.now + timeout
+    let deadline = Instant.now + timeout
     return try await Backoff(first: .milliseconds(50), longest: .seconds(1)).run {
       try await channel.unary(method, request, CallOptions(timeout: deadline - .now))
     } shouldRetry: {

@@ -39,7 +39,7 @@ public struct ShadowName: Sendable {
   }
 
   /// Makes a name for an image that was stored at this time, in milliseconds since 1970.
-  public func make(storedAt time: UInt64, entropy: some Entropy = SystemEntropy()) -> [UInt8] {
+  public func make(storedAt time: UInt64, entropy: any Entropy = Runtime.entropy) -> [UInt8] {
     var name = prefix
     name.append(bigEndian: UInt32(clamping: time / 1000) ^ mask)
     return name + entropy.bytes(4)

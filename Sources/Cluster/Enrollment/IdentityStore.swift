@@ -32,7 +32,7 @@ struct IdentityStore: Sendable {
   }
 
   func prepare() throws(EnrollmentError) {
-    do { try PrivateFile.makePrivateDirectory(directory) } catch { throw .file(error) }
+    do { try Runtime.disk.createSecretDirectory(directory) } catch { throw .file(error) }
   }
 
   func accepts(_ identity: Identity) -> Bool {
@@ -48,7 +48,7 @@ struct IdentityStore: Sendable {
   /// Returns nil if the member has never joined. Does not check the validity period.
   func load() throws(EnrollmentError) -> StoredIdentity? {
     do {
-      guard try PrivateFile.isThere(certificatePath) else { return nil }
+      guard try Runtime.disk.contains(certificatePath) else { return nil }
     } catch { throw .file(error) }
     let (unlocked, text) = (try session?.key(), try read(keyPath))
     guard let key = unlocked ?? SigningKey(pem: text) else {
@@ -70,10 +70,10 @@ struct IdentityStore: Sendable {
     else { throw .malformedReply("it has no certificate that its authority signed") }
     try checked(own, key, issuer).nodeIdentity.checkValidity(at: now)
     do {
-      try PrivateFile.makePrivateDirectory(directory)
+      try Runtime.disk.createSecretDirectory(directory)
       if let keyPEM {
-        if PrivateFile.exists(certificatePath) { try PrivateFile.remove(certificatePath) }
-        try PrivateFile.write(Array(keyPEM.utf8), to: keyPath)
+        if Runtime.disk.exists(certificatePath) { try Runtime.disk.removeDurably(certificatePath) }
+        try Runtime.disk.write(Array(keyPEM.utf8), to: keyPath)
       }
       var known = bulletins.load()
       // A daemon stores an alarm only after it has recorded it.
@@ -81,8 +81,8 @@ struct IdentityStore: Sendable {
       known = known.followed(by: bulletin, at: now)
       known.alarms = recorded
       try bulletins.store(known)
-      try PrivateFile.write(Array(issuer.pem.utf8), to: authorityPath)
-      try PrivateFile.write(Array(own.pem.utf8), to: certificatePath)
+      try Runtime.disk.write(Array(issuer.pem.utf8), to: authorityPath)
+      try Runtime.disk.write(Array(own.pem.utf8), to: certificatePath)
     } catch { throw .file(error) }
     return try checked(own, key, issuer)
   }
@@ -96,7 +96,7 @@ struct IdentityStore: Sendable {
 
   /// Ignores errors: without the file, the next start just calls the KCE again.
   func record(_ event: String, at now: UInt64) {
-    try? PrivateFile.write(Array("\(now)".utf8), to: "\(directory)/\(event)")
+    try? Runtime.disk.write(Array("\(now)".utf8), to: "\(directory)/\(event)")
   }
 
   func certificate(at path: String) throws(EnrollmentError) -> Certificate {
@@ -125,7 +125,7 @@ struct IdentityStore: Sendable {
     guard
       own.isSigned(by: authority)
         || bulletin.authorityCertificates.contains(where: own.isSigned(by:))
-        || own.expiresAtMilliseconds < SystemClock().wallMilliseconds()
+        || own.expiresAtMilliseconds < Runtime.clock.wallMilliseconds()
     else {
       throw .unreadableIdentity(path: certificatePath, reason: "the authority did not sign it")
     }
@@ -142,7 +142,7 @@ struct IdentityStore: Sendable {
   private func read(_ path: String) throws(EnrollmentError) -> String {
     do {
       return String(
-        decoding: try PrivateFile.read(path, maximumBytes: Self.maximumBytes), as: UTF8.self)
+        decoding: try Runtime.disk.readSecret(path, maximumBytes: Self.maximumBytes), as: UTF8.self)
     } catch { throw .file(error) }
   }
 }

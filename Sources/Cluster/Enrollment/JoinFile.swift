@@ -29,7 +29,7 @@ public struct JoinFile: Sendable, Equatable {
   public static func load(_ path: String) throws(EnrollmentError) -> JoinFile {
     var bytes: [UInt8]
     do {
-      bytes = try PrivateFile.read(path, maximumBytes: maximumBytes)
+      bytes = try Runtime.disk.readSecret(path, maximumBytes: maximumBytes)
     } catch {
       throw .file(error)
     }

@@ -13,13 +13,13 @@ struct KeySession {
     self.keyPEM = keyPEM
     // systemd removes this folder when the person logs out of the machine.
     let runtime = "/run/user/\(geteuid())"
-    folder = PrivateFile.exists(runtime) ? "\(runtime)/sfmedir" : "/dev/shm/sfmedir-\(geteuid())"
+    folder = Runtime.disk.exists(runtime) ? "\(runtime)/sfmedir" : "/dev/shm/sfmedir-\(geteuid())"
   }
 
   private var path: String { "\(folder)/\(sha256(Array(keyPEM.utf8)).hex)" }
 
   func key() throws(EnrollmentError) -> SigningKey {
-    guard var bytes = try? PrivateFile.read(path, maximumBytes: 32) else {
+    guard var bytes = try? Runtime.disk.readSecret(path, maximumBytes: 32) else {
       throw .loginNeeded
     }
     defer { zero(&bytes) }
@@ -30,17 +30,16 @@ struct KeySession {
   func begin(passphrase: SecretBytes) throws(EnrollmentError) {
     guard let key = SigningKey(pem: keyPEM, passphrase: passphrase) else { throw .wrongPassphrase }
     do throws(DiskError) {
-      try PrivateFile.makePrivateDirectory(folder)
+      try Runtime.disk.createSecretDirectory(folder)
       // Everybody may create this name in /dev/shm, also as a link.
-      var status = stat()
-      guard lstat(folder, &status) == 0, status.st_uid == geteuid() else {
+      guard try Runtime.disk.status(of: folder, followingLinks: false)?.isOwn == true else {
         throw .exposed(path: folder)
       }
       try key.secret.withBytes { (bytes) throws(DiskError) in
-        try PrivateFile.write(bytes, to: path)
+        try Runtime.disk.write(bytes, to: path)
       }
     } catch { throw .file(error) }
   }
 
-  func end() { unlink(path) }
+  func end() { try? Runtime.disk.remove(path) }
 }

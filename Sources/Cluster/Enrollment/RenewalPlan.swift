@@ -1,3 +1,5 @@
+import Base
+
 /// Decides when a running daemon renews its certificate.
 ///
 /// The renewal is due when less than a third of the lifetime is left, at a random time so that
@@ -10,8 +12,7 @@ struct RenewalPlan: Sendable {
   private var start: UInt64
   private var failures = 0
 
-  private static let firstRetryMilliseconds = 15_000.0
-  private static let longestRetryMilliseconds = 3_600_000.0
+  private static let backoff = Backoff(first: .seconds(15), longest: .seconds(3600))
 
   /// - Parameters:
   ///   - random: a number from 0 to 1, to spread the renewals of nodes that joined together.
@@ -31,12 +32,10 @@ struct RenewalPlan: Sendable {
   ///
   /// The delay doubles each time, up to an hour and up to a quarter of the remaining lifetime.
   mutating func failed(at now: UInt64, random: Double) {
-    var delay = Self.firstRetryMilliseconds
-    for _ in 0..<min(failures, 20) { delay *= 2 }
-    delay = min(delay, Self.longestRetryMilliseconds) * (0.8 + 0.4 * random)
+    failures += 1
+    var delay = Self.backoff.delay(afterFailures: failures, jitter: random) / .milliseconds(1)
     let left = expires - min(expires, now)
     if left > 0 { delay = min(delay, max(1000, Double(left) / 4)) }
-    failures += 1
-    (start, next) = (now, now + UInt64(delay))
+    (start, next) = (now, now + UInt64(delay.rounded()))
   }
 }

@@ -76,7 +76,7 @@ public struct ImageListing: Sendable {
     let request = ListImagesRequest(maximumAgeMilliseconds: maximumAgeMilliseconds, packID: id)
     var files: [OwnImage] = []
     try await forEachPage(of: request, context) { pack, opener in
-      files += try await offload { opener.entries(for: pack) }
+      files += try await compute { opener.entries(for: pack) }
     }
     return files
   }
@@ -92,7 +92,7 @@ public struct ImageListing: Sendable {
       guard pack.files.allSatisfy({ $0.sealed != nil }) else {
         throw RPCError(.notEnoughShadows, "the files of pack \(id.hex) cannot be read")
       }
-      records.merge(try await offload { try opener.files(of: pack) }) { $1 }
+      records.merge(try await compute { try opener.files(of: pack) }) { $1 }
     }
     return records
   }

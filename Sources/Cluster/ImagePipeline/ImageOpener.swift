@@ -161,7 +161,7 @@ public struct ImageOpener: Sendable {
     let image = if let sealed { sealed } else { try await source(0..<count).next(count) }
     // The size of the file does not bound the work on a remainder.
     return .whole(
-      try await offload(sizeBytes: record.contents.needsRemainder ? .max : cipher.fileBytes) {
+      try await compute(sizeBytes: record.contents.needsRemainder ? .max : cipher.fileBytes) {
         try file(from: image, of: record)
       })
   }
@@ -205,7 +205,7 @@ public struct ImageOpener: Sendable {
       if let attached = AttachedRemainder(key: remainder) {
         remainder = try await attached.open(stored.bytes(fileBytes..<cipher.fileBytes))
       }
-      let head = try await offload(sizeBytes: 16 * remainder.count) { [remainder] in
+      let head = try await compute(sizeBytes: 16 * remainder.count) { [remainder] in
         Remainder.head(remainder)
       }
       guard let head else { throw PipelineError.malformedRecord("its remainder is damaged") }

@@ -83,7 +83,7 @@ public struct ImageSealer: Sendable {
   /// - Parameter owner: the owner's node name.
   public init(
     owner: String, model: HashModel, keys: KeyRing, pseudonymises: Bool = true,
-    entropy: any Entropy = SystemEntropy()
+    entropy: any Entropy = Runtime.entropy
   ) {
     self.owner = owner
     self.keys = keys

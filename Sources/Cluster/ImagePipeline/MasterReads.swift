@@ -26,10 +26,10 @@ public struct MasterReads: Sendable {
     _ body: @Sendable (ServiceClient) async throws -> Answer
   ) async throws -> Answer {
     guard maximumAgeMilliseconds > 0, let any else {
-      return try await Retry.briefly.run(within: context) { try await body(leader) }
+      return try await context.retrying(attempts: 4) { try await body(leader) }
     }
     do {
-      return try await Retry(maximumAttempts: 2).run(within: context) { try await body(any) }
+      return try await context.retrying(attempts: 2) { try await body(any) }
     } catch let old as RPCError where Self.mayBeOtherwiseNow(old) {
       // The other master's state may be too old, or an image may have been added or deleted since.
       // Ask the leader.

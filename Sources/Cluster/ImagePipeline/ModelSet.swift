@@ -25,7 +25,9 @@ public struct ModelSet: Sendable {
   /// A missing encoder is no error, because it may not have been fetched. A damaged one is.
   public init(modelPath: String, encoderPath: String?, headPaths: [String] = []) throws {
     model = try HashModel(path: modelPath)
-    encoder = try encoderPath.flatMap { try PrivateFile.isThere($0) ? EncoderModel(path: $0) : nil }
+    encoder = try encoderPath.flatMap {
+      try Runtime.disk.contains($0) ? EncoderModel(path: $0) : nil
+    }
     for path in headPaths { pooledHeads.append(try readHead(path)) }
   }
 
@@ -36,7 +38,7 @@ public struct ModelSet: Sendable {
     let pooled: PooledHead
     do {
       pooled = try PooledHead(
-        file: RegularFile.contents(of: path, maximumBytes: Self.maximumHeadBytes))
+        file: Runtime.disk.read(path, maximumBytes: Self.maximumHeadBytes))
     } catch {
       throw unusable("\(error)")
     }

@@ -65,7 +65,7 @@ public struct PackSealer: Sendable {
         ReadJob(.listed, frames: numbers, model: sealer.model)
       ).pictures
     }
-    return try await offload { [pictures] in try seal(ordered, pictures, into: collection) }
+    return try await compute { [pictures] in try seal(ordered, pictures, into: collection) }
   }
 
   private func seal(_ slices: [Slice], _ pictures: [Reading.Picture], into collection: String)

@@ -173,7 +173,7 @@ public struct LargeFile: Sendable {
     let reader = source(offsets[stripes.lowerBound]..<offsets[stripes.upperBound])
     for number in stripes {
       let sealed = try await reader.next(offsets[number + 1] - offsets[number])
-      let bytes = try await offload { [cipher] in
+      let bytes = try await compute { [cipher] in
         do throws(ImageCipherError) { return try cipher.open(sealed, stripe: number) } catch {
           throw PipelineError(error)
         }

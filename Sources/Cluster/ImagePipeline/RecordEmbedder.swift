@@ -14,7 +14,7 @@ public struct RecordEmbedder: Sendable {
   private let keys: KeyRing
   private let entropy: any Entropy
 
-  public init(encoder: EncoderModel, keys: KeyRing, entropy: any Entropy = SystemEntropy()) {
+  public init(encoder: EncoderModel, keys: KeyRing, entropy: any Entropy = Runtime.entropy) {
     (self.encoder, self.keys, self.entropy) = (encoder, keys, entropy)
   }
 

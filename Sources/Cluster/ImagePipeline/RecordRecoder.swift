@@ -18,7 +18,7 @@ public struct RecordRecoder: Sendable {
 
   /// - Parameter record: with its regions and its remainder.
   public init(
-    _ record: ImageRecord, model: HashModel, keys: KeyRing, entropy: any Entropy = SystemEntropy()
+    _ record: ImageRecord, model: HashModel, keys: KeyRing, entropy: any Entropy = Runtime.entropy
   ) throws(PipelineError) {
     _ = try ImageOpener(keys: keys).open(record)
     (id, key) = try record.sealingKey(in: keys)

@@ -10,7 +10,7 @@ public struct RecordResealer: Sendable {
   private let keys: KeyRing
   private let entropy: any Entropy
 
-  public init(keys: KeyRing, entropy: any Entropy = SystemEntropy()) {
+  public init(keys: KeyRing, entropy: any Entropy = Runtime.entropy) {
     (self.keys, self.entropy) = (keys, entropy)
   }
 

@@ -23,14 +23,14 @@ public struct SpooledFile: Sendable {
   /// Reads all bytes of the reader. Throws ``PipelineError`` and NoRoomForUpload.
   public init(from reader: BulkReader, in folder: String, entropy: any Entropy) async throws {
     dataKey = SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
-    let (cipher, disk) = (StripeCipher(key: dataKey, fileBytes: reader.remaining), SystemDisk())
+    let (cipher, disk) = (StripeCipher(key: dataKey, fileBytes: reader.remaining), Runtime.disk)
     @Sendable func checkRoom(for count: Int) throws {
       let free = try disk.freeSpaceBytes(folder)
       guard free < UInt64(count) + Self.reserveBytes else { return }
       throw RPCError(
         .noRoomForUpload, "the file needs \(count >> 20) MiB more, but \(free >> 20) MiB are free")
     }
-    let spool = try await offload {
+    let spool = try await blocking {
       try checkRoom(for: cipher.maximumSealedBytes)
       let path = "\(folder)/upload-\(entropy.bytes(8).hex)"
       defer { try? disk.remove(path) }
@@ -45,7 +45,7 @@ public struct SpooledFile: Sendable {
     for stripe in cipher.stripes {
       let bytes = stripe == 0 ? head : try await reader.next(StripeCipher.stripeBytes)
       let offset = UInt64(end)
-      async let length = offload {
+      async let length = blocking {
         let sealed = cipher.seal(bytes[...], stripe: stripe, entropy: entropy)
         // Other uploads fill the same disk.
         try checkRoom(for: sealed.count)
@@ -56,7 +56,7 @@ public struct SpooledFile: Sendable {
       lengths.append(try await length)
       end += lengths[stripe]
     }
-    sealedTag = try await offload { [lengths, end] in
+    sealedTag = try await blocking { [lengths, end] in
       try spool.write(cipher.table(of: lengths), at: 0)
       return try spool.read(at: UInt64(end - QMS1.tagBytes), count: QMS1.tagBytes)
     }
@@ -65,7 +65,7 @@ public struct SpooledFile: Sendable {
       return BulkReader(count: range.count) {
         let piece = rest.withLock { $0.prefix(StripeCipher.stripeBytes) }
         rest.withLock { $0 = $0.dropFirst(piece.count) }
-        let bytes = try await offload {
+        let bytes = try await blocking {
           try spool.read(at: UInt64(piece.lowerBound), count: piece.count)
         }
         return bytes.count == piece.count ? bytes : nil

@@ -44,7 +44,7 @@ public final class KeySource: Sendable {
   /// - Parameter fetch: a function that fetches all keys of this node's role, given its present
   ///   keys.
   public init(
-    _ ring: KeyRing, clock: any Clock = SystemClock(),
+    _ ring: KeyRing, clock: any Clock = Runtime.clock,
     fetch: @escaping @Sendable (KeyRing) async throws -> KeyRing
   ) {
     state = Locked(State(ring: ring))
@@ -66,11 +66,11 @@ public final class KeySource: Sendable {
     let writes = AdmissionGate(name: "writes of keys", places: 1, bytes: 1, queueLimit: 64)
     /// A key must be on the disk before data needs it.
     @Sendable func store(_ delivery: KeyRing) async throws -> KeyRing {
-      try await writes.run(for: nil) { try await offload { file.add(delivery) } }
+      try await writes.run(for: nil) { await blocking { file.add(delivery) } }
       return delivery
     }
     let ring: KeyRing
-    if let stored = try await offload({ file.load() }) {
+    if let stored = await blocking({ file.load() }) {
       ring = stored.knowing(inventory)
     } else {
       ring = try await store(

@@ -23,7 +23,7 @@ public enum SealKeySource: Equatable, Sendable, CustomStringConvertible {
     var bytes: [UInt8]
     switch self {
     case .file(let path):
-      do { bytes = try PrivateFile.read(path, maximumBytes: Self.keyBytes) } catch {
+      do { bytes = try Runtime.disk.readSecret(path, maximumBytes: Self.keyBytes) } catch {
         throw error.code == EFBIG ? .wrongLength("\(self)") : .file(error)
       }
     case .command(let words):

@@ -34,9 +34,9 @@ public final class SealedKeyFile: Sendable {
   /// Returns the stored keys. Nil if there are none, or with a warning if they cannot be opened:
   /// the KCE has them too. Blocks.
   func load() -> KeyRing? {
-    guard PrivateFile.exists(path) else { return nil }
+    guard Runtime.disk.exists(path) else { return nil }
     do {
-      let bytes = try PrivateFile.read(path, maximumBytes: Self.maximumBytes)
+      let bytes = try Runtime.disk.readSecret(path, maximumBytes: Self.maximumBytes)
       let ring = try open(bytes, sealKey: try readSealKey())
       stored.withLock { $0 = ring }
       return ring
@@ -67,7 +67,7 @@ public final class SealedKeyFile: Sendable {
     } catch {
       // The old file must not keep a key that this node has lost.
       if known?.held.keys.allSatisfy({ merged.held[$0] != nil }) != true {
-        try? PrivateFile.remove(path)
+        try? Runtime.disk.removeDurably(path)
       }
       logger.warning(
         "keys not stored: the next start may need the key control entity",
@@ -80,22 +80,22 @@ public final class SealedKeyFile: Sendable {
       codeSpaces: ring.codeSpaces, inventory: ring.inventory, grants: ring.grants)
     var text = KeyBundle.encode(ring.held, rest: rest.encoded())
     defer { zero(&text) }
-    let nonce = SystemEntropy().bytes(AES256GCM.nonceBytes)
-    if case .file(let path) = source, !PrivateFile.exists(path) { try makeSealKey(at: path) }
+    let nonce = Runtime.entropy.bytes(AES256GCM.nonceBytes)
+    if case .file(let path) = source, !Runtime.disk.exists(path) { try makeSealKey(at: path) }
     var key = try readSealKey().withBytes { Array($0) }
     defer { zero(&key) }
     let header = Self.magic + [Self.version] + nonce
     let sealed = AES256GCM.seal(
       text, key: key, nonce: nonce, authenticating: header + identityBytes)
-    try PrivateFile.write(header + sealed, to: path)
+    try Runtime.disk.write(header + sealed, to: path)
   }
 
   private var identityBytes: [UInt8] { Array(identity.uri.utf8) }
 
   private func makeSealKey(at path: String) throws {
-    var new = SystemEntropy().bytes(AES256GCM.keyBytes)
+    var new = Runtime.entropy.bytes(AES256GCM.keyBytes)
     defer { zero(&new) }
-    try PrivateFile.write(new, to: path, replacing: false)
+    try Runtime.disk.write(new, to: path, replacing: false)
     sealKey.withLock { $0 = nil }
   }
 

@@ -51,6 +51,7 @@ public final class Monitor<State>: @unchecked Sendable {
 
   /// Blocks the calling thread until `body` returns a value. Calls `body` again after each signal.
   public func wait<Result>(for body: (inout State) -> Result?) -> Result {
+    assertMayBlock("a wait for another thread")
     pthread_mutex_lock(mutex)
     defer { pthread_mutex_unlock(mutex) }
     while true {
@@ -63,6 +64,7 @@ public final class Monitor<State>: @unchecked Sendable {
   public func wait<Result>(
     untilNanoseconds deadline: UInt64, for body: (inout State) -> Result?
   ) -> Result? {
+    assertMayBlock("a wait for another thread")
     var time = timespec(
       tv_sec: Int(deadline / 1_000_000_000), tv_nsec: Int(deadline % 1_000_000_000))
     pthread_mutex_lock(mutex)

@@ -60,7 +60,7 @@ package final class Connection: @unchecked Sendable {
   private var prepared: [String: String] = [:]
   private var isInTransaction = false
   /// For two seconds after a timeout, calls fail at once. Otherwise each would wait in turn.
-  private var silence: (error: PostgreSQLError, until: ContinuousClock.Instant)?
+  private var silence: (error: PostgreSQLError, until: Instant)?
 
   /// - Parameters:
   ///   - setUp: statements for each new session.
@@ -175,7 +175,7 @@ package final class Connection: @unchecked Sendable {
     }
     guard !isInTransaction else { throw PostgreSQLError("the transaction was lost") }
     if let silence, .now < silence.until { throw silence.error }
-    let began = ContinuousClock.now
+    let began = Instant.now
     do { try body(connect()) } catch {
       if handle == nil, began + .seconds(4) < .now { silence = (error, .now + .seconds(2)) }
       throw error
@@ -228,7 +228,7 @@ package final class Connection: @unchecked Sendable {
   private func finish(_ sent: Int32, _ row: (Row) -> Void = { _ in }) throws(PostgreSQLError) {
     guard sent == 1 else { throw failure }
     // The server's own limit gives the better message.
-    let deadline = ContinuousClock.now + timeout + .seconds(2)
+    let deadline = Instant.now + timeout + .seconds(2)
     var problem: PostgreSQLError?
     while true {
       do { try wait(until: deadline) } catch { throw problem ?? error }
@@ -247,7 +247,8 @@ package final class Connection: @unchecked Sendable {
     if let problem { throw problem }
   }
 
-  private func wait(until deadline: ContinuousClock.Instant) throws(PostgreSQLError) {
+  private func wait(until deadline: Instant) throws(PostgreSQLError) {
+    assertMayBlock("PostgreSQL")
     while case let unsent = PQflush(handle), unsent != 0 || PQisBusy(handle) == 1 {
       guard unsent >= 0 else { throw failure }
       guard .now < deadline, !isCancelled.withLock({ $0 }) else {

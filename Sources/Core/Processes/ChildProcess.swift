@@ -114,6 +114,7 @@ package struct ChildProcess: Sendable {
 
   /// Blocks until the process has ended. Afterwards another process may get its id.
   package func wait() -> End {
+    assertMayBlock("waitpid")
     // If the wait fails, the status reads as the exit code 255.
     var status: Int32 = 0xFF00
     while waitpid(pid, &status, 0) < 0 && errno == EINTR {}

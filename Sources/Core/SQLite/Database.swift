@@ -1,3 +1,4 @@
+import Base
 import CSQLite
 
 /// SQLite failed. This is a bug or a fault of the machine, never a client's mistake.
@@ -23,6 +24,7 @@ package final class Database {
   private var statements: [String: OpaquePointer] = [:]
 
   private init(name: String, vfs: UnsafePointer<CChar>?) throws(DatabaseError) {
+    assertMayBlock("SQLite")
     let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX
     guard sqlite3_open_v2(name, &connection, flags, vfs) == SQLITE_OK else {
       let error = failure("open \(name)")
@@ -91,6 +93,7 @@ package final class Database {
   /// Runs statements that have neither results nor values.
   package func execute(_ sql: String) throws(DatabaseError) {
     if let lostTransaction { throw lostTransaction }
+    assertMayBlock("SQLite")
     guard sqlite3_exec(connection, sql, nil, nil, nil) == SQLITE_OK else { throw failed(sql) }
   }
 
@@ -143,6 +146,7 @@ package final class Database {
         }
       guard bound == SQLITE_OK else { throw failure(sql) }
     }
+    assertMayBlock("SQLite")
     while true {
       switch sqlite3_step(statement) {
       case SQLITE_ROW: if try !row(Row(statement: statement)) { return }

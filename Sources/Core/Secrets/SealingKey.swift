@@ -26,7 +26,7 @@ public struct SealingKey: Sendable {
 
   /// Makes a random key pair.
   public init() {
-    var seed = SystemEntropy().bytes(Self.seedBytes)
+    var seed = Runtime.entropy.bytes(Self.seedBytes)
     defer { zero(&seed) }
     self.init(seed: seed)!
   }

@@ -116,7 +116,7 @@ struct BenchCatalogueCommand: ToolCommand {
   }
 
   static func residentMiB() -> Double {
-    let text = (try? RegularFile("/proc/self/status").next(1 << 16)) ?? []
+    let text = (try? FileReader("/proc/self/status").next(1 << 16)) ?? []
     let words = String(decoding: text, as: UTF8.self).split(whereSeparator: \.isWhitespace)
     return (words.drop { $0 != "VmRSS:" }.dropFirst().first.flatMap { Double($0) } ?? 0) / 1024
   }

@@ -56,8 +56,8 @@ extension DevCluster {
   func restart(with setting: String) async throws {
     try stop(plan.nodes)
     for path in plan.nodes.map({ folder.configuration($0.name) }) {
-      let others = try RegularFile.contents(of: path, maximumBytes: 1 << 20)
-      try Files.write(Array("\(setting)\n".utf8) + others, to: path)
+      let others = try Runtime.disk.read(path, maximumBytes: 1 << 20)
+      try Runtime.disk.write(Array("\(setting)\n".utf8) + others, to: path)
     }
     try await start(plan.nodes, waitSeconds: 60) { _ in }
   }

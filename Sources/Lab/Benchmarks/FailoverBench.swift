@@ -240,7 +240,7 @@ struct FailoverBench: Sendable {
     let before = writers.acknowledgedCount
     let isOver = Locked(false)
     for _ in 0..<ProcessTable.processorCount {
-      _ = startDetachedThread {
+      BlockingQueue().submit {
         var number: UInt64 = 1
         while !isOver.withLock({ $0 }) {
           for _ in 0..<100_000 { number = number &* 6_364_136_223_846_793_005 &+ 1 }

@@ -87,11 +87,11 @@ struct RepairBench: Sendable {
   private let clock = SystemClock()
 
   static func pictures(_ count: Int, seed: UInt64, in folder: String) throws -> [UploadItem] {
-    try Files.createDirectories(folder)
+    try Runtime.disk.createDirectories(folder, mode: 0o755)
     return try (0..<count).map { index in
       let (name, file) = Phantom.file(seed: seed, index: index, side: Phantom.defaultSide)
       let path = "\(folder)/\(name)"
-      try Files.write(file, to: path)
+      try Runtime.disk.write(file, to: path)
       return UploadItem(path: path, sizeBytes: UInt64(file.count))
     }
   }
@@ -189,7 +189,7 @@ struct RepairBench: Sendable {
     let slaves = cluster.plan.nodes(.slave)
     for slave in slaves[0...1] {
       _ = try cluster.processes.kill(slave)
-      try Files.removeTree(cluster.folder.state(slave.name))
+      try Runtime.disk.removeTree(cluster.folder.state(slave.name))
     }
     try Self.damage(cluster.folder.state(slaves[2].name) + "/segments")
     _ = try await master.call(
@@ -201,7 +201,7 @@ struct RepairBench: Sendable {
 
   /// Flips a bit every 2 KiB in all segments while the daemon has them open.
   private static func damage(_ folder: String) throws {
-    for name in try Files.names(in: folder) where name.hasSuffix(".segment") {
+    for name in try Runtime.disk.names(in: folder) where name.hasSuffix(".segment") {
       let file = try SystemDisk().open("\(folder)/\(name)", mode: .readWrite)
       for offset in stride(from: 3000, to: Int(try file.sizeBytes()) - 64, by: 2048) {
         var byte: UInt8 = 0

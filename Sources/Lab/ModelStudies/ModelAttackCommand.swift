@@ -72,7 +72,7 @@ struct ModelAttackCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    try await compute { try attack(output) }
+    try await runLongJob { try attack(output) }
     return .success
   }
 
@@ -86,7 +86,7 @@ struct ModelAttackCommand: ToolCommand {
     }
     let folder = try PictureFolder(directory: data, split: split, seed: file.splitSeed)
     let remarks = file.remarks(
-      split: split, of: folder, dataset: Files.lastComponent(of: Files.absolute(data)))
+      split: split, of: folder, dataset: data.absolutePath.lastPathPart)
     for remark in remarks { output.remark("\(model): \(printable(remark))") }
     let set = try folder.load(side: file.side, isCancelled: { Interruption.happened })
     let query = try PictureFiles.frame(ofFile: image).measured
@@ -156,10 +156,10 @@ struct ModelAttackCommand: ToolCommand {
 
   /// The class that the folder assigns to this very file.
   private func knownClass(_ folder: PictureFolder) -> String? {
-    let name = Files.lastComponent(of: image)
+    let name = image.lastPathPart
     return folder.pictures.first {
-      Files.lastComponent(of: $0.path) == name
-        && Files.isSame("\(folder.directory)/\($0.path)", image)
+      $0.path.lastPathPart == name
+        && Runtime.disk.isSame("\(folder.directory)/\($0.path)", image)
     }.map { folder.classes[$0.label] }
   }
 
@@ -209,9 +209,9 @@ struct ModelAttackCommand: ToolCommand {
         + "\(Units.fixed(square / Double(differences.count) * 255 * 255, digits: 1))"
     )
     let changedPicture = Self.image(moved, side)
-    if let out { try Files.write(PngEncoder.encode(changedPicture), to: out) }
+    if let out { try Runtime.disk.write(PngEncoder.encode(changedPicture), to: out) }
     guard let montage else { return }
-    try Files.write(
+    try Runtime.disk.write(
       try sheet(before, after, differences, changedPicture, query, side), to: montage)
   }
 
@@ -230,7 +230,7 @@ struct ModelAttackCommand: ToolCommand {
     }
     func cards(_ found: Found, band: String) -> [CaseSheet.Card] {
       found.results.prefix(CaseSheet.columns - 1).enumerated().map { rank, result in
-        let bytes = try? RegularFile.contents(of: "\(data)/\(result.path)", maximumBytes: 256 << 20)
+        let bytes = try? Runtime.disk.read("\(data)/\(result.path)", maximumBytes: 256 << 20)
         return card(
           bytes.flatMap { PictureFiles.picture(of: $0) }, band: "RESULT \(rank + 1) \(band)",
           title: result.name, note: "distance \(result.distance)")
@@ -249,7 +249,7 @@ struct ModelAttackCommand: ToolCommand {
         ShownImage(change), band: "THE CHANGE",
         title: "white: +\(Units.fixed(radius, digits: 0)) of 255"))
     return CaseSheet(
-      query: card(ShownImage(query), band: "QUERY", title: Files.lastComponent(of: image)),
+      query: card(ShownImage(query), band: "QUERY", title: image.lastPathPart),
       cases: cases,
       notes: [towards.map { "Attack towards \($0)." } ?? "Attack away from the query's code."]
     ).pngFile

@@ -92,16 +92,16 @@ struct ModelEvalCommand: ToolCommand {
     var remarks: [String]
     var stage: String? { model.metadata[ModelFile.Field.stage] }
     var name: String {
-      let name = Files.lastComponent(of: path)
+      let name = path.lastPathPart
       return name.hasSuffix(".safetensors") ? String(name.dropLast(".safetensors".count)) : name
     }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let rows = try await compute { try evaluate(output) }
+    let rows = try await runLongJob { try evaluate(output) }
     if let figures {
       let lines = rows.map { EvaluationTables.line($0, dataset: dataset).line + "\n" }
-      try Files.write([UInt8](lines.joined().utf8), to: figures, mode: Files.sharedMode)
+      try Runtime.disk.write([UInt8](lines.joined().utf8), to: figures, mode: AtomicFile.sharedMode)
     }
     let tables = EvaluationTables(rows, dataset: dataset)
     for table in tables.tables {
@@ -111,13 +111,16 @@ struct ModelEvalCommand: ToolCommand {
     }
     for note in tables.notes { output.print(printable(note)) }
     if let markdown {
-      try Files.write([UInt8](tables.markdown.utf8), to: markdown, mode: Files.sharedMode)
+      try Runtime.disk.write(
+        [UInt8](tables.markdown.utf8), to: markdown, mode: AtomicFile.sharedMode)
     }
-    if let plot { try Files.write([UInt8](tables.svg.utf8), to: plot, mode: Files.sharedMode) }
+    if let plot {
+      try Runtime.disk.write([UInt8](tables.svg.utf8), to: plot, mode: AtomicFile.sharedMode)
+    }
     return .success
   }
 
-  private var dataset: String { Files.lastComponent(of: Files.absolute(data)) }
+  private var dataset: String { data.absolutePath.lastPathPart }
 
   /// The pictures of one split, and their nearest neighbours by pixels.
   private struct Pictures {

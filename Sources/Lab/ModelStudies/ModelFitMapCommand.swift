@@ -41,7 +41,7 @@ struct ModelFitMapCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    try await compute { try fit(output) }
+    try await runLongJob { try fit(output) }
   }
 
   private func fit(_ output: Output) throws -> ExitStatus {
@@ -51,7 +51,7 @@ struct ModelFitMapCommand: ToolCommand {
       side: Thumbnail.canvasSide, isCancelled: { Interruption.happened })
     let fit = try ThumbnailMap.fit(
       to: set, images: folder.trainingImages, limit: pictures, seed: seed)
-    try Files.write(fit.map.encoded, to: out, mode: Files.sharedMode)
+    try Runtime.disk.write(fit.map.encoded, to: out, mode: AtomicFile.sharedMode)
     let count = min(pictures, folder.trainingImages.count)
     output.print(
       "\(out): \(fit.map.dimensions) dimensions, fitted to \(Units.count(count, "picture"))")

@@ -10,7 +10,7 @@ enum PictureFiles {
 
   /// The middle frame, which represents the file.
   static func frame(ofFile path: String) throws -> Frame {
-    let bytes = try RegularFile.contents(of: path, maximumBytes: Int(maximumFileBytes))
+    let bytes = try Runtime.disk.read(path, maximumBytes: Int(maximumFileBytes))
     do {
       return try middleFrame(of: bytes)
     } catch {

@@ -214,7 +214,7 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
   // MARK: Disk
   public func open(_ path: String, mode: DiskOpenMode) throws(DiskError) -> any DiskFile {
     try locked { () throws(DiskError) in
-      if mode == .createNew {
+      if case .create = mode {
         if names[path] != nil { throw DiskError(operation: .open, path: path, code: EEXIST) }
         let node = Node()
         try step(.open, path) {
@@ -256,7 +256,8 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
 
   public func listDirectory(_ path: String) throws(DiskError) -> [String] {
     locked {
-      names.keys.filter { $0.hasPrefix(path + "/") }.map { String($0.dropFirst(path.count + 1)) }
+      directories.union(names.keys).filter { $0 != path && $0.parentFolder == path }
+        .map(\.lastPathPart).sorted()
     }
   }
 
@@ -268,7 +269,44 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
     }
   }
 
-  public func createDirectory(_ path: String) throws(DiskError) -> Bool {
+  public func renameExclusively(_ source: String, to target: String) throws(DiskError) {
+    try locked { () throws(DiskError) in
+      guard names[target] == nil else { throw .exists(path: target) }
+      try rename(source, to: target)
+    }
+  }
+
+  public func link(_ source: String, to target: String) throws(DiskError) {
+    try locked { () throws(DiskError) in
+      guard let node = names[source] else { throw .missing(path: source) }
+      guard names[target] == nil else { throw .exists(path: target) }
+      try step(.create, target) {
+        names[target] = node
+        pendingNames.append(.link(target, node))
+      }
+    }
+  }
+
+  /// The disk has one user, so everything is private.
+  public func status(of path: String, followingLinks: Bool) -> FileStatus? {
+    locked {
+      let node = names[path]
+      guard node != nil || directories.contains(path) else { return nil }
+      let inode = node.map { Int(bitPattern: ObjectIdentifier($0)) } ?? path.hashValue
+      return FileStatus(
+        kind: node == nil ? .directory : .file, permissions: 0o700, isOwn: true,
+        identity: (0, UInt64(truncatingIfNeeded: inode)))
+    }
+  }
+
+  public func removeDirectory(_ path: String) throws(DiskError) {
+    try locked { () throws(DiskError) in
+      guard try listDirectory(path).isEmpty else { throw DiskError(.remove, path, code: ENOTEMPTY) }
+      guard directories.remove(path) != nil else { throw DiskError(.remove, path, code: ENOENT) }
+    }
+  }
+
+  public func createDirectory(_ path: String, mode: FilePermissions) -> Bool {
     locked { directories.insert(path).inserted }
   }
 

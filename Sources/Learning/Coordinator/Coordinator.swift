@@ -40,14 +40,14 @@ actor Coordinator {
   private static let maximumOpenCampaigns = 4
   private static let maximumCampaigns = 64
 
-  private let thread = SerialThread()
+  private let queue = BlockingQueue()
   private let path: String
   private let disk: any Disk
   private let register: @Sendable () -> NodeKeys?
   private let clock: any Clock
   private let logger: Logger
   /// Changes all sequences at a restart, after which a prompt may need its answer again.
-  private let salt = SystemEntropy().bytes(16)
+  private let salt = Runtime.entropy.bytes(16)
   private var entries: [String: Entry] = [:]
   /// For each campaign that cannot be read, the reason.
   private var unreadable: [String: String] = [:]
@@ -56,7 +56,7 @@ actor Coordinator {
   private var lastTicket = 0
   private let figures = Locked<[String: (summary: CampaignSummary, isHalted: Bool)]>([:])
 
-  nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
+  nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
   /// - Parameter register: returns the participants with a valid key; nil while they are unknown.
   init(
@@ -69,8 +69,6 @@ actor Coordinator {
     self.logger = logger
     self.register = register
   }
-
-  deinit { thread.stop() }
 
   /// No write follows.
   func stop() {
@@ -113,7 +111,7 @@ actor Coordinator {
         "at most \(Self.maximumOpenCampaigns) open campaigns, \(Self.maximumCampaigns) in all")
     }
     let campaign = try Campaign(
-      terms, id: SystemEntropy().bytes(16), parameters: ParameterBytes.decode(parameters) ?? [],
+      terms, id: Runtime.entropy.bytes(16), parameters: ParameterBytes.decode(parameters) ?? [],
       startedBy: officer, at: clock.wallMilliseconds())
     let entry = Entry(campaign, CampaignFolder("\(path)/\(terms.name)", disk: disk))
     try save(campaign, after: [], entry)
@@ -159,7 +157,7 @@ actor Coordinator {
     let (ended, wait) = AsyncStream<Void>.makeStream()
     entry.followers[name] = Follower(ticket: ticket, sequence: request.sequence, wait: wait)
     let timer = Task {
-      try await Task.sleep(for: patience)
+      try await Runtime.clock.sleep(for: patience)
       wait.finish()
     }
     for await _ in ended {}

@@ -15,7 +15,7 @@ extension NodeDaemon {
     return NodeDaemon(.coordinator, settings) { node, router in
       let (participants, clock) = (Locked<NodeKeys?>(nil), node.workers.clock)
       let coordinator = Coordinator(
-        path: "\(node.settings.stateDirectory)/campaigns", disk: SystemDisk(), clock: clock,
+        path: "\(node.settings.stateDirectory)/campaigns", disk: Runtime.disk, clock: clock,
         logger: node.logger, register: { participants.withLock { $0 } })
       FederationService(coordinator, clock: clock).register(on: &router)
       return CoordinatorService(

@@ -38,7 +38,7 @@ public struct CodeSpace: Sendable, Equatable, Codable {
   public init(path: String) throws(CodeSpaceError) {
     let bytes: [UInt8]
     do throws(DiskError) {
-      bytes = try RegularFile.contents(of: path, maximumBytes: Self.maximumFileBytes)
+      bytes = try Runtime.disk.read(path, maximumBytes: Self.maximumFileBytes)
     } catch {
       throw .unreadable(path: path, reason: error.reason)
     }

@@ -283,7 +283,7 @@ public struct PictureFolder: Sendable {
   static func text(of path: String) throws(PictureFolderError) -> String {
     let bytes: [UInt8]
     do throws(DiskError) {
-      bytes = try RegularFile.contents(of: path, maximumBytes: maximumManifestBytes)
+      bytes = try Runtime.disk.read(path, maximumBytes: maximumManifestBytes)
     } catch {
       throw .unreadable(path: path, reason: error.reason)
     }
@@ -354,7 +354,7 @@ public struct PictureFolder: Sendable {
     _ path: String
   ) throws(PictureFolderError) -> [(name: String, isDirectory: Bool, isFile: Bool)] {
     let names: [String]
-    do throws(DiskError) { names = try SystemDisk().listDirectory(path) } catch {
+    do throws(DiskError) { names = try Runtime.disk.listDirectory(path) } catch {
       throw .unreadable(path: path, reason: String(cString: strerror(error.code)))
     }
     var children: [(name: String, isDirectory: Bool, isFile: Bool)] = []
@@ -424,7 +424,7 @@ public struct PictureFolder: Sendable {
   }
 
   func contents(_ number: Int) throws -> [UInt8] {
-    try RegularFile.contents(
-      of: "\(directory)/\(pictures[number].path)", maximumBytes: Self.maximumFileBytes)
+    try Runtime.disk.read(
+      "\(directory)/\(pictures[number].path)", maximumBytes: Self.maximumFileBytes)
   }
 }

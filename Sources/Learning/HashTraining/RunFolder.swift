@@ -43,7 +43,7 @@ public struct RunFolder: Sendable {
       throw RunFolderError.disk("cannot create \(path): \(error.localizedDescription)")
     }
     do {
-      guard let lock = try SystemDisk().lock(path + "/lock") else {
+      guard let lock = try Runtime.disk.lock(path + "/lock") else {
         throw RunFolderError.locked(path: path)
       }
       self.lock = lock
@@ -59,7 +59,7 @@ public struct RunFolder: Sendable {
 
   /// Throws if there is already a checkpoint, a log or a model.
   func checkIsUnused() throws {
-    let names = try Self.onDisk { try SystemDisk().listDirectory(path) }
+    let names = try Self.onDisk { try Runtime.disk.listDirectory(path) }
     if names.contains(where: { $0 == "log.jsonl" || $0.hasSuffix(".safetensors") }) {
       throw RunFolderError.inUse(path: path)
     }
@@ -90,8 +90,8 @@ public struct RunFolder: Sendable {
     guard hasCheckpoint else { return nil }
     do {
       return try Safetensors(
-        bytes: RegularFile.contents(
-          of: checkpointPath, maximumBytes: Self.maximumCheckpointBytes))
+        bytes: Runtime.disk.read(
+          checkpointPath, maximumBytes: Self.maximumCheckpointBytes))
     } catch {
       throw RunFolderError.damagedCheckpoint(path: checkpointPath, reason: "\(error)")
     }
@@ -111,7 +111,7 @@ public struct RunFolder: Sendable {
   func append(_ report: EpochReport) throws {
     let line = try Self.line(report)
     try Self.onDisk {
-      let file = try SystemDisk().open(logPath, mode: .readWrite)
+      let file = try Runtime.disk.open(logPath, mode: .readWrite)
       try file.write([UInt8](line), at: file.sizeBytes())
       try file.synchronize()
     }
@@ -123,7 +123,7 @@ public struct RunFolder: Sendable {
     guard FileManager.default.fileExists(atPath: logPath) else { return [] }
     let bytes: [UInt8]
     do {
-      bytes = try RegularFile.contents(of: logPath, maximumBytes: Self.maximumLogBytes)
+      bytes = try Runtime.disk.read(logPath, maximumBytes: Self.maximumLogBytes)
     } catch {
       throw RunFolderError.damagedLog(path: logPath, reason: "\(error)")
     }

@@ -91,7 +91,7 @@ public final class TrainingRun {
     var parameters: String
   }
 
-  private let clock = SystemClock()
+  private let clock = Runtime.clock
   private static let checkpointSeconds = 120.0
   private var lastCheckpoint: UInt64 = 0
   private var lastRate = 0.0

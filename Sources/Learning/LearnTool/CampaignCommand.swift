@@ -52,7 +52,7 @@ struct ParentOption: ParsableArguments, Sendable {
       throw CommandFailure(
         .usage, "the terms begin with the model \(version)", advice: "name its file with --parent")
     }
-    return try RegularFile.contents(of: parent, maximumBytes: 5 * Terms.maximumParameters)
+    return try Runtime.disk.read(parent, maximumBytes: 5 * Terms.maximumParameters)
   }
 }
 
@@ -79,7 +79,7 @@ struct CampaignStartCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let terms = try Terms(
-      RegularFile.contents(of: file, maximumBytes: Terms.maximumBytes), of: file)
+      Runtime.disk.read(file, maximumBytes: Terms.maximumBytes), of: file)
     let head = try HeadCampaign(terms)
     let model = head == nil ? try CampaignModel(terms) : nil
     let parent = try parentOption.file(for: terms)

@@ -62,7 +62,7 @@ struct CampaignExportCommand: ClusterCommand {
       parameters: ParameterBytes.decode(bytes) ?? [], stage: place, parent: parent)
     let path = "\(out)/model.safetensors"
     let version = sha256(file).hex
-    try Files.createDirectories(out, mode: 0o700)
+    try Runtime.disk.createDirectories(out, mode: 0o700)
     try write(file, to: path)
     output.emit([
       "type": "export", "path": .string(path),
@@ -78,14 +78,16 @@ struct CampaignExportCommand: ClusterCommand {
   }
 
   private func write(_ file: [UInt8], to path: String) throws {
-    guard force || !Files.exists(path) else { throw CommandFailure.taken(path, hasForce: true) }
-    try Files.write(file, to: path, replacing: force)
+    guard force || !Runtime.disk.exists(path) else {
+      throw CommandFailure.taken(path, hasForce: true)
+    }
+    try Runtime.disk.write(file, to: path, replacing: force)
   }
 
   private func write(head file: [UInt8], _ output: Output) throws -> ExitStatus {
     let (path, version) = ("\(out)/head.safetensors", sha256(file).hex)
     let head = try PooledHead(file: file).head
-    try Files.createDirectories(out, mode: 0o700)
+    try Runtime.disk.createDirectories(out, mode: 0o700)
     try write(file, to: path)
     output.emit(["type": "export", "path": .string(path), "version": .string(version)])
     output.print(

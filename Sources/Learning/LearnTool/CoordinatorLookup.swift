@@ -1,3 +1,4 @@
+import Base
 import ClusterClient
 import Enrollment
 import Messages
@@ -9,7 +10,7 @@ extension ClusterConnection {
   func coordinator() async throws -> Remote {
     // It reports each second, and may have started a moment ago.
     for attempt in 0..<4 {
-      if attempt > 0 { try await Task.sleep(for: .milliseconds(500)) }
+      if attempt > 0 { try await Runtime.clock.sleep(for: .milliseconds(500)) }
       await enrollment.refreshBulletin(isUrgent: true)
       let bulletin = BulletinFile(stateDirectory: configuration.stateDirectory).load()
       guard let address = Address(bulletin.coordinator) else { continue }

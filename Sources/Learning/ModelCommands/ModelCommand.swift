@@ -25,17 +25,17 @@ package enum NetworkThreads {
 
 extension ToolCommand {
   /// Runs a computation on a thread of its own, and converts its errors.
-  package func compute<Value: Sendable>(
+  package func runLongJob<Value: Sendable>(
     _ body: @escaping @Sendable () throws -> Value
   ) async throws -> Value {
-    do { return try await offloadToOwnThread(body) } catch { throw CommandFailure(model: error) }
+    do { return try await blocking(body) } catch { throw CommandFailure(model: error) }
   }
 }
 
 extension ModelFile {
   /// Reads a model and the bytes of its file. Errors contain its path.
   package static func read(_ path: String) throws -> (model: ModelFile, bytes: [UInt8]) {
-    let bytes = try RegularFile.contents(of: path, maximumBytes: maximumBytes)
+    let bytes = try Runtime.disk.read(path, maximumBytes: maximumBytes)
     do { return (try ModelFile(safetensors: bytes), bytes) } catch {
       throw CommandFailure(.badInput, "\(path): \(error)")
     }

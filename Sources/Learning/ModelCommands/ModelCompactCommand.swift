@@ -50,7 +50,7 @@ struct ModelCompactCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    try await compute { try compact(output) }
+    try await runLongJob { try compact(output) }
   }
 
   private func compact(_ output: Output) throws -> ExitStatus {
@@ -68,14 +68,14 @@ struct ModelCompactCommand: ToolCommand {
     let division = split ?? file.split ?? .random
     let folder = try PictureFolder(directory: data, split: division, seed: file.splitSeed)
     let remarks = file.remarks(
-      split: division, of: folder, dataset: Files.lastComponent(of: Files.absolute(data)))
+      split: division, of: folder, dataset: data.absolutePath.lastPathPart)
     for remark in remarks { output.remark("\(models[0]): \(printable(remark))") }
     let set = try folder.load(side: file.side, isCancelled: { Interruption.happened })
     let compact = try CompactModel(
       file, precision: single ? .single : .half, comparedOn: set, lanes: NetworkThreads.count(),
       isCancelled: { Interruption.happened })
     let isWritten = compact.changed.count <= allow
-    if isWritten { try Files.write(compact.bytes, to: out, mode: Files.sharedMode) }
+    if isWritten { try Runtime.disk.write(compact.bytes, to: out, mode: AtomicFile.sharedMode) }
     output.emit([
       "type": "compact", "models": JSONValue(models),
       "heads": .array(file.heads.map { JSONValue($0) }), "path": .string(out),

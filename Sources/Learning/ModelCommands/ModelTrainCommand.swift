@@ -181,8 +181,8 @@ struct ModelTrainCommand: ToolCommand {
       "--data \(dataset) --split \(split.rawValue) --bits \(bits)",
       "--size \(size) --depths \(depths) --dims \(dims) --epochs \(epochs)",
       "--adversarial-epochs \(adversarialEpochs)",
-      `init`.map { "--init \(Files.lastComponent(of: $0))" }.joined(separator: " "),
-      classes.map { "--classes \(Files.lastComponent(of: $0))" } ?? "",
+      `init`.map { "--init \($0.lastPathPart)" }.joined(separator: " "),
+      classes.map { "--classes \($0.lastPathPart)" } ?? "",
       without.map { "--without '\($0)'" }.joined(separator: " "), try settings().options,
       federation.description,
       "--seed \(seed) --threads \(plan.lanes)",
@@ -191,7 +191,7 @@ struct ModelTrainCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
-    return try await compute { try train(output) }
+    return try await runLongJob { try train(output) }
   }
 
   private func train(_ output: Output) throws -> ExitStatus {
@@ -236,11 +236,11 @@ struct ModelTrainCommand: ToolCommand {
       output.remark("continuing from \(runFolder.checkpointPath)")
     }
     let progress = TrainingLine(output)
-    let deadline = minutes.map { SystemClock().monotonicNanoseconds() + UInt64($0 * 60e9) }
+    let deadline = minutes.map { Runtime.clock.monotonicNanoseconds() + UInt64($0 * 60e9) }
     try run.run(
       observer: { report, done in
         progress.show(report, done: done)
-        let isLate = deadline.map { SystemClock().monotonicNanoseconds() > $0 } ?? false
+        let isLate = deadline.map { Runtime.clock.monotonicNanoseconds() > $0 } ?? false
         return !isLate && !Interruption.happened
       },
       epochDone: { progress.done($0) },
@@ -250,7 +250,7 @@ struct ModelTrainCommand: ToolCommand {
       })
     if let plot {
       let curves = LossCurves.svg(try runFolder.log())
-      try Files.write([UInt8](curves.utf8), to: plot, mode: Files.sharedMode)
+      try Runtime.disk.write([UInt8](curves.utf8), to: plot, mode: AtomicFile.sharedMode)
     }
     if !run.isFinished {
       progress.end()
@@ -272,7 +272,7 @@ struct ModelTrainCommand: ToolCommand {
     }
   }
 
-  private var dataset: String { Files.lastComponent(of: Files.absolute(data)) }
+  private var dataset: String { data.absolutePath.lastPathPart }
 
   private func fileName(_ stage: TrainingPlan.Stage, _ bits: Int) -> String {
     "\(stage.name)-\(bits).safetensors"
@@ -285,7 +285,7 @@ struct ModelTrainCommand: ToolCommand {
   ) throws {
     for (number, stage) in plan.stages.enumerated() {
       let missing = stage.recipe.heads.map { fileName(stage, $0) }
-        .filter { !Files.exists("\(out)/\($0)") }
+        .filter { !Runtime.disk.exists("\(out)/\($0)") }
       guard let first = missing.first else { continue }
       guard number == plan.stages.count - 1 else {
         throw CommandFailure(

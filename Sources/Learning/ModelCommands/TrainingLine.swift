@@ -8,7 +8,7 @@ final class TrainingLine {
   private let line: ProgressLine
   private var lastLeft = ""
   private var began: (nanoseconds: UInt64, done: Double)?
-  private let clock = SystemClock()
+  private let clock = Runtime.clock
 
   init(_ output: Output) {
     self.output = output

@@ -7,6 +7,10 @@ import RPC
 /// Starts a trainer when a job needs one, and keeps withheld patients from it. Runs one job at a
 /// time, which the caller must ensure.
 actor LocalTrainer {
+  /// The actor works with files.
+  private let queue = BlockingQueue()
+  nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
+
   private let site: TrainingSite
   private let setup: TrainerSetup
   private var process: (any TrainerConnection)?
@@ -51,9 +55,9 @@ actor LocalTrainer {
   /// Stops the trainer, and deletes its checkpoints.
   func wipe() async throws {
     await stop()
-    guard try PrivateFile.isThere(setup.workFolder) else { return }
+    guard try Runtime.disk.contains(setup.workFolder) else { return }
     try FileManager.default.removeItem(atPath: setup.workFolder)
-    try PrivateFile.synchronizeDirectory(of: setup.workFolder)
+    try Runtime.disk.synchronizeDirectory(setup.workFolder.parentFolder)
   }
 
   private func start() async throws {
@@ -61,7 +65,7 @@ actor LocalTrainer {
       throw TrainingError.jobFailed(
         "add [training] to the participant's configuration and restart it")
     }
-    try PrivateFile.makePrivateDirectory(setup.workFolder)
+    try Runtime.disk.createSecretDirectory(setup.workFolder)
     process = site.startTrainer()
     // No pause yet: the child must first arrange to die with the daemon.
     guard case .ready(let missing) = try await call(.setup(setup), [], { _ in .working }).reply

@@ -14,7 +14,7 @@ struct MemberFiles: Sendable {
 
   /// The records of all campaigns that were accepted, the newest last.
   static func records(in parent: String) throws -> [StoredMembership] {
-    try SystemDisk().listDirectory(parent).compactMap { [UInt8](hex: $0) }.compactMap {
+    try Runtime.disk.listDirectory(parent).compactMap { [UInt8](hex: $0) }.compactMap {
       let files = MemberFiles(in: parent, campaign: $0)
       return try files.read(files.recordPath).map { try StoredMembership(decoding: $0) }
     }.sorted { $0.acceptedAt < $1.acceptedAt }
@@ -22,7 +22,7 @@ struct MemberFiles: Sendable {
 
   /// Creates the folder, and deletes the secrets that an interrupted write has left.
   func prepare() throws {
-    try PrivateFile.makePrivateDirectory(folder)
+    try Runtime.disk.createSecretDirectory(folder)
     try AtomicFile.removeTemporaryFiles(in: folder)
   }
 
@@ -49,8 +49,8 @@ struct MemberFiles: Sendable {
   }
 
   private func read(_ path: String) throws -> [UInt8]? {
-    guard try PrivateFile.isThere(path) else { return nil }
-    var bytes = try PrivateFile.read(path, maximumBytes: 5 * Terms.maximumParameters)
+    guard try Runtime.disk.contains(path) else { return nil }
+    var bytes = try Runtime.disk.readSecret(path, maximumBytes: 5 * Terms.maximumParameters)
     let digest = Array(bytes.suffix(32))
     bytes.removeLast(digest.count)
     guard sha256(bytes) == digest else {

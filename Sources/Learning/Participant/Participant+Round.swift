@@ -280,7 +280,7 @@ extension Participant {
   private func answer(_ prompt: [UInt8]) async throws -> Bool {
     if prompt.isEmpty { return false }
     // A restarted coordinator asks again, but a hostile one must not fill the site's uplink.
-    if prompt == work.answered { try await Task.sleep(for: .seconds(1)) }
+    if prompt == work.answered { try await Runtime.clock.sleep(for: .seconds(1)) }
     let actions = try step(.request(prompt))
     if terms.head != nil, sum.stage == .uploaded, sum.order?.isClosing == false {
       record.spentRound = work.round

@@ -11,6 +11,10 @@ import RPC
 /// One task changes the sum, and it saves each change before a message leaves. After an error or a
 /// restart it asks for a fresh view, so no step has a recovery of its own.
 actor Participant {
+  /// The actor works with files.
+  private let queue = BlockingQueue()
+  nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
+
   let site: TrainingSite
   nonisolated let terms: Terms
   nonisolated let consent: ConsentRequest

@@ -40,7 +40,7 @@ extension TrainingSite {
       name: node.identity.node, settings: settings, owner: owner, isUploading: owner.isUploading,
       coordinator: coordinator, nodeSecret: key.secret,
       nodeKey: try StandardCryptography().nodeKey(of: key.secret), clock: clock,
-      entropy: SystemEntropy(), workers: node.workers,
+      entropy: Runtime.entropy, workers: node.workers,
       startTrainer: { TrainerProcess(program: program, clock: clock) })
   }
 }

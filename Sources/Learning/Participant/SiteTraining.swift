@@ -10,6 +10,10 @@ import RPC
 /// Training at a hospital: the campaigns that its people have accepted, and checks of its pictures
 /// (docs/design/federation.md).
 actor SiteTraining {
+  /// The actor works with files.
+  private let queue = BlockingQueue()
+  nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
+
   let site: TrainingSite
   /// The campaign that was accepted last. A site takes part in one at a time, so that `cores` and
   /// `memory_mib` hold.
@@ -39,7 +43,7 @@ actor SiteTraining {
   }
 
   func records() throws -> [StoredMembership] {
-    try PrivateFile.makePrivateDirectory(site.settings.folder)
+    try Runtime.disk.createSecretDirectory(site.settings.folder)
     return try MemberFiles.records(in: site.settings.folder)
   }
 

@@ -59,9 +59,7 @@ final class TrainerProcess: TrainerConnection {
 
   init(program: String, clock: any Clock) {
     self.clock = clock
-    // The kernel kills the child when the thread that started it ends.
-    let code = startDetachedThread { [self] in end(serve(program)) }
-    if code != 0 { end("no thread: \(String(cString: strerror(code)))") }
+    BlockingQueue().submit { [self] in end(serve(program)) }
   }
 
   func send(_ request: TrainerRequest) {
@@ -98,7 +96,7 @@ final class TrainerProcess: TrainerConnection {
       change(from: pace, to: wanted)
       pace = wanted
       // The process runs in real time, whatever the daemon's clock is.
-      await wake.wait(atMost: .milliseconds(100), on: SystemClock())
+      await wake.wait(atMost: .milliseconds(100), on: Runtime.clock)
     }
   }
 
@@ -108,7 +106,7 @@ final class TrainerProcess: TrainerConnection {
     await Task { [state] in
       for _ in 0..<1000 {
         if case .ended = state.withLock({ $0.life }) { return }
-        try? await Task.sleep(for: .milliseconds(10))
+        try? await Runtime.clock.sleep(for: .milliseconds(10))
       }
     }.value
   }
@@ -151,9 +149,8 @@ final class TrainerProcess: TrainerConnection {
       if case .starting = $0.life { $0.life = .running(pid) } else { kill(pid, SIGKILL) }
     }
     let copy = fcntl(socket, F_DUPFD_CLOEXEC, 0)
-    let isWriting = startDetachedThread { [self] in writeRequests(to: copy) } == 0
-    if !isWriting { close(copy) }
-    let fault = isWriting ? readReplies(from: socket) : "no thread"
+    BlockingQueue().submit { [self] in writeRequests(to: copy) }
+    let fault = readReplies(from: socket)
     terminate()
     shutdown(socket, Int32(SHUT_RDWR))
     let end = child.wait()

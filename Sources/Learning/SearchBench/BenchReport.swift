@@ -40,7 +40,7 @@ package enum BenchContext {
     var line = figures
     line["build"] = .string(Build.kind)
     line["version"] = .string(Build.version)
-    line["date"] = .string(Units.time(milliseconds: SystemClock().wallMilliseconds()))
+    line["date"] = .string(Units.time(milliseconds: Runtime.clock.wallMilliseconds()))
     line["machine"] = .string(machine())
     return line
   }

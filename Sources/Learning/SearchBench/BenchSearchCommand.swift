@@ -84,10 +84,11 @@ package struct BenchSearchCommand: ToolCommand {
     var encoderPath = try EncoderSource.chosenPath(option: encoder)
     if encoderPath == nil {
       try await EncoderSource.provideStandard(output)
-      encoderPath = Files.exists(EncoderSource.standardPath) ? EncoderSource.standardPath : ""
+      encoderPath =
+        Runtime.disk.exists(EncoderSource.standardPath) ? EncoderSource.standardPath : ""
     }
-    if let cache { try Files.createDirectories(cache, mode: 0o700) }
-    return try await compute { [encoderPath] in
+    if let cache { try Runtime.disk.createDirectories(cache, mode: 0o700) }
+    return try await runLongJob { [encoderPath] in
       let path = try DefaultModel.find(
         option: model, executableDirectory: ChildProcess.programFolder)
       let encoder = try encoderPath.flatMap { $0.isEmpty ? nil : try EncoderModel(path: $0) }

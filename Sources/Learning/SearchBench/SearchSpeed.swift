@@ -21,7 +21,7 @@ enum SearchSpeed {
       report.add(
         "encode_ms", milliseconds { _ = network.tokens(of: input) }, "embed a picture", "ms")
     }
-    let key = SecretBytes(randomCount: 32, entropy: SystemEntropy())
+    let key = SecretBytes(randomCount: 32, entropy: Runtime.entropy)
     let texts = (0..<sealed).map { _ in
       guard let id = ImageID(bytes(ImageID.byteCount)) else {
         preconditionFailure("16 bytes are not an image id")
@@ -30,7 +30,7 @@ enum SearchSpeed {
       let parts = [SealedDescriptor.Part.whole, .embedding].map {
         SealedDescriptor.seal(
           bytes($0.textBytes), $0, of: place, owner: "mo-1", under: key, keyVersion: 1,
-          entropy: SystemEntropy())
+          entropy: Runtime.entropy)
       }
       return (place: place, descriptor: parts[0], embedding: parts[1])
     }

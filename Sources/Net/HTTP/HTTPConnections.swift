@@ -8,7 +8,7 @@ final class HTTPConnections: Sendable {
   private struct Entry {
     var exchange: HTTPExchange?
     /// Nil while a handler runs.
-    var idleSince: UInt64? = SystemClock().monotonicNanoseconds()
+    var idleSince: UInt64? = Runtime.clock.monotonicNanoseconds()
   }
 
   private let maximum: Int

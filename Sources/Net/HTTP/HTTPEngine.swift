@@ -37,7 +37,7 @@ final class HTTPEngine: @unchecked Sendable {
 
   /// Closes all connections in the background. Call it once, after their exchanges have ended.
   func stop() {
-    _ = startDetachedThread { [self] in
+    BlockingQueue().submit { [self] in
       MHD_stop_daemon(daemon)
       Unmanaged.passUnretained(self).release()
     }

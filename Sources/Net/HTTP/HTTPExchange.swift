@@ -36,7 +36,7 @@ final class HTTPExchange: Sendable {
   func start(
     _ handler: @escaping @Sendable () async -> HTTPResponse, done: @escaping @Sendable () -> Void
   ) {
-    let task = Task.detached { [self] in
+    let task = Task { [self] in
       defer { done() }
       let response = await handler()
       state.withLockSignalling { $0.response = response }

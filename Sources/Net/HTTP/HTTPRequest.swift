@@ -35,13 +35,13 @@ package struct HTTPBody: Sendable {
   /// The whole body. It must arrive within a minute.
   package func collect(maximumBytes: Int) async throws -> [UInt8] {
     guard sizeBytes ?? 0 <= maximumBytes else { throw HTTPError.tooLarge(maximumBytes) }
-    let deadline = ContinuousClock.now + .seconds(60)
+    let deadline = Instant.now + .seconds(60)
     var bytes: [UInt8] = []
     while let piece = try await next() {
       guard bytes.count + piece.count <= maximumBytes else {
         throw HTTPError.tooLarge(maximumBytes)
       }
-      guard ContinuousClock.now < deadline else { throw HTTPError.brokenOff }
+      guard Instant.now < deadline else { throw HTTPError.brokenOff }
       bytes += piece
     }
     return bytes

@@ -70,11 +70,11 @@ package final class HTTPServer: ListenerOwner, Sendable {
   /// Stops listening, and waits for running handlers for at most this time. Then closes.
   package func drain(for patience: Duration) async {
     loop.execute { [self] in listener.close() }
-    let deadline = ContinuousClock.now + patience
+    let deadline = Instant.now + patience
     repeat {
       // The last answer needs a moment to reach its socket.
-      do { try await Task.sleep(for: .milliseconds(20)) } catch { break }
-    } while !connections.areIdle && ContinuousClock.now < deadline
+      do { try await Runtime.clock.sleep(for: .milliseconds(20)) } catch { break }
+    } while !connections.areIdle && Instant.now < deadline
     close()
   }
 

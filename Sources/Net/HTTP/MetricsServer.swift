@@ -39,7 +39,7 @@ private actor MetricsCache {
   private let collect: @Sendable () async -> MetricsPage
   private var latest: Task<String, Never>?
   /// Nil while `latest` runs.
-  private var expiry: ContinuousClock.Instant?
+  private var expiry: Instant?
 
   init(_ collect: @escaping @Sendable () async -> MetricsPage) { self.collect = collect }
 

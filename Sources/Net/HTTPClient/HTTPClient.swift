@@ -181,6 +181,7 @@ private final class Transfer {
       { bytes, _, count, context in
         Transfer.of(context).receive(UnsafeRawBufferPointer(start: bytes, count: count)) ? count : 0
       }, { context, _, _, _, _ in Transfer.of(context).isInterrupted() ? 1 : 0 })
+    assertMayBlock("an HTTP request")
     return (curl_easy_perform(curl), readError)
   }
 

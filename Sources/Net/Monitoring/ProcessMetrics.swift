@@ -6,7 +6,7 @@ public struct ProcessMetrics: Sendable {
   private let startMilliseconds: UInt64
 
   /// Call it when the process starts.
-  public init(clock: any Clock = SystemClock()) { startMilliseconds = clock.wallMilliseconds() }
+  public init(clock: any Clock = Runtime.clock) { startMilliseconds = clock.wallMilliseconds() }
 
   public func collect(into page: inout MetricsPage) {
     page.time(
@@ -17,12 +17,15 @@ public struct ProcessMetrics: Sendable {
         "process_cpu_seconds_total", "Processor time of all threads.",
         Self.seconds(usage.ru_utime) + Self.seconds(usage.ru_stime))
     }
-    if let pages = Self.residentPages() {
+    // The kernel answers for /proc from memory.
+    if let pages = withoutWaiting(Self.residentPages) {
       page.gauge(
         "process_resident_memory_bytes", "Memory in use.",
         pages * UInt64(max(0, sysconf(Int32(_SC_PAGESIZE)))))
     }
-    if let descriptors = try? SystemDisk().listDirectory("/proc/self/fd").count {
+    if let descriptors = try? withoutWaiting({
+      try SystemDisk().listDirectory("/proc/self/fd").count
+    }) {
       page.gauge("process_open_fds", "Open file descriptors.", UInt64(descriptors))
     }
     var limit = rlimit()

@@ -1,3 +1,4 @@
+import Base
 import CSystem
 import Glibc
 
@@ -45,6 +46,7 @@ public struct Address: Hashable, Sendable, CustomStringConvertible {
   }
 
   private func lookUp(passive: Bool, numericOnly: Bool) -> [sfm_address] {
+    if !numericOnly { assertMayBlock("the lookup of \(host)") }
     var found = [sfm_address](repeating: sfm_address(), count: 8)
     let count = sfm_resolve(
       host, port, passive ? 1 : 0, numericOnly ? 1 : 0, &found, Int32(found.count))

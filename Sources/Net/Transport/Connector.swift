@@ -24,6 +24,7 @@ package final class SocketConnector: Connector, @unchecked Sendable {
   private let address: Address
   private let tls: TLSContext?
   private let session = TLSSession()
+  private let lookups = BlockingQueue()
 
   /// - Parameter tls: nil connects without encryption.
   package init(address: Address, tls: TLSContext?) {
@@ -39,14 +40,12 @@ package final class SocketConnector: Connector, @unchecked Sendable {
       return
     }
     // A silent name server blocks the lookup for long, so neither the loop nor the pool may run it.
-    let failure = startDetachedThread { [address] in
+    lookups.submit { [address] in
       done(
         Result { () throws(TransportError) in
           try address.resolve(passive: false).map { .socket($0) }
         })
     }
-    guard failure != 0 else { return }
-    done(.failure(TransportError(.unreachable, "cannot look up \(address): no thread")))
   }
 
   package func transport(to endpoint: Endpoint, on loop: EventLoop) throws(TransportError)

@@ -59,7 +59,10 @@ import Glibc
       ]
       guard identity != state.identity else { return }
       state.identity = identity
-      let text = try? RegularFile.contents(of: path, maximumBytes: Self.maximumFileBytes)
+      // A test has just written the file, so it is in the page cache.
+      let text = try? withoutWaiting {
+        try SystemDisk().read(path, maximumBytes: Self.maximumFileBytes)
+      }
       state.delays = Self.delays(in: String(decoding: text ?? [], as: UTF8.self))
     }
 

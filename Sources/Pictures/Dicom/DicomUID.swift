@@ -24,7 +24,7 @@ public enum DicomUID {
     uid.hasPrefix(storage) ? Int(uid.dropFirst(storage.count).prefix { $0 != "." }) : nil
   }
 
-  public static func random() -> String { derived(from: SystemEntropy().bytes(16)) }
+  public static func random() -> String { derived(from: Runtime.entropy.bytes(16)) }
 
   /// Makes a UID under 2.25 from the first 16 bytes of a hash, as a UUID of version 8.
   public static func derived(from hash: [UInt8]) -> String {

@@ -3,7 +3,7 @@ import Dicom
 
 /// The frame of a multipart/related body (RFC 2387).
 public struct MultipartWriter: Sendable {
-  private let boundary = SystemEntropy().bytes(16).hex
+  private let boundary = Runtime.entropy.bytes(16).hex
 
   public init() {}
 

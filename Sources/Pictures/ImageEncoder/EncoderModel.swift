@@ -40,7 +40,7 @@ public struct EncoderModel: Sendable {
   /// Reads a file. Blocks.
   public init(path: String) throws(EncoderError) {
     do {
-      try self.init(file: RegularFile.contents(of: path, maximumBytes: Self.maximumBytes))
+      try self.init(file: Runtime.disk.read(path, maximumBytes: Self.maximumBytes))
     } catch {
       throw .unreadable("the encoder \(path) cannot be used: \(error)")
     }

@@ -33,9 +33,9 @@ public final class ReaderPool: Sendable {
     case files, encoder, background
   }
 
-  /// A process, and the thread that waits for it.
+  /// A process, and the queue that waits for it.
   private final class Reader: @unchecked Sendable {
-    let thread = SerialThread()
+    let queue = BlockingQueue()
     let duty: Duty
     /// Only the task that has taken the reader uses it.
     var process: ReaderProcess?
@@ -43,8 +43,7 @@ public final class ReaderPool: Sendable {
     init(_ duty: Duty) { self.duty = duty }
 
     deinit {
-      process?.stop()
-      thread.stop()
+      queue.submit { [process] in process?.stop() }
     }
   }
 
@@ -126,7 +125,7 @@ public final class ReaderPool: Sendable {
     }
     @Sendable func digest() -> [UInt8] { sha256(sha256(file) + job.request.encoded()) }
     if let known = verdicts.withLock({ $0[file.count] }),
-      let verdict = known[try await offload(digest)]
+      let verdict = known[try await compute(digest)]
     {
       return Reading(verdict)
     }
@@ -152,7 +151,7 @@ public final class ReaderPool: Sendable {
       }
       verdict = .crashed
     }
-    let key = try await offload(digest)
+    let key = try await compute(digest)
     verdicts.withLock {
       if $0.values.reduce(0, { $0 + $1.count }) >= Self.maximumVerdicts { $0 = [:] }
       $0[file.count, default: [:]][key] = verdict
@@ -211,11 +210,11 @@ public final class ReaderPool: Sendable {
     return reading
   }
 
-  /// Runs `body` on the reader's thread. After an error, the reader has ended.
+  /// Runs `body` on the reader's queue. After an error, the reader has ended.
   private func run<Value: Sendable>(
     on reader: Reader, _ body: @Sendable (ReaderProcess) async throws -> Value
   ) async throws -> Value {
-    try await withTaskExecutorPreference(reader.thread) {
+    try await reader.queue.host {
       let files = reader.process?.files ?? 0
       do {
         let process =

@@ -146,7 +146,7 @@ public struct HashModel: Sendable {
 
   private static func read(_ path: String) throws(HashModelError) -> [UInt8] {
     do throws(DiskError) {
-      return try RegularFile.contents(of: path, maximumBytes: maximumFileBytes)
+      return try Runtime.disk.read(path, maximumBytes: maximumFileBytes)
     } catch {
       throw .unreadable(path: path, reason: error.reason)
     }

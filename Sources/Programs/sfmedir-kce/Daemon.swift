@@ -8,7 +8,7 @@ import KeyControl
 struct KeyControlCommand: AsyncParsableCommand {
   static func main() async {
     ProcessProtection.begin()
-    await main(nil)
+    await BlockingQueue.forProgram().host { @Sendable in await main(nil) }
   }
 
   static let configuration = CommandConfiguration(

@@ -18,22 +18,20 @@ package actor ImageIndex {
   private let coding: Coding
   /// Nil if the index is in memory.
   package nonisolated let tables: SharedTables?
-  private let thread = SerialThread()
+  private let queue = BlockingQueue()
   private var opened: SQLCatalogue?
   private var progress = IndexProgress()
   /// Limits the memory, because a malicious master could send any number of images.
   private static let maximumUnreadable = 1_000_000
 
   package nonisolated var unownedExecutor: UnownedSerialExecutor {
-    thread.asUnownedSerialExecutor()
+    queue.asUnownedSerialExecutor()
   }
 
   package init(coding: Coding, in database: IndexDatabase? = nil) {
     self.coding = coding
     tables = database.map { SharedTables($0, coding: coding) }
   }
-
-  deinit { thread.stop() }
 
   private var catalogue: SQLCatalogue {
     get throws {

@@ -18,7 +18,7 @@ package struct LabelLedger: Codable, Sendable {
   /// The number of images with each key.
   private var images: [String: Int] = [:]
   /// It starts at random, so that the stamps of two indexes differ.
-  private var clock = UInt64.random(in: 0..<1 << 62)
+  private var clock = UInt64.random(in: 0..<1 << 62, using: &Runtime.random)
 
   /// Each key costs a fit. The diagnosis has a place beyond these.
   private static let maximumKeys = 16

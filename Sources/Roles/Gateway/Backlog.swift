@@ -1,3 +1,4 @@
+import Base
 import Messages
 
 /// The order in which spooled objects go to the owner.
@@ -13,7 +14,7 @@ struct Backlog {
   /// The number of waiting and running copies of each instance.
   private var copies: [String: Int] = [:]
   /// The series that may get more objects, with the time of the last one and the room in a pack.
-  private var arriving: [String: (last: ContinuousClock.Instant, files: Int, bytes: Int)] = [:]
+  private var arriving: [String: (last: Instant, files: Int, bytes: Int)] = [:]
 
   var count: Int { waiting.count + running.count }
   var oldestSeconds: UInt64 { (running + waiting.prefix(1)).map(\.ageSeconds).max() ?? 0 }
@@ -37,14 +38,14 @@ struct Backlog {
 
   /// Holds the objects of this series back until they fill a pack, or until
   /// ``endSeries(quietSince:)``.
-  mutating func expectMore(like entry: SpoolEntry, at now: ContinuousClock.Instant) {
+  mutating func expectMore(like entry: SpoolEntry, at now: Instant) {
     guard let series = entry.series else { return }
     let before = arriving[series] ?? (now, 0, 0)
     arriving[series] = (now, before.files + 1, before.bytes + Int(entry.sizeBytes))
   }
 
   /// Returns whether other series are still held back.
-  mutating func endSeries(quietSince time: ContinuousClock.Instant) -> Bool {
+  mutating func endSeries(quietSince time: Instant) -> Bool {
     arriving = arriving.filter { $0.value.last > time }
     return !arriving.isEmpty
   }

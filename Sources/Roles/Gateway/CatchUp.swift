@@ -1,3 +1,4 @@
+import Base
 import Dicom
 import DicomNetwork
 import Messages
@@ -32,7 +33,7 @@ struct CatchUp {
       while !request.compare, context.spool.usedBytes > context.spool.quotaBytes / 2,
         !forwarder.isIdle
       {
-        try await Task.sleep(for: .seconds(1))
+        try await Runtime.clock.sleep(for: .seconds(1))
       }
       try await context.call(archive, proposing: syntaxes) { peer in
         let keys = DataSet([

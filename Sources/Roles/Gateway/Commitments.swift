@@ -55,10 +55,10 @@ final class Commitments: Sendable {
   private func report(
     _ transaction: String, _ references: [Reference], to archive: Archive
   ) async throws {
-    let end = ContinuousClock.now + context.settings.commitmentWait
+    let end = Instant.now + context.settings.commitmentWait
     for reference in references {
       while forwarder.isPending(reference.instanceUID), .now < end {
-        try await Task.sleep(for: .milliseconds(100))
+        try await Runtime.clock.sleep(for: .milliseconds(100))
       }
     }
     let committed = try await context.backoff.run {

@@ -75,7 +75,7 @@ final class Forwarder: Sendable {
   private func watchSeries() async throws {
     var isNeeded = true
     while isNeeded {
-      try await Task.sleep(for: context.seriesPause / 4)
+      try await Runtime.clock.sleep(for: context.seriesPause / 4)
       isNeeded = backlog.withLock { backlog in
         let isNeeded = backlog.endSeries(quietSince: .now - context.seriesPause)
         isWatching.withLock { $0 = isNeeded }
@@ -118,7 +118,7 @@ final class Forwarder: Sendable {
       return backlog.takePending { ended[$0] != nil } + backlog.takeRefused(chosen)
     }
     defer { startMore() }
-    do { try await offload { [context, entries] in try context.spool.remove(entries) } } catch {
+    do { try await blocking { [context, entries] in try context.spool.remove(entries) } } catch {
       add(entries.map { ($0, $0.series) })
       throw error
     }
@@ -164,7 +164,7 @@ final class Forwarder: Sendable {
     var entry = original
     do {
       try await retrying(entry) { [context] in
-        let file = try await offload { try context.spool.open(original) }
+        let file = try await blocking { try context.spool.open(original) }
         let name = "\(original.instance).dcm"
         let reply = try await context.site.store(file, named: name, from: original.title)
         context.counters.withLock {
@@ -201,7 +201,7 @@ final class Forwarder: Sendable {
   private func forward(series batch: [SpoolEntry]) async throws {
     var stored: Set<Int> = []
     try? await retrying(batch[0]) { [context] in
-      let files = try await offload {
+      let files = try await blocking {
         try batch.map { (try context.spool.open($0), "\($0.instance).dcm") }
       }
       stored = try await context.site.store(series: files, from: batch[0].title)
@@ -215,7 +215,7 @@ final class Forwarder: Sendable {
 
   private func finish(_ entries: [SpoolEntry], puttingBack others: [SpoolEntry] = []) async throws {
     try await context.backoff.run {
-      if !entries.isEmpty { try await offload { try self.record(entries) } }
+      if !entries.isEmpty { try await blocking { try self.record(entries) } }
     } shouldRetry: {
       logFailure($0, entries[0])
       return true

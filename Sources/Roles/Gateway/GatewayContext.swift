@@ -35,7 +35,7 @@ final class GatewayContext: Sendable {
 
   /// Blocks on the disk.
   init(
-    _ settings: GatewaySettings, folder: String, disk: any Disk = SystemDisk(), site: any Site,
+    _ settings: GatewaySettings, folder: String, disk: any Disk = Runtime.disk, site: any Site,
     audit: any AuditTrail, loop: EventLoop, logger: Logger,
     backoff: Backoff = Backoff(first: .milliseconds(500), longest: .seconds(16)),
     seriesPause: Duration = .seconds(2)
@@ -56,10 +56,10 @@ final class GatewayContext: Sendable {
   /// Runs work that ``stop()`` cancels and waits for. Returns nil after the stop.
   @discardableResult
   func spawn(_ work: @escaping @Sendable () async -> Void) -> Task<Void, Never>? {
-    let id = UInt64.random(in: 0 ... .max)
+    let id = UInt64.random(in: 0 ... .max, using: &Runtime.random)
     return tasks.withLock { running in
       guard running != nil else { return nil }
-      let task = Task.detached(executorPreference: loop) { [tasks] in
+      let task = Task(executorPreference: loop) { [tasks] in
         await work()
         tasks.withLock { $0?[id] = nil }
       }
@@ -79,7 +79,7 @@ final class GatewayContext: Sendable {
   /// - Returns: whether it was logged.
   @discardableResult
   func warn(_ message: Logger.Message, _ metadata: Logger.Metadata) -> Bool {
-    let now = SystemClock().monotonicNanoseconds()
+    let now = Runtime.clock.monotonicNanoseconds()
     let isAllowed = warnings.withLock {
       $0["\(message)", default: TokenBucket(capacity: 10, perSecond: 0.1, at: now)].take(at: now)
     }

@@ -14,7 +14,7 @@ extension NodeDaemon {
     let summary = try settings.check()
     return NodeDaemon(.gateway, common, summary: summary) { node, router in
       let (owner, user) = (daemons.ownerChannel(node.dialer()), daemons.userChannel(node.dialer()))
-      let gateway = try await offload {
+      let gateway = try await blocking {
         try GatewayService(settings, node: node, owner: owner, user: user)
       }
       gateway.register(on: &router)

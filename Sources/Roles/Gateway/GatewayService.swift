@@ -62,7 +62,7 @@ package final class GatewayService: NodeService {
   package func reload() async {
     guard let files = context.settings.tls, let tls = context.tls else { return }
     do {
-      let credentials = try await offload { try files.read() }
+      let credentials = try await blocking { try files.read() }
       try tls.server.reload(credentials)
       try tls.client.reload(credentials)
     } catch {
@@ -148,10 +148,10 @@ package final class GatewayService: NodeService {
     call.context.audit(images: [header.imageID])
     let wrongSize = RPCError(.invalidArgument, "the file is not as long as announced")
     try await withArchive(header.pacs, call.context) { archive in
-      let draft = try await offload { [context] in try Spool.Draft(in: context.spool) }
+      let draft = try await blocking { [context] in try Spool.Draft(in: context.spool) }
       defer { withExtendedLifetime(draft) {} }
       while let piece = try await call.receivePiece() {
-        try await offload { try draft.append(piece) }
+        try await blocking { try draft.append(piece) }
         guard draft.content.sizeBytes <= header.fileBytes else { throw wrongSize }
       }
       guard draft.content.sizeBytes == header.fileBytes else { throw wrongSize }

@@ -125,7 +125,10 @@ struct TLSFiles: Sendable {
   /// Blocks on the disk.
   func read() throws -> Credentials {
     func text(_ path: String) throws -> String {
-      let bytes = try PrivateFile.read(path, maximumBytes: 1 << 20, secret: path == key)
+      let bytes =
+        try path == key
+        ? Runtime.disk.readSecret(path, maximumBytes: 1 << 20)
+        : Runtime.disk.read(path, maximumBytes: 1 << 20)
       return String(decoding: bytes, as: UTF8.self)
     }
     return try Credentials(

@@ -50,7 +50,7 @@ final class Refill: Sendable {
   }
 
   func send(_ file: SpoolFile, to archive: Archive) async throws -> SendInstanceReply {
-    let object = try await offload { try file.head() }
+    let object = try await blocking { try file.head() }
     let uids = [DicomTag.studyUID, .seriesUID, .instanceUID, .classUID].map {
       object.dataSet.string($0) ?? ""
     }
@@ -72,7 +72,7 @@ final class Refill: Sendable {
       throw RPCError(
         .dataLoss, "the PACS took the object, but does not return it", reason: .pacsFailed)
     }
-    if try await offload({ try file.hasSameBytes(as: copy.content) }) {
+    if try await blocking({ try file.hasSameBytes(as: copy.content) }) {
       return SendInstanceReply(sameBytes: true)
     }
     try await withMemory(for: [file, copy.content]) { objects in
@@ -116,7 +116,7 @@ final class Refill: Sendable {
     }
     try await comparing.run(for: nil) {
       try await body(
-        offload {
+        blocking {
           try files.map { try DicomObject($0.file.read(at: 0, count: Int($0.sizeBytes))) }
         })
     }

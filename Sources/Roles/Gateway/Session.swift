@@ -117,10 +117,10 @@ struct Session: Sendable {
       unwritten += piece
       guard unwritten.count >= SpoolFile.pieceBytes else { return }
       let bytes = exchange(&unwritten, with: [])
-      written = try await offload { Result { try write(bytes, to: draft) } }
+      written = await blocking { Result { try write(bytes, to: draft) } }
     }
     do {
-      let status = try await offload { [unwritten, written] in
+      let status = try await blocking { [unwritten, written] in
         try commit(write(unwritten, to: written.get()), command, uid)
       }
       context.spoolProblem.withLock { $0 = nil }

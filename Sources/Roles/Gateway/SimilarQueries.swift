@@ -31,7 +31,7 @@ final class SimilarQueries: Sendable {
 
   private struct State {
     /// Studies that are not complete.
-    var open: [Key: (pictures: [Picture], lastArrival: ContinuousClock.Instant)] = [:]
+    var open: [Key: (pictures: [Picture], lastArrival: Instant)] = [:]
     /// The calling title of each object that is on its way.
     var arriving: [String] = []
     /// The studies that each open association has sent.
@@ -111,7 +111,7 @@ final class SimilarQueries: Sendable {
       context.warn("query given up", ["title": "\(key.title)", "reason": "\(error)"])
     }
     try await context.backoff.run {
-      try await offload { [context] in try context.spool.remove(pictures.map(\.entry)) }
+      try await blocking { [context] in try context.spool.remove(pictures.map(\.entry)) }
     } shouldRetry: {
       context.warn("query not removed from the spool; retrying", ["reason": "\($0)"])
       return true
@@ -121,7 +121,7 @@ final class SimilarQueries: Sendable {
 
   private func complete(_ key: Key) async throws -> [Picture] {
     while true {
-      try await Task.sleep(for: .milliseconds(50))
+      try await Runtime.clock.sleep(for: .milliseconds(50))
       let pictures: [Picture]? = state.withLock {
         guard let last = $0.open[key]?.lastArrival, last + context.settings.quietTime <= .now,
           $0.isStarted, !$0.arriving.contains(key.title)
@@ -162,7 +162,7 @@ final class SimilarQueries: Sendable {
       do {
         file = try await retrying(candidate, peer: "the user's daemon") {
           try await context.site.similar(
-            to: offload { [context] in try context.spool.open(candidate) },
+            to: blocking { [context] in try context.spool.open(candidate) },
             purpose: "\(purpose), asked by \(query.title)")
         }
       } catch  where RPCError(answering: error).refusesObject && candidate != candidates.last {

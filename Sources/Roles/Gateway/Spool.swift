@@ -8,6 +8,8 @@ import Glibc
 final class Spool: Sendable {
   let quotaBytes: UInt64
   private let folder: String
+  /// Deletes the drafts that were given up.
+  let removals = BlockingQueue()
   private let disk: any Disk
   private let lock: any DiskLock
   private let reserveBytes: UInt64
@@ -90,7 +92,7 @@ final class Spool: Sendable {
 
   private func nextNumber() -> UInt64 {
     lastNumber.withLock {
-      $0 = max($0 + 1, SystemClock().wallMilliseconds())
+      $0 = max($0 + 1, Runtime.clock.wallMilliseconds())
       return $0
     }
   }
@@ -133,8 +135,11 @@ final class Spool: Sendable {
 
     deinit {
       guard let name else { return }
-      try? spool.delete(name)
-      spool.release(chargedBytes)
+      // The last reference may end on an event loop.
+      spool.removals.submit { [spool, chargedBytes] in
+        try? spool.delete(name)
+        spool.release(chargedBytes)
+      }
     }
 
     func append(_ bytes: [UInt8]) throws {
@@ -183,7 +188,7 @@ struct SpoolEntry: Sendable, Equatable {
   /// Not nil: it may share a pack with others of this Series Instance UID. It is not in the name.
   var series: String?
 
-  var ageSeconds: UInt64 { (max(SystemClock().wallMilliseconds(), number) - number) / 1000 }
+  var ageSeconds: UInt64 { (max(Runtime.clock.wallMilliseconds(), number) - number) / 1000 }
 
   /// A hash stands for the UID, because file names appear in the log.
   static func key(_ instanceUID: String) -> String {

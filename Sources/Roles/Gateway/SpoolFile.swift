@@ -18,7 +18,7 @@ struct SpoolFile: Sendable {
     from start: Int = 0, _ take: ([UInt8], _ isLast: Bool) async throws -> Void
   ) async throws {
     for offset in stride(from: start, to: Int(sizeBytes), by: Self.pieceBytes) {
-      let piece = try await offload { try file.read(at: UInt64(offset), count: Self.pieceBytes) }
+      let piece = try await blocking { try file.read(at: UInt64(offset), count: Self.pieceBytes) }
       try await take(piece, offset + Self.pieceBytes >= sizeBytes)
     }
   }

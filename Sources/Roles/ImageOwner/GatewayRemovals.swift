@@ -3,12 +3,12 @@ import RPC
 
 /// The images that gateways have removed or replaced in one day.
 struct GatewayRemovals {
-  private var start: ContinuousClock.Instant?
+  private var start: Instant?
   /// A retry names the same image, and counts once.
   private var images: Set<[UInt8]> = []
   var hasRaisedAlarm = false
 
-  mutating func admit(_ id: [UInt8], limit: Int, at now: ContinuousClock.Instant) -> Bool {
+  mutating func admit(_ id: [UInt8], limit: Int, at now: Instant) -> Bool {
     if let start, now - start >= .seconds(86_400) { self = GatewayRemovals() }
     start = start ?? now
     if images.count < limit { images.insert(id) }

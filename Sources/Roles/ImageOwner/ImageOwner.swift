@@ -54,7 +54,7 @@ public final class ImageOwner: Sendable {
     anyMaster: ServiceClient? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
     pseudonymises: Bool = true, audit: (any AuditTrail)? = nil,
-    entropy: any Entropy = SystemEntropy(), logger: Logger
+    entropy: any Entropy = Runtime.entropy, logger: Logger
   ) {
     self.identity = identity
     self.models = models
@@ -163,7 +163,7 @@ public final class ImageOwner: Sendable {
       let asked = Array(names[start...].prefix(Self.idsPerQuestion))
       var question = HasImagesRequest()
       question[keyPath: field] = asked
-      let stored = try await Retry.briefly.run(within: context) { [question] in
+      let stored = try await context.retrying(attempts: 4) { [question] in
         try await master.unary(
           MasterCloudMethods.hasImages, question, CallOptions(within: context))
       }.stored
@@ -207,7 +207,7 @@ public final class ImageOwner: Sendable {
   func ask<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, _ context: CallContext
   ) async throws -> Reply {
-    try await Retry.untilDeadline.run(within: context) {
+    try await context.retrying {
       try await master.unary(method, request, CallOptions(within: context))
     }
   }

@@ -29,7 +29,7 @@ struct SeriesUpload: Sendable {
     let memory = try await owner.imagesInWork.enter(
       sizeBytes: 2 * totalBytes + min(totalBytes, 16 << 20), for: context.caller)
     defer { memory.leave() }
-    let arrivals = try await withTaskExecutorPreference(globalConcurrentExecutor) {
+    let arrivals = try await computeStream {
       try await receive(header, from: call.bulkReader(count: totalBytes))
     }
     var instances: Set<[UInt8]> = []

@@ -50,7 +50,7 @@ extension ImageOwner {
       let (bytes, pass) = try await call.receiveBulk(
         count: header.fileBytes, maximum: count, entering: imagesInWork,
         workBytes: ImageOwnerLimits.memoryBytes(ofFile: count))
-      return try await offload {
+      return try await compute {
         (try PlainImage(bytes: bytes, path: header.fileName, labels: header.labels), pass)
       }
     }
@@ -58,11 +58,11 @@ extension ImageOwner {
     _ = try PlainImage(bytes: [], path: header.fileName, labels: header.labels)
     let pass = try await imagesInWork.enter(
       sizeBytes: LargeFile.memoryBytes, for: call.context.caller)
-    let spooled = try await withTaskExecutorPreference(globalConcurrentExecutor) {
+    let spooled = try await computeStream {
       try await SpooledFile(
         from: call.bulkReader(count: count), in: limits.spoolFolder, entropy: entropy)
     }
-    return try await offload {
+    return try await compute {
       (try PlainImage(spooled, path: header.fileName, labels: header.labels), pass)
     }
   }
@@ -110,13 +110,11 @@ extension ImageOwner {
       pseudonymises: pseudonymises, entropy: entropy)
     let reading = try await readers.read(file.file, sealer.job, for: caller)
     guard file.isDeflated else {
-      return try await offload { try sealer.seal(file, reading, into: collection) }
+      return try await compute { try sealer.seal(file, reading, into: collection) }
     }
     return try await inflating.run(for: caller) {
       // The shared threads must stay free for other uploads.
-      let thread = SerialThread()
-      defer { thread.stop() }
-      return try await withTaskExecutorPreference(thread) {
+      try await blocking {
         try sealer.seal(file, reading, into: collection)
       }
     }
@@ -229,7 +227,7 @@ extension ImageOwner {
   func put(
     _ image: SealedImage, replacing replaced: [UInt8], _ context: CallContext
   ) async throws -> PutImageReply {
-    try await Retry.untilDeadline.run(within: context) { [master] in
+    try await context.retrying { [master] in
       let call = try await master.open(
         MasterCloudMethods.putImage, CallOptions(within: context))
       do {

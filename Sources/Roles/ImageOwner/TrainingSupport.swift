@@ -59,7 +59,7 @@ extension ImageOwner {
         + " pictures with the label \(question.label)")
     if let pooled {
       let isCounted = question.pooled?.containsThisSite == true
-      let figures = try await offload {
+      let figures = try await compute {
         HeadValidation(examples.pictures, of: pooled, containsThem: isCounted)
       }
       report.queries = UInt32(clamping: figures.queries)
@@ -68,7 +68,7 @@ extension ImageOwner {
     }
     try await call.send(TrainingAnswer(head: report))
     guard question.wantsMoments else { return }
-    let moments = try await offload { HeadSums(examples.pictures, classes: classes).moments }
+    let moments = try await compute { HeadSums(examples.pictures, classes: classes).moments }
     try await call.send(bulk: ParameterBytes.encode(moments))
   }
 

@@ -5,7 +5,7 @@ final class UploadActivity: Sendable {
   private let state = Locked<(running: Int, lastEnd: UInt64?)>((0, nil))
   private let clock: any Clock
 
-  init(clock: any Clock = SystemClock()) { self.clock = clock }
+  init(clock: any Clock = Runtime.clock) { self.clock = clock }
 
   func begin() { state.withLock { $0.running += 1 } }
 
@@ -27,7 +27,7 @@ final class UploadActivity: Sendable {
   func waitUntilQuiet(for duration: Duration, atMost limit: Duration = .seconds(60)) async throws {
     let end = clock.monotonicNanoseconds() + limit.wholeNanoseconds
     while !isQuiet(for: duration), clock.monotonicNanoseconds() < end {
-      try await Task.sleep(for: .milliseconds(100))
+      try await Runtime.clock.sleep(for: .milliseconds(100))
     }
   }
 }

@@ -19,7 +19,7 @@ final class ChangeFile: @unchecked Sendable {
   private static let maximumBytes: UInt64 = 32 << 30
 
   /// Opens or creates the file.
-  init(path: String, disk: any Disk = SystemDisk()) throws {
+  init(path: String, disk: any Disk = Runtime.disk) throws {
     do {
       file = try disk.open(path, mode: .readWrite)
     } catch {

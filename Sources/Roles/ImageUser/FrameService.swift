@@ -31,7 +31,7 @@ struct FrameService {
       sizeBytes: 4 * image.samples.count, for: context.caller)
     defer { memory.leave() }
     place.leave()
-    let bytes = try await offload {
+    let bytes = try await compute {
       guard request.withValues else { return Self.file(of: image, reading.display, request) }
       return image.bitsPerSample == 8
         ? image.eightBitSamples : image.samples.withUnsafeBytes { [UInt8]($0) }
@@ -127,7 +127,7 @@ struct RecentFiles {
   private static let life = Duration.seconds(120)
 
   /// The oldest first.
-  private var entries: [(id: ImageID, file: PlainFile, end: ContinuousClock.Instant)] = []
+  private var entries: [(id: ImageID, file: PlainFile, end: Instant)] = []
 
   func file(_ id: ImageID) -> PlainFile? { entries.first { $0.id == id }?.file }
 

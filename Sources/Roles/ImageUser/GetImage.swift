@@ -50,7 +50,7 @@ extension ImageUser {
               .uncompressed(opened)
             (opened.file, opened.memory) = (.whole(file), memory)
             (tags.fileBytes, tags.fileDigest) = (
-              UInt64(file.count), try await offload { sha256(file) }
+              UInt64(file.count), try await compute { sha256(file) }
             )
           }
         } catch  where rest.startIndex > 0 { return }

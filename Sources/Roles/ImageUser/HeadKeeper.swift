@@ -16,7 +16,7 @@ actor HeadKeeper {
   private var fits: [String: Fit] = [:]
   private var isFitting = false
   /// Fits take at most a fifth of a processor, also while labels keep arriving.
-  private var nextFit = ContinuousClock.now
+  private var nextFit = Instant.now
   private static let patience = Duration.seconds(2)
 
   /// Starts the fits that are due. A head never outlives the removal of one of its pictures.
@@ -29,7 +29,7 @@ actor HeadKeeper {
   {
     let pooled = models.pooledHeads
     guard let encoder = models.encoder else { return ([], []) }
-    let deadline = ContinuousClock.now + Self.patience
+    let deadline = Instant.now + Self.patience
     while true {
       let stamps = await index.labelStamps.filter { key, _ in !pooled.contains { $0.key == key } }
       fits = fits.filter { $1.stamp.withdrawals == stamps[$0]?.withdrawals }
@@ -40,7 +40,9 @@ actor HeadKeeper {
       }
       let isWorthWaiting =
         due.contains { waits || fits[$0] == nil } && (isFitting || nextFit < deadline)
-      if isWorthWaiting, .now < deadline, (try? await Task.sleep(for: .milliseconds(20))) != nil {
+      if isWorthWaiting, .now < deadline,
+        (try? await Runtime.clock.sleep(for: .milliseconds(20))) != nil
+      {
         continue
       }
       let own = stamps.keys.sorted().map { key in (key, fits[key]?.result) }
@@ -59,27 +61,18 @@ actor HeadKeeper {
   }
 
   private func fit(_ keys: [String], of index: ImageIndex, spread: Double) async {
-    let start = ContinuousClock.now
-    // A fit takes seconds, so it must not hold a thread that calls share.
-    let thread = SerialThread()
-    defer { thread.stop() }
+    let start = Instant.now
     for key in keys {
       guard let (stamp, pictures) = try? await index.labelledPictures(of: key) else { continue }
-      let result = await withTaskExecutorPreference(thread) {
-        await Self.head(key, pictures, spread)
+      // A fit takes seconds, so it must not hold a thread that calls share.
+      let result = await blocking {
+        Result { () throws(Head.TooFewLabels) in try Head(key: key, pictures, spread: spread) }
       }
       fits[key] = Fit(stamp: stamp, result: result)
     }
     (isFitting, nextFit) = (false, .now + start.duration(to: .now) * 4)
   }
 
-  @concurrent private static func head(
-    _ key: String, _ pictures: [LabelledPicture], _ spread: Double
-  ) async
-    -> Result<Head, Head.TooFewLabels>
-  {
-    Result { () throws(Head.TooFewLabels) in try Head(key: key, pictures, spread: spread) }
-  }
 }
 
 extension HeadStatus {

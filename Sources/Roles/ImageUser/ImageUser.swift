@@ -119,7 +119,7 @@ public final class ImageUser: Sendable {
     guard snapshot.isComplete else {
       throw RPCError(.catalogueBehind, "the catalogue is being filled")
     }
-    let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(600).wholeNanoseconds
+    let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(600).wholeNanoseconds
     let context = CallContext(method: "purge", caller: nil, deadlineNanoseconds: deadline)
     try await shelf.purge(
       keeping: CatalogueView(index: snapshot.index, user: self, context: context),
@@ -185,7 +185,7 @@ public final class ImageUser: Sendable {
     }
     router.unary(ImageUserMethods.completeID) { [self] in try await listing.complete($0, $1) }
     router.unary(ImageUserMethods.masterStatus) { [self] _, context in
-      try await Retry.briefly.run(within: context) {
+      try await context.retrying(attempts: 4) {
         try await master.unary(
           MasterCloudMethods.clusterStatus, Empty(), CallOptions(within: context))
       }

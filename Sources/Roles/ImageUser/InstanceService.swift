@@ -101,7 +101,7 @@ struct InstanceService {
     for number in request.frameNumbers {
       let missing = RPCError(.noSuchFrame, "the file has no frame \(number)")
       guard let (file, index) = try await opened.file.excerpt(ofFrame: Int(number) - 1),
-        let frames = try await offload(
+        let frames = try await compute(
           sizeBytes: file.count, { (try? DicomObject(file)).flatMap(Frames.init) }),
         let stored = frames.stored(index)
       else { throw missing }
@@ -120,16 +120,16 @@ struct InstanceService {
   /// The file in Explicit VR Little Endian, and the pass for its memory.
   func uncompressed(_ opened: ImageUser.Opened) async throws -> ([UInt8], AdmissionPass?) {
     guard case .whole(let file) = opened.file else { throw Self.refusal("the file is too large") }
-    let object = try await offload { try? DicomObject(file) }
+    let object = try await compute { try? DicomObject(file) }
     guard let object, TransferSyntax.isReadable(object.transferSyntax) else {
       throw Self.refusal("the file is damaged, or its transfer syntax is unknown")
     }
     guard let frames = Frames(object), frames.isCompressed else {
       guard object.damage == nil else { throw Self.refusal("the file is damaged") }
-      return (try await offload { object.dataSet.explicit.file() }, nil)
+      return (try await compute { object.dataSet.explicit.file() }, nil)
     }
     let (samples, memory) = try await samples(of: file, frames, Array(0..<UInt32(frames.count)))
-    return (try await offload { frames.file(withSamples: samples) }, memory)
+    return (try await compute { frames.file(withSamples: samples) }, memory)
   }
 
   private func samples(of file: [UInt8], _ frames: Frames, _ indices: [UInt32]) async throws

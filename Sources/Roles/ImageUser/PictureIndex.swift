@@ -82,7 +82,7 @@ actor PictureIndex {
     latest = Filling(index: ImageIndex(for: models, in: database))
     do {
       // The file of an earlier configuration would outlive erasures.
-      if database != nil, let path { try Files.removeTree(path) }
+      if database != nil, let path { try Runtime.disk.removeTree(path) }
       file = database != nil ? nil : try path.map { try ChangeFile(path: $0) }
     } catch {
       file = nil
@@ -100,7 +100,7 @@ actor PictureIndex {
     waiting.append(continuation)
     if !isCatchingUp { startCatchingUp() }
     let timer = Task {
-      try? await Task.sleep(for: timeout)
+      try? await Runtime.clock.sleep(for: timeout)
       continuation.finish()
     }
     var isServed = false
@@ -256,9 +256,9 @@ actor PictureIndex {
       // The leader may have changed since the last update.
       let context = CallContext(
         method: MasterCloudMethods.streamChanges.name, caller: nil,
-        deadlineNanoseconds: SystemClock().monotonicNanoseconds()
+        deadlineNanoseconds: Runtime.clock.monotonicNanoseconds()
           + Self.probeTimeout.wholeNanoseconds)
-      try await Retry(maximumAttempts: 2).run(within: context) {
+      try await context.retrying(attempts: 2) {
         try await self.follow(leader, within: wasAway ? Self.probeTimeout : Self.roundTimeout)
       }
       // Uploads during the update can cause a difference, so check twice.
@@ -267,7 +267,7 @@ actor PictureIndex {
       if !problem.isEmpty { logger.notice("the index follows the masters again") }
       problem = ""
       guard isComplete else { return }
-      completedAtMilliseconds = SystemClock().wallMilliseconds()
+      completedAtMilliseconds = Runtime.clock.wallMilliseconds()
       startAgainIfIncomplete()
     } catch {
       // The leader answers, but the listing takes longer than the time limit.
@@ -296,7 +296,7 @@ actor PictureIndex {
   /// Fetches a complete listing if the number of images is wrong, because a master has omitted
   /// changes. This is limited to one listing per interval.
   private func startAgainIfIncomplete() {
-    let now = SystemClock().monotonicNanoseconds()
+    let now = Runtime.clock.monotonicNanoseconds()
     guard isIncomplete, now >= nextListingNanoseconds else { return }
     nextListingNanoseconds = now + UInt64(Self.listingInterval.components.seconds) * 1_000_000_000
     if database == nil { position = ChangePosition() } else { mustListAgain = true }
@@ -319,7 +319,7 @@ actor PictureIndex {
   private func keep(_ changes: ImageChanges, replacing: Bool) async {
     if replacing { mustListAgain = false }
     do {
-      if let file { try await offload { try file.append(changes) } }
+      if let file { try await blocking { try file.append(changes) } }
       if replacing { replacements += 1 }
     } catch {
       logger.warning("the index cannot be written to disk", metadata: ["reason": "\(error)"])
@@ -329,10 +329,10 @@ actor PictureIndex {
   private func replay() async {
     defer { hasReplayed = true }
     guard let file else { return }
-    let begin = SystemClock().monotonicNanoseconds()
+    let begin = Runtime.clock.monotonicNanoseconds()
     var changes = 0
     do {
-      while let message = try await offload({ try file.next() }) {
+      while let message = try await blocking({ try file.next() }) {
         try await apply(message)
         changes += message.changes.count
       }
@@ -347,7 +347,7 @@ actor PictureIndex {
       "the index was read from disk",
       metadata: [
         "images": "\(latest.images)",
-        "after_milliseconds": "\((SystemClock().monotonicNanoseconds() - begin) / 1_000_000)",
+        "after_milliseconds": "\((Runtime.clock.monotonicNanoseconds() - begin) / 1_000_000)",
       ])
   }
 

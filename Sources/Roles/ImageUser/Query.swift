@@ -85,11 +85,11 @@ extension Query {
   ) async throws {
     analysed = try await user.analyse(
       .whole(file), header, previewSide: previewSide, for: caller)
-    let summary = try await offload {
+    let summary = try await compute {
       ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file).summary : nil
     }
     tags = ImageTags(dicom: summary.map(DicomTags.init))
-    if summary != nil { digest = try await offload(sizeBytes: file.count) { sha256(file) } }
+    if summary != nil { digest = try await compute(sizeBytes: file.count) { sha256(file) } }
   }
 
   private static func centralSlice(ofSeries uid: String, at user: ImageUser) async throws -> ImageID

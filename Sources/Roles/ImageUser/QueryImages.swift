@@ -110,7 +110,7 @@ extension ImageUser {
     guard let description = picture.description else { throw Unreadable.crashed }
     let masker = CodeMasker(codeSpace: models.model.codeSpace, keys: keys.ring)
     let codes = try masker.all(description.code)
-    return try await offload { [encoded] in
+    return try await compute { [encoded] in
       AnalysedQuery(
         codes: codes,
         // Only a comparison of descriptors needs the changed views.

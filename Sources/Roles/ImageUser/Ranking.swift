@@ -156,10 +156,10 @@ extension ImageUser {
     let count = Int(header.count) + Self.spares
     let search = try await pictures.search(
       for: analysed.views, encoded?.embedding, count: count, of: unit)
-    let result = try await offload { search.nearest(count, oneFor: unit, encoded: encoded) }
+    let result = try await compute { search.nearest(count, oneFor: unit, encoded: encoded) }
     var matches = result.matches
     if let region = analysed.region, let encoder, result.usesEmbeddings {
-      let candidates = try await offload {
+      let candidates = try await compute {
         search.nearest(RegionQuery.candidates, oneFor: .picture, encoded: encoded, isGuarded: false)
       }
       let sorted = try await RegionRanking(user: self, region: region, encoder: encoder.id)
@@ -202,7 +202,7 @@ extension ImageUser {
     else { return nil }
     let search = try await index.pictures(meeting: own).search(
       for: query.analysed.views, encoded?.embedding, count: 1, of: .picture)
-    let match = try await offload {
+    let match = try await compute {
       search.nearest(1, oneFor: .picture, encoded: encoded, isGuarded: false).matches.first
     }
     guard let match, try await index.isPack(match.image) else { return nil }
@@ -220,7 +220,7 @@ extension ImageUser {
     }
     let (heads, statuses) = await heads(of: snapshot)
     if header.head.isEmpty, let embedding = query.embedding {
-      return try await offload {
+      return try await compute {
         Head.choose(among: heads, for: embedding, preferring: Label.diagnosis)
       }
     }

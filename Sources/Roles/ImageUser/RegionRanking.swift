@@ -35,7 +35,7 @@ struct RegionRanking: Sendable {
       }
       return sealed
     }
-    return try await offload {
+    return try await compute {
       let opener = DescriptorOpener(user.keys.ring)
       var (compared, others): ([(Match, PatchCells)], [Match]) = ([], [])
       for match in pictures {

@@ -47,7 +47,7 @@ extension NodeDaemon {
       try await models.checkCodeSpace(with: keys)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)
       await readers.prepare(1, with: models.model, encoder: models.encoder)
-      let shelf = try await offload {
+      let shelf = try await blocking {
         try Shelf(stateDirectory: settings.stateDirectory, keys: keys, logger: node.logger)
       }
       let user = ImageUser(

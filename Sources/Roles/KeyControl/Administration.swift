@@ -26,11 +26,11 @@ public struct SealSplit: Sendable {
   }
 
   fileprivate func write(_ key: SealKey) throws {
-    do throws(DiskError) { try PrivateFile.makeDirectory(folder) } catch {
+    do throws(DiskError) { try Runtime.disk.createDirectories(folder) } catch {
       throw KeyStoreError.file(error)
     }
     let paths = (1...shares).map { "\(folder)/share-\($0)" }
-    if let taken = paths.first(where: PrivateFile.exists) {
+    if let taken = paths.first(where: Runtime.disk.exists) {
       throw KeyStoreError.file(.exists(path: taken))
     }
     for (share, path) in zip(key.shares(shares), paths) {
@@ -88,7 +88,7 @@ extension KeyControlConfiguration {
   /// Keeps a second process from writing the store: two writers would lose each other's changes.
   func lockState() throws(KeyStoreError) -> any DiskLock {
     let lock: (any DiskLock)?
-    do throws(DiskError) { lock = try SystemDisk().lock("\(common.stateDirectory)/lock") } catch {
+    do throws(DiskError) { lock = try Runtime.disk.lock("\(common.stateDirectory)/lock") } catch {
       throw .file(error)
     }
     guard let lock else { throw .inUse(path: common.stateDirectory) }
@@ -111,7 +111,7 @@ extension KeyControlConfiguration {
   }
 
   public func keys(shares: [String]) throws -> [KeySummary] {
-    try openStore(shares: shares).contents.summary(at: SystemClock().wallMilliseconds())
+    try openStore(shares: shares).contents.summary(at: Runtime.clock.wallMilliseconds())
   }
 
   /// Opens a copy of the key store in another folder, such as that of a restored backup.
@@ -143,7 +143,7 @@ extension KeyControlConfiguration {
     let store = try openStore(shares: shares)
     let copy = try old.configuration.copy(in: folder, shares: old.shares)
     return try asDaemon {
-      try store.changeAlone { $0.takeKeys(of: copy, at: SystemClock().wallMilliseconds()) }.names
+      try store.changeAlone { $0.takeKeys(of: copy, at: Runtime.clock.wallMilliseconds()) }.names
     }
   }
 
@@ -152,13 +152,15 @@ extension KeyControlConfiguration {
   /// Overwrites nothing: an existing key store is an error, and an existing seal key is used if
   /// the daemon is to start without officers.
   public func initialize(split: SealSplit? = nil) throws {
-    do throws(DiskError) { try PrivateFile.makeDirectory(common.stateDirectory) } catch {
+    do throws(DiskError) { try Runtime.disk.createDirectories(common.stateDirectory) } catch {
       throw KeyStoreError.file(error)
     }
-    guard !PrivateFile.exists(storePath) else { throw KeyStoreError.file(.exists(path: storePath)) }
+    guard !Runtime.disk.exists(storePath) else {
+      throw KeyStoreError.file(.exists(path: storePath))
+    }
     var key = SealKey()
     if split?.isUnattended ?? true {
-      if let path = sealKeyFiles?.present, !PrivateFile.exists(path) { try key.write(to: path) }
+      if let path = sealKeyFiles?.present, !Runtime.disk.exists(path) { try key.write(to: path) }
       key = try SealKey(sealKey)
     }
     key.neededShares = split?.needed ?? 0
@@ -183,19 +185,19 @@ extension KeyControlConfiguration {
     key.neededShares = split?.needed ?? 0
     if let files = sealKeyFiles {
       if (try? SealKey(.file(files.next)))?.identifier == identifier { try useNextSealKey(files) }
-      if PrivateFile.exists(files.next) { try PrivateFile.remove(files.next) }
+      if Runtime.disk.exists(files.next) { try Runtime.disk.removeDurably(files.next) }
     }
     try split?.write(key)
     if isUnattended, let next = sealKeyFiles?.next { try key.write(to: next) }
-    try asDaemon { try store.reseal(with: key, at: SystemClock().wallMilliseconds()) }
+    try asDaemon { try store.reseal(with: key, at: Runtime.clock.wallMilliseconds()) }
     guard let files = sealKeyFiles else { return }
     if isUnattended { return try useNextSealKey(files) }
-    if PrivateFile.exists(files.present) { try PrivateFile.remove(files.present) }
+    if Runtime.disk.exists(files.present) { try Runtime.disk.removeDurably(files.present) }
   }
 
   private func useNextSealKey(_ files: (present: String, next: String)) throws {
-    try SystemDisk().rename(files.next, to: files.present)
-    try PrivateFile.synchronizeDirectory(of: files.present)
+    try Runtime.disk.rename(files.next, to: files.present)
+    try Runtime.disk.synchronizeDirectory(files.present.parentFolder)
   }
 
   /// Gives a share to the waiting daemon.
@@ -217,7 +219,7 @@ extension KeyControlConfiguration {
   ) throws -> Identity {
     let contents = try openStore(shares: shares).contents
     if !replaces { try contents.checkIsFree(request.name) }
-    guard !PrivateFile.exists(path) else { throw KeyStoreError.file(.exists(path: path)) }
+    guard !Runtime.disk.exists(path) else { throw KeyStoreError.file(.exists(path: path)) }
     // The oldest one, because it also accepts a server of its successor.
     let authority = try contents.authority(at: 0)
     let created = try asDaemon { try tokens.create(request, origin: .sealKey(replaces: replaces)) }

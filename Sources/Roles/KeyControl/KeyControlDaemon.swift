@@ -51,7 +51,7 @@ public enum KeyControlDaemon {
   private static func sealKey(_ configuration: KeyControlConfiguration, _ logger: Logger)
     async throws -> SealKey
   {
-    if let key = try await offload({ try configuration.storedSealKey() }) { return key }
+    if let key = try await blocking({ try configuration.storedSealKey() }) { return key }
     let (identifier, needed) = try configuration.header()
     return try await Unsealing(stateDirectory: configuration.common.stateDirectory).wait(
       for: identifier, needed: needed, logger: logger)

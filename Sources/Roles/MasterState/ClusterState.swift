@@ -15,7 +15,7 @@ package actor ClusterState: ReplicatedStateMachine {
     package var distance: Int
   }
 
-  private let thread = SerialThread()
+  private let queue = BlockingQueue()
   private let path: String
   private let open: @Sendable (_ path: String) throws -> StateMachine
   private var machine: StateMachine
@@ -36,9 +36,9 @@ package actor ClusterState: ReplicatedStateMachine {
   private let indexedAtOnce: Int
 
   package nonisolated var unownedExecutor: UnownedSerialExecutor {
-    thread.asUnownedSerialExecutor()
+    queue.asUnownedSerialExecutor()
   }
-  package nonisolated var taskExecutor: (any TaskExecutor)? { thread }
+  package nonisolated var taskExecutor: (any TaskExecutor)? { queue }
 
   /// - Parameter indexedAtOnce: Images that are read in one step to fill the index. Everything else
   ///   waits during a step, and a pack has up to 32 codes.
@@ -51,8 +51,6 @@ package actor ClusterState: ReplicatedStateMachine {
     self.indexedAtOnce = indexedAtOnce
     machine = try open(path)
   }
-
-  deinit { thread.stop() }
 
   // MARK: Search index
 
@@ -306,7 +304,7 @@ package actor ClusterState: ReplicatedStateMachine {
     // Cached pages are not wiped. A change would copy them to the write-ahead log again.
     try machine.database.execute("PRAGMA shrink_memory")
     // SQLite does not synchronize the truncation.
-    try SystemDisk().open(path + "-wal", mode: .readWrite).synchronize()
+    try Runtime.disk.open(path + "-wal", mode: .readWrite).synchronize()
     return index
   }
 
@@ -323,8 +321,8 @@ package actor ClusterState: ReplicatedStateMachine {
   package nonisolated func writeSnapshot(to target: String) async throws -> LogBase {
     let (path, open) = (path, open)
     try await commit()
-    return try await offload {
-      unlink(target)
+    return try await blocking {
+      try? Runtime.disk.remove(target)
       try Database(path: path).execute("VACUUM INTO '\(target.replacing("'", with: "''"))'")
       return try open(target).base()
     }
@@ -337,7 +335,7 @@ package actor ClusterState: ReplicatedStateMachine {
 
   private func replaceState(with file: String, base: LogBase) throws {
     // A crash may have left files of an earlier snapshot, which SQLite would use with this one.
-    for suffix in ["-wal", "-shm"] { unlink(file + suffix) }
+    for suffix in ["-wal", "-shm"] { try? Runtime.disk.remove(file + suffix) }
     guard try open(file).base().position == base.position else {
       throw DatabaseError(code: 0, description: "the snapshot is not at position \(base.position)")
     }
@@ -346,14 +344,14 @@ package actor ClusterState: ReplicatedStateMachine {
     // SQLite would apply it to the new file.
     try machine.checkpoint()
     machine = try open(file)
-    let disk = SystemDisk()
+    let disk = Runtime.disk
     let directory = path.parentFolder
-    for suffix in ["-wal", "-shm"] { unlink(path + suffix) }
+    for suffix in ["-wal", "-shm"] { try? Runtime.disk.remove(path + suffix) }
     try disk.synchronizeDirectory(directory)
     try machine.keep(base.membership)
     try machine.checkpoint()
     machine = try StateMachine(path: ":memory:")
-    for suffix in ["-wal", "-shm"] { unlink(file + suffix) }
+    for suffix in ["-wal", "-shm"] { try? Runtime.disk.remove(file + suffix) }
     try disk.open(file, mode: .readWrite).synchronize()
     try disk.rename(file, to: path)
     try disk.synchronizeDirectory(directory)
@@ -363,7 +361,7 @@ package actor ClusterState: ReplicatedStateMachine {
     indexGeneration += 1
     recentMarks = []
     // On a busy machine the shared threads could delay all searches.
-    Task(executorPreference: thread) { [weak self] in _ = try? await self?.fillIndex() }
+    Task(executorPreference: queue) { [weak self] in _ = try? await self?.fillIndex() }
   }
 
   /// A snapshot cannot be verified. So a master reports the images that it loses by one.

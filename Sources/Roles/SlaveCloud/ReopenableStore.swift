@@ -20,7 +20,7 @@ final class ReopenableStore: Sendable {
     var isReopening = false
     var isStopped = false
     /// A new random number each time the store is opened.
-    var instance = SystemEntropy().uniform(below: .max)
+    var instance = Runtime.entropy.uniform(below: .max)
   }
   private let state: Locked<State>
   let scrub = Locked(ScrubState())
@@ -46,7 +46,7 @@ final class ReopenableStore: Sendable {
   var instance: UInt64 { state.withLock { $0.instance } }
 
   /// Makes the leader compare the shadows with its placements, as after a restart.
-  func requestAudit() { state.withLock { $0.instance = SystemEntropy().uniform(below: .max) } }
+  func requestAudit() { state.withLock { $0.instance = Runtime.entropy.uniform(below: .max) } }
 
   private func log(_ report: RecoveryReport) {
     scrub.withLock { state in
@@ -75,7 +75,8 @@ final class ReopenableStore: Sendable {
   /// Reopens a store that went read-only on ENOSPC once there is space.
   func reopenIfSpaceIsFree(_ needed: UInt64) async {
     guard case .readOnly(let reason) = store.status, reason.diskError?.code == ENOSPC,
-      let free = try? disk.freeSpaceBytes(directory), free >= needed
+      let free = try? await blocking({ [disk, directory] in try disk.freeSpaceBytes(directory) }),
+      free >= needed
     else { return }
     await reopen()
   }
@@ -96,14 +97,14 @@ final class ReopenableStore: Sendable {
     await old.close()
     let (directory, disk, configuration) = (directory, disk, configuration)
     do {
-      let (store, report) = try await offload {
+      let (store, report) = try await blocking {
         try SegmentStore.open(directory: directory, disk: disk, configuration: configuration)
       }
       let trash = Trash(in: store)
       let isStopped = state.withLock { state in
         (state.store, state.trash) = (store, trash)
         state.report = report
-        state.instance = SystemEntropy().uniform(below: .max)
+        state.instance = Runtime.entropy.uniform(below: .max)
         state.isReopening = false
         return state.isStopped
       }

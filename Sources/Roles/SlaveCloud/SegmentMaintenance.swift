@@ -210,6 +210,6 @@ struct SegmentMaintenance: Sendable {
     guard configuration.scrubBytesPerSecond > 0 else { return }
     let due = bytes * 1_000_000_000 / UInt64(configuration.scrubBytesPerSecond)
     let taken = clock.monotonicNanoseconds() - began
-    if due > taken { try? await Task.sleep(for: .nanoseconds(Int64(due - taken))) }
+    if due > taken { try? await Runtime.clock.sleep(for: .nanoseconds(Int64(due - taken))) }
   }
 }

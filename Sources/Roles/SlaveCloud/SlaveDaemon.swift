@@ -12,12 +12,12 @@ extension NodeDaemon {
     let settings = try SlaveSettings(path: path)
     return NodeDaemon(.slave, settings.common, summary: try settings.check()) { node, router in
       // Opening may read every segment, which must not block an event loop.
-      let service = try await offload {
+      let service = try await blocking {
         let service = try SlaveService(
           node: settings.common.node, directory: settings.dataDirectory,
           configuration: settings.segments, maintenance: settings.maintenance,
           audit: node.audit, workers: node.workers)
-        if settings.segments.bucket != nil { try PrivateFile.write([], to: settings.bucketMark) }
+        if settings.segments.bucket != nil { try Runtime.disk.write([], to: settings.bucketMark) }
         return service
       }
       service.register(on: &router)
@@ -76,7 +76,7 @@ private struct SlaveSettings: Sendable {
       try table.integer("keep_local_seconds", default: 3600, in: 0...366 * 86_400))
     options.leastFreeBytes =
       2 * maintenance.reserveBytes + 4 * UInt64(segments.maximumSegmentSizeBytes)
-    if PrivateFile.exists(bucketMark) {
+    if Runtime.disk.exists(bucketMark) {
       options.objectionToRebuild =
         "\(dataDirectory) is empty; mount it, or delete \(bucketMark) to rebuild it from the bucket"
     }

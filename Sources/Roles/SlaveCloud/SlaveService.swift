@@ -19,7 +19,7 @@ public final class SlaveService: Sendable {
   /// Nil without a key control entity.
   private let bulletin = Locked<Bulletin?>(nil)
   /// It is ready when a master has reached it. A slave that no master knows must not block others.
-  let readyAt = Locked(ContinuousClock.now + .seconds(60))
+  let readyAt = Locked(Instant.now + .seconds(60))
   private let massDeletion: LossAlarm
   private let clock: any Clock
   private let shadowsInMemory: AdmissionGate
@@ -36,7 +36,7 @@ public final class SlaveService: Sendable {
   /// Opens the segments and reads those without hints. Their maintenance begins with
   /// ``startMaintenance()``.
   public init(
-    node: String, directory: String, disk: any Disk = SystemDisk(),
+    node: String, directory: String, disk: any Disk = Runtime.disk,
     configuration: SegmentStoreConfiguration,
     maintenance settings: MaintenanceConfiguration = MaintenanceConfiguration(),
     audit: (any AuditTrail)? = nil, workers: Workers
@@ -405,7 +405,7 @@ public final class SlaveService: Sendable {
   /// Returns nil if the disk does not tell. The call may block, so it must not run on the event
   /// loop.
   private func freeSpaceBytes() async -> UInt64? {
-    try? await offload { [disk, directory] in try disk.freeSpaceBytes(directory) }
+    try? await blocking { [disk, directory] in try disk.freeSpaceBytes(directory) }
   }
 
   private func checkCount(_ list: [[UInt8]]) throws(RPCError) {

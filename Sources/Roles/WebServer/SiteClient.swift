@@ -116,9 +116,9 @@ struct SiteClient: Sendable {
 
   /// All methods that the web server may call can be repeated.
   private func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
-    let deadline = ContinuousClock.now + Self.patience
+    let deadline = Instant.now + Self.patience
     return try await Backoff(first: .milliseconds(100), longest: .seconds(1)).run(body) {
-      guard let error = $0 as? RPCError, ContinuousClock.now < deadline else { return false }
+      guard let error = $0 as? RPCError, Instant.now < deadline else { return false }
       if [.queueFull, .overloaded, .tooManyCalls].contains(error.reason) { return true }
       return error.code == .unavailable && error.reason != .notEnoughShadows
     }

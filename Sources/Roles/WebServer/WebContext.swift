@@ -26,7 +26,7 @@ final class WebContext: Sendable {
   /// Blocks on the disk.
   init(
     _ settings: WebSettings, identity: Identity, stateDirectory: String, site: SiteChannels,
-    audit: any AuditTrail, logger: Logger, clock: any Clock = SystemClock(),
+    audit: any AuditTrail, logger: Logger, clock: any Clock = Runtime.clock,
     fetch: @escaping ProviderClient.Fetch = ProviderClient.curl
   ) throws {
     (self.settings, self.identity, self.site) = (settings, identity, site)

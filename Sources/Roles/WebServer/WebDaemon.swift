@@ -26,7 +26,9 @@ extension NodeDaemon {
       limits.connectionWindowBytes = (Dispatcher.maximumOfPerson + 8) * limits.streamWindowBytes
       let dialer = node.dialer(limits: limits)
       let site = SiteChannels { (daemons.ownerChannel(dialer), daemons.userChannel(dialer)) }
-      let service = try await offload { try WebService(settings, tls: tls, node: node, site: site) }
+      let service = try await blocking {
+        try WebService(settings, tls: tls, node: node, site: site)
+      }
       LoginCalls(web: service.web).register(on: &router)
       return service
     }
@@ -69,7 +71,7 @@ private struct WebService: NodeService {
 
   func reload() async {
     do {
-      if let tls = try await offload({ try web.settings.readCertificate() }) {
+      if let tls = try await blocking({ try web.settings.readCertificate() }) {
         try server.reload(tls)
       }
     } catch {

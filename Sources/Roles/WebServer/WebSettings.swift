@@ -16,10 +16,10 @@ struct WebSettings: Sendable {
   /// Nil without TLS. Blocks on the disk.
   func readCertificate() throws -> HTTPServer.TLS? {
     guard let tlsFiles else { return nil }
-    var key = try PrivateFile.read(tlsFiles.key, maximumBytes: 1 << 20)
+    var key = try Runtime.disk.readSecret(tlsFiles.key, maximumBytes: 1 << 20)
     defer { zero(&key) }
     let tls = HTTPServer.TLS(
-      certificate: try PrivateFile.read(tlsFiles.certificate, maximumBytes: 1 << 20, secret: false),
+      certificate: try Runtime.disk.read(tlsFiles.certificate, maximumBytes: 1 << 20),
       key: SecretBytes(key))
     do { try HTTPServer.check(tls) } catch {
       throw RPCError(

@@ -47,7 +47,7 @@ final class CredentialSource: Sendable {
   }
 
   private let file: String?
-  private let known = Locked<(credentials: Credentials, since: ContinuousClock.Instant)?>(nil)
+  private let known = Locked<(credentials: Credentials, since: Instant)?>(nil)
 
   init(file: String?) { self.file = file }
 
@@ -71,7 +71,7 @@ final class CredentialSource: Sendable {
   }
 
   private static func read(_ path: String) throws -> Credentials {
-    var bytes = try PrivateFile.read(path, maximumBytes: 16 << 10)
+    var bytes = try Runtime.disk.readSecret(path, maximumBytes: 16 << 10)
     defer { zero(&bytes) }
     guard let credentials = Credentials(file: bytes) else {
       throw Failure(description: "\(path) must set aws_access_key_id and aws_secret_access_key")

@@ -102,7 +102,7 @@ public final class S3Bucket: Bucket {
     let prefix = settings.prefix + "/"
     var (all, position): ([ObjectVersion], [(String, String)]) = ([], [])
     var listedBytes = 0
-    let deadline = ContinuousClock.now + .seconds(1800)
+    let deadline = Instant.now + .seconds(1800)
     while listedBytes < Self.maximumListingBytes, .now < deadline {
       var body: [UInt8] = []
       let reply = try send(request("GET", nil, kind + position + [("prefix", prefix)])) {
@@ -176,7 +176,8 @@ public final class S3Bucket: Bucket {
       } catch {
         guard attempt < Self.attempts, error.isTransient else { throw failure("\(error)") }
       }
-      usleep(UInt32.random(in: 25_000...50_000) << attempt)
+      let backoff = Backoff(first: .milliseconds(75), longest: .seconds(2))
+      Runtime.clock.block(for: backoff.delay(afterFailures: attempt))
     }
   }
 

@@ -96,11 +96,11 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     }
     driver.transfer(to: request.to.isEmpty ? nil : NodeID(request.to))
     let deadline = min(context.remaining, .seconds(5))
-    let began = SystemClock().monotonicNanoseconds()
-    while SystemClock().monotonicNanoseconds() - began < deadline.wholeNanoseconds {
+    let began = Runtime.clock.monotonicNanoseconds()
+    while Runtime.clock.monotonicNanoseconds() - began < deadline.wholeNanoseconds {
       let now = await self.status()
       if !now.leader.isEmpty, now.leader != driver.node.name { return now }
-      try await Task.sleep(for: .milliseconds(5))
+      try await Runtime.clock.sleep(for: .milliseconds(5))
     }
     throw RPCError(.deadlineExceeded, "no other master became leader in time")
   }

@@ -1,64 +1,44 @@
-import Base
-
-/// A queue for one consumer thread, which can wait for new elements or a timeout.
-final class Inbox<Element>: Sendable {
-  private struct State {
-    var elements: [Element] = []
-    var isClosed = false
-    /// The thread expects another element soon, so elements that can wait do not wake it.
-    var isPatient = false
-    var isAsleep = false
-
-    mutating func takeAll() -> [Element] {
-      isAsleep = false
-      defer { elements = [] }
-      return elements
-    }
+/// The inputs that wait for a consumer, and whether a new one must start the consumer's next step.
+struct Inbox<Element> {
+  enum Arrival {
+    /// The inbox is closed.
+    case refused
+    case queued
+    /// The caller must start a step.
+    case wakes
   }
 
-  private let state = Monitor(State())
-
-  /// - Parameter canWait: the element need not wake a consumer that waits patiently.
-  /// - Returns: false if the inbox is closed.
-  @discardableResult
-  func put(_ element: Element, canWait: Bool = false) -> Bool {
-    let (isTaken, wakes) = state.withLock { state in
-      if state.isClosed { return (false, false) }
-      state.elements.append(element)
-      let wakes = state.isAsleep && !(canWait && state.isPatient)
-      // The thread takes all elements at once, so later ones need no signal.
-      if wakes { state.isAsleep = false }
-      return (true, wakes)
-    }
-    if wakes { state.signal() }
-    return isTaken
+  private enum Consumer {
+    /// A step runs or will run.
+    case awake
+    /// If patient, the consumer expects another element soon.
+    case resting(isPatient: Bool)
+    case closed
   }
 
-  /// Whether the thread waits and no element has woken it.
-  var isAwaited: Bool { state.withLock { $0.isAsleep } }
+  private var elements: [Element] = []
+  private var consumer = Consumer.awake
 
-  /// Closes the inbox and returns the elements that were not taken.
-  func close() -> [Element] {
-    state.withLock { state in
-      state.isClosed = true
-      defer { state.elements = [] }
-      return state.elements
-    }
+  /// - Parameter canWait: the element need not wake a patient consumer.
+  mutating func put(_ element: Element, canWait: Bool = false) -> Arrival {
+    if case .closed = consumer { return .refused }
+    elements.append(element)
+    guard case .resting(let isPatient) = consumer, !(canWait && isPatient) else { return .queued }
+    consumer = .awake
+    return .wakes
   }
 
-  /// Waits for elements and returns all of them, or none after a timeout.
-  ///
-  /// - Parameter patiently: ignore elements that can wait until another one arrives.
-  func take(withinNanoseconds wait: UInt64, patiently: Bool) -> [Element] {
-    let deadline = SystemClock().monotonicNanoseconds() + wait
-    var isFirstLook = true
-    let taken = state.wait(untilNanoseconds: deadline) { state -> [Element]? in
-      if isFirstLook && state.elements.isEmpty {
-        (state.isAsleep, state.isPatient) = (true, patiently)
-      }
-      isFirstLook = false
-      return state.isAsleep ? nil : state.takeAll()
-    }
-    return taken ?? state.withLock { $0.takeAll() }
+  mutating func takeAll() -> [Element] { exchange(&elements, with: []) }
+
+  /// Ends a step. Returns false if elements have arrived, so that another step must follow.
+  mutating func rest(patiently: Bool) -> Bool {
+    if elements.isEmpty { consumer = .resting(isPatient: patiently) }
+    return elements.isEmpty
+  }
+
+  /// Refuses further elements, and returns those that were not taken.
+  mutating func close() -> [Element] {
+    consumer = .closed
+    return takeAll()
   }
 }

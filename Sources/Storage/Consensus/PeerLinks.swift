@@ -261,7 +261,7 @@ private final class PeerLink: Sendable {
         if error.reason == .otherLog { logOtherLog(error) }
         logger.debug(
           "messages dropped", metadata: ["to": "\(member.id)", "reason": "\(error)"])
-        try? await Task.sleep(for: Self.pauseAfterFailure)
+        try? await Runtime.clock.sleep(for: Self.pauseAfterFailure)
       }
     }
   }
@@ -279,7 +279,7 @@ private final class PeerLink: Sendable {
   }
 
   private func open() async throws(RPCError) -> ClientCall<RaftMessages, Empty> {
-    let now = SystemClock().monotonicNanoseconds()
+    let now = Runtime.clock.monotonicNanoseconds()
     if let open = openCall.withLock({ $0 }) {
       if now - open.sinceNanoseconds < Self.callNanoseconds { return open.call }
       openCall.withLock { $0 = nil }
@@ -290,7 +290,7 @@ private final class PeerLink: Sendable {
     openCall.withLock { $0 = OpenCall(call: call, sinceNanoseconds: now) }
     Task { [weak self] in
       repeat {
-        try? await Task.sleep(for: .nanoseconds(Self.callNanoseconds))
+        try? await Runtime.clock.sleep(for: .nanoseconds(Self.callNanoseconds))
       } while self?.isStillOpen(since: now) ?? false
     }
     return call

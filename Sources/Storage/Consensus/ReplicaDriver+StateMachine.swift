@@ -1,11 +1,10 @@
-import Glibc
 import Raft
 
 /// Runs the state machine's work in tasks. ``Replica`` decides when.
 extension ReplicaDriver {
   func startApplying() {
     guard let batch = replica.nextBatch() else { return }
-    // The task answers callers directly: a detour by this thread would delay them.
+    // The task answers callers directly: a detour by a step would delay them.
     var commands: [(offset: Int, answer: Answer)] = []
     var changes: [FailureAnswer] = []
     for proposal in batch.proposals {
@@ -15,7 +14,7 @@ extension ReplicaDriver {
         changes.append(answer)
       }
     }
-    Task(executorPreference: machine.taskExecutor) { [machine, inbox, commands, changes] in
+    Task(executorPreference: machine.taskExecutor) { [self, commands, changes] in
       do {
         let outcomes = try await machine.apply(batch.entries, first: batch.first)
         for (offset, answer) in commands {
@@ -25,10 +24,10 @@ extension ReplicaDriver {
           answer.resume(returning: .success(outcome))
         }
         for answer in changes { answer.resume(returning: nil) }
-        inbox.put(.completed(.batch))
+        put(.completed(.batch))
       } catch {
         let reason = "the state cannot be written: \(error)"
-        inbox.put(.failed(reason))
+        put(.failed(reason))
         for (_, answer) in commands { answer.resume(returning: .failure(.halted(reason))) }
         for answer in changes { answer.resume(returning: .halted(reason)) }
       }
@@ -36,24 +35,24 @@ extension ReplicaDriver {
   }
 
   func commit() {
-    Task { [machine, inbox] in
+    Task {
       do {
         try await machine.commit()
-        inbox.put(.completed(.commit))
+        put(.completed(.commit))
       } catch {
         // Applied entries may be lost. A restart applies them again from the log.
-        inbox.put(.failed("the state cannot be written: \(error)"))
+        put(.failed("the state cannot be written: \(error)"))
       }
     }
   }
 
   func checkpoint() {
-    Task { [machine, inbox, logger] in
+    Task {
       do {
-        inbox.put(.completed(.checkpoint(try await machine.checkpoint())))
+        put(.completed(.checkpoint(try await machine.checkpoint())))
       } catch {
         logger.warning("checkpoint failed", metadata: ["reason": "\(error)"])
-        inbox.put(.completed(.checkpoint(nil)))
+        put(.completed(.checkpoint(nil)))
       }
     }
   }
@@ -62,7 +61,7 @@ extension ReplicaDriver {
 
   func writeSnapshot() {
     let path = outgoingSnapshotPath
-    Task { [machine, logger] in
+    Task {
       do {
         put(.completed(.writeSnapshot(try await machine.writeSnapshot(to: path).position)))
       } catch {
@@ -76,15 +75,18 @@ extension ReplicaDriver {
     logger.notice(
       "sending snapshot", metadata: ["to": "\(member.id)", "index": "\(base.position.index)"])
     let path = outgoingSnapshotPath
-    transport?.sendSnapshot(path, base: base, term: term, to: member) { [weak self] installed in
-      unlink(path)
-      self?.put(.completed(.sendSnapshot(installed: installed)))
+    transport?.sendSnapshot(path, base: base, term: term, to: member) {
+      [weak self, steps, disk] installed in
+      steps.submit { [weak self] in
+        try? disk.remove(path)
+        self?.put(.completed(.sendSnapshot(installed: installed)))
+      }
     }
   }
 
   func snapshotArrived(_ snapshot: ArrivedSnapshot, from: NodeID, term: Term) {
     guard arrived == nil else {
-      unlink(snapshot.path)
+      try? disk.remove(snapshot.path)
       return snapshot.answer.resume(returning: nil)
     }
     arrived = snapshot
@@ -94,12 +96,12 @@ extension ReplicaDriver {
   func install(_ base: LogBase) {
     guard let path = arrived?.path else { preconditionFailure("no snapshot of \(base.position)") }
     logger.notice("installing snapshot", metadata: ["index": "\(base.position.index)"])
-    Task { [machine, inbox] in
+    Task {
       do {
         try await machine.install(path, base: base)
-        inbox.put(.snapshotInstalled(failure: nil))
+        put(.snapshotInstalled(failure: nil))
       } catch {
-        inbox.put(.snapshotInstalled(failure: "a snapshot cannot be installed: \(error)"))
+        put(.snapshotInstalled(failure: "a snapshot cannot be installed: \(error)"))
       }
     }
   }
@@ -118,7 +120,7 @@ extension ReplicaDriver {
   func endSnapshot(installed: Index?, deletesFile: Bool) {
     guard let arrived else { return }
     self.arrived = nil
-    if deletesFile { unlink(arrived.path) }
+    if deletesFile { try? disk.remove(arrived.path) }
     arrived.answer.resume(returning: installed)
   }
 }

@@ -1,13 +1,12 @@
 import Base
-import Glibc
 import Logging
 import Raft
 import SegmentStore
 
-/// Runs one node of the consensus on its own thread, which owns the replica and the journal.
+/// Runs one node of the consensus in steps that never overlap, and that own the replica and the journal.
 ///
 /// ``Replica`` makes the decisions. The driver performs its effects: disk, network and state
-/// machine work elsewhere and report to the thread's inbox.
+/// machine work elsewhere and report to its inbox.
 public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Sendable {
   typealias Answer = CheckedContinuation<Result<Machine.Outcome, ConsensusFailure>, Never>
   /// Gets nil on success.
@@ -28,6 +27,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     /// The state machine failed, and its state is unknown.
     case failed(String)
     case status(CheckedContinuation<ConsensusStatus, Never>)
+    /// The timer for this time, in nanoseconds, has expired.
+    case timer(UInt64)
     case stop
   }
 
@@ -39,7 +40,9 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   }
 
   public let node: NodeID
-  let inbox = Inbox<Input>()
+  let steps = BlockingQueue()
+  let disk = Runtime.disk
+  private let inbox = Locked(Inbox<Input>())
   let logger: Logger
   let machine: Machine
   let outgoingSnapshotPath: String
@@ -48,13 +51,13 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   private let onHalt: @Sendable (String) -> Void
   private let ended = Locked<(isOver: Bool, waiters: [CheckedContinuation<Void, Never>])>(
     (false, []))
-  /// The status after the thread has ended.
+  /// The status after the last step.
   private let lastStatus = Locked<ConsensusStatus?>(nil)
   /// The number of messages from each peer in the inbox. A peer that floods this node cannot
   /// displace the messages of others.
   private let unread = Locked<[NodeID: Int]>([:])
 
-  // Only the thread uses the following properties.
+  // Only the steps use the following properties.
   var replica: Replica
   private let journal: Journal
   var transport: (any PeerTransport)?
@@ -69,6 +72,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   var changeAnswers: [UInt64: FailureAnswer] = [:]
   var arrived: ArrivedSnapshot?
   private var isStopping = false
+  /// The times of the running timers, in nanoseconds.
+  private var timers: Set<UInt64> = []
 
   private static var maximumWaiting: Int { 8192 }
   private static var maximumUnread: Int { 4096 }
@@ -76,10 +81,10 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
 
   /// - Parameters:
   ///   - directory: the folder for snapshots; must exist.
-  ///   - onLeadership: called on the driver's thread, as is `onHalt`. Neither may block.
+  ///   - onLeadership: called in a step, as is `onHalt`. Neither may block.
   public init(
     replica: Replica, journal: Journal, machine: Machine, directory: String,
-    clock: any Clock = BootClock(), logger: Logger,
+    clock: any Clock = Runtime.bootClock, logger: Logger,
     onLeadership: @escaping @Sendable (Leadership) -> Void = { _ in },
     onHalt: @escaping @Sendable (String) -> Void = { _ in }
   ) {
@@ -94,11 +99,13 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     node = replica.raft.id
   }
 
-  /// Starts the thread that runs the replica. Call it once.
+  /// Starts the replica. Call it once.
   public func start(_ transport: any PeerTransport) {
     self.transport = transport
-    let failure = startDetachedThread { self.run() }
-    precondition(failure == 0, "no thread for the consensus: \(failure)")
+    steps.submit { [self] in
+      perform(replica.step(.tick, at: now))
+      step()
+    }
   }
 
   // MARK: requests
@@ -144,7 +151,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     await withCheckedContinuation { put(.status($0)) }
   }
 
-  /// Accepts messages from one peer. Drops them if the thread cannot keep up; peers resend them.
+  /// Accepts messages from one peer. Drops them if the steps cannot keep up; peers resend them.
   public func receive(_ messages: [Message]) {
     guard let sender = messages.first?.from else { return }
     let isTaken = unread.withLock { unread in
@@ -153,7 +160,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       return true
     }
     guard isTaken else { return }
-    for message in messages { inbox.put(.event(.received(message))) }
+    for message in messages { put(.event(.received(message))) }
   }
 
   func unreadCount(of peer: NodeID) -> Int { unread.withLock { $0[peer] ?? 0 } }
@@ -171,10 +178,14 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     }
   }
 
-  /// Passes an input to the thread. Answers it at once if the thread has ended, so that no caller
+  /// Passes an input to the next step. Refuses it if the driver has stopped, so that no caller
   /// waits forever.
   func put(_ input: Input, canWait: Bool = false) {
-    if !inbox.put(input, canWait: canWait) { refuse(input) }
+    switch inbox.withLock({ $0.put(input, canWait: canWait) }) {
+    case .refused: steps.submit { self.refuse(input) }
+    case .wakes: steps.submit { self.step() }
+    case .queued: break
+    }
   }
 
   private func refuse(_ input: Input) {
@@ -184,15 +195,16 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     case .read(let answer), .readStale(_, let answer), .change(_, let answer):
       answer.resume(returning: failure)
     case .snapshotArrived(let arrived, _, _):
-      unlink(arrived.path)
+      try? disk.remove(arrived.path)
       arrived.answer.resume(returning: nil)
-    case .completed(.writeSnapshot): unlink(outgoingSnapshotPath)
+    case .completed(.writeSnapshot): try? disk.remove(outgoingSnapshotPath)
     case .status(let answer): answer.resume(returning: lastStatus.withLock { $0! })
-    case .event, .purge, .journalWritten, .completed, .snapshotInstalled, .failed, .stop: break
+    case .event, .purge, .journalWritten, .completed, .snapshotInstalled, .failed, .timer, .stop:
+      break
     }
   }
 
-  /// Stops the thread. Returns when the journal is closed.
+  /// Stops the replica. Returns when the journal is closed.
   public func stop() async {
     put(.stop)
     await withCheckedContinuation { continuation in
@@ -204,28 +216,42 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     }
   }
 
-  // MARK: the thread
+  // MARK: steps
 
   /// Milliseconds on a clock that also runs while the machine is suspended.
   var now: Tick { clock.monotonicNanoseconds() / 1_000_000 }
 
-  private func run() {
-    perform(replica.step(.tick, at: now))
-    while !isStopping {
-      let inputs = inbox.take(withinNanoseconds: untilNextInput, patiently: isRoundUnderWay)
-      unread.withLock { if !$0.isEmpty { $0.removeAll(keepingCapacity: true) } }
-      for input in inputs { handle(input) }
-      if !isRoundUnderWay { startRound() }
-      if let next = replica.nextTick, now >= next { perform(replica.step(.tick, at: now)) }
-      flush()
-    }
+  private func step() {
+    let inputs = inbox.withLock { $0.takeAll() }
+    unread.withLock { if !$0.isEmpty { $0.removeAll(keepingCapacity: true) } }
+    for input in inputs { handle(input) }
+    if !isRoundUnderWay { startRound() }
+    if let next = replica.nextTick, now >= next { perform(replica.step(.tick, at: now)) }
+    flush()
+    if isStopping { return finish() }
+    // Once a proposal waits for the round's end, further ones need no step before it.
+    let isHolding = !proposed.isEmpty
+    if isHolding { wake(by: round.began + Self.longestRoundNanoseconds) }
+    if let tick = replica.nextTick { wake(by: tick * 1_000_000) }
+    if !inbox.withLock({ $0.rest(patiently: isHolding) }) { steps.submit { self.step() } }
+  }
+
+  /// Makes sure that a step runs at this time or earlier.
+  private func wake(by nanoseconds: UInt64) {
+    guard timers.allSatisfy({ $0 > nanoseconds }) else { return }
+    timers.insert(nanoseconds)
+    let delay = nanoseconds - min(nanoseconds, clock.monotonicNanoseconds())
+    steps.submit(after: .nanoseconds(delay)) { [weak self] in self?.put(.timer(nanoseconds)) }
+  }
+
+  private func finish() {
     transport?.close()
     lastStatus.withLock { $0 = currentStatus }
     failAll(.halted("the node has stopped"))
     // If the state machine is installing a snapshot, it continues. The sender learns the result
     // from this node's log after the restart.
     endSnapshot(installed: nil, deletesFile: !replica.isReadingSnapshot)
-    for input in inbox.close() { refuse(input) }
+    for input in inbox.withLock({ $0.close() }) { refuse(input) }
     closeJournal()
   }
 
@@ -252,7 +278,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     }
     outgoing.removeAll(keepingCapacity: true)
     guard replica.canWriteJournal else { return }
-    journal.flush { [inbox] result in inbox.put(.journalWritten(result)) }
+    journal.flush { [weak self] in self?.put(.journalWritten($0)) }
     startApplying()
   }
 
@@ -275,6 +301,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       snapshotArrived(snapshot, from: from, term: term)
     case .failed(let reason): perform(replica.halt(reason))
     case .status(let answer): answer.resume(returning: currentStatus)
+    case .timer(let time): timers.remove(time)
     case .stop: isStopping = true
     }
   }
@@ -321,15 +348,6 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       && clock.monotonicNanoseconds() < round.began + Self.longestRoundNanoseconds
   }
 
-  private var untilNextInput: UInt64 {
-    let now = clock.monotonicNanoseconds()
-    guard let tick = replica.nextTick else { return 1_000_000_000 }
-    // New proposals do not wake the thread during a round, so it wakes up at the end.
-    let next = isRoundUnderWay ? round.began + Self.longestRoundNanoseconds : .max
-    let wake = min(tick * 1_000_000, next)
-    return wake > now ? wake - now : 0
-  }
-
   private func read(_ answer: FailureAnswer) {
     if let reason = replica.haltReason { return answer.resume(returning: .halted(reason)) }
     guard readAnswers.count < Self.maximumWaiting else {
@@ -367,7 +385,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       case .checkpoint: checkpoint()
       case .writeSnapshot: writeSnapshot()
       case .sendSnapshot(let base, let member, let term): sendSnapshot(base, to: member, term)
-      case .deleteSnapshot: unlink(outgoingSnapshotPath)
+      case .deleteSnapshot: try? disk.remove(outgoingSnapshotPath)
       case .installSnapshot(let base): install(base)
       case .discardSnapshot: endSnapshot(installed: nil, deletesFile: true)
       case .halt(let reason): halted(reason)

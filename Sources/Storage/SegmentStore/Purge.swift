@@ -41,7 +41,7 @@ extension SegmentStore {
         throw CancellationError()
       }
     }
-    result.unknownFiles = try await on(compactionThread) { [self] () throws(SegmentStoreError) in
+    result.unknownFiles = try await compactions.run { [self] () throws(SegmentStoreError) in
       // Another compaction may have failed to remove its sources.
       if case .readOnly(let reason) = status { throw .readOnly(reason) }
       do throws(DiskError) { return try sweepFolder() } catch { throw .disk(error) }
@@ -100,7 +100,7 @@ extension SegmentStore {
       return segment.identifier
     }
     return try await withTaskCancellationHandler {
-      try await on(compactionThread, job)
+      try await compactions.run(job)
     } onCancel: {
       isCancelled.withLock { $0 = true }
     }

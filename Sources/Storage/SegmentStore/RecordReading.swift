@@ -22,7 +22,7 @@ extension SegmentStore {
     }
     if found.isEmpty { return [] }
     guard found.allSatisfy(\.segment.file.isLocal) else { return await readInParallel(found) }
-    let payloads = try? await on(readers) { [found] in
+    let payloads = try? await readers.run { [found] in
       var payloads: [[UInt8]] = []
       for reader in found {
         guard let payload = try? reader.read() else { break }
@@ -36,7 +36,7 @@ extension SegmentStore {
   private func readInParallel(_ found: [RecordReader]) async -> [[UInt8]] {
     let tasks = found.map { reader in
       Task {
-        try await on(threads(for: reader.segment)) { () throws(SegmentStoreError) in
+        try await jobs(for: reader.segment).run { () throws(SegmentStoreError) in
           try reader.read()
         }
       }
@@ -66,7 +66,7 @@ extension SegmentStore {
   /// Counts the damage that it finds.
   func read(_ reader: RecordReader) async throws(SegmentStoreError) -> [UInt8] {
     do throws(SegmentStoreError) {
-      return try await on(threads(for: reader.segment)) { () throws(SegmentStoreError) in
+      return try await jobs(for: reader.segment).run { () throws(SegmentStoreError) in
         try reader.read()
       }
     } catch {
@@ -85,7 +85,7 @@ extension SegmentStore {
     }
   }
 
-  private func threads(for segment: Segment) -> ThreadPool {
+  private func jobs(for segment: Segment) -> StoreJobs {
     segment.file.isLocal ? readers : remoteReaders
   }
 

@@ -70,7 +70,7 @@ struct Scrubber {
     else { return false }
     var (offsets, sample) = ([UInt64](), ScrubStep())
     hint.visit { offsets.append($0.offsetBytes) }
-    let start = offsets.randomElement() ?? UInt64(SegmentHeader.sizeBytes)
+    let start = offsets.randomElement(using: &Runtime.random) ?? UInt64(SegmentHeader.sizeBytes)
     _ = try checkRecords(of: segment, from: start, 1, &sample)
     step.sizeBytes += sample.sizeBytes
     return sample.findings.isEmpty

@@ -45,7 +45,7 @@ public final class SegmentInspector: Sendable {
 
   /// Throws `.alreadyOpen` if a daemon has the store open, and `.identityLost` if the folder has no
   /// store.
-  public init(directory: String, disk: any Disk = SystemDisk()) throws(SegmentStoreError) {
+  public init(directory: String, disk: any Disk = Runtime.disk) throws(SegmentStoreError) {
     let files = SegmentFiles(disk: disk, directory: directory, bucket: nil)
     let names: [String]
     do throws(DiskError) { names = try disk.listDirectory(directory) } catch { throw .disk(error) }

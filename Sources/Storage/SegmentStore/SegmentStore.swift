@@ -7,19 +7,19 @@ import Base
 ///   write returns when its batch is on stable storage, or throws. After an error other than
 ///   `.overloaded`, `.closed` or an invalid argument, the record may or may not exist at the next
 ///   start.
-/// - Separate threads do the reads. Only `open` blocks Swift's cooperative threads.
+/// - Separate threads do the reads. Asynchronous methods never block their caller.
 /// - If a write or a synchronization fails, the store is read-only until it is opened again
 ///   (``status``).
 /// - A later record of the same key replaces the earlier one.
 public final class SegmentStore: Sendable {
   let shared: Monitor<StoreState>
   private let writer: SegmentWriter
-  let readers: ThreadPool
-  /// The threads that wait for the bucket, so that local reads never do.
-  let remoteReaders: ThreadPool
+  let readers: StoreJobs
+  /// Reads that wait for the bucket, so that local reads never do.
+  let remoteReaders: StoreJobs
   let uploader: SegmentUploader?
-  /// The thread for compaction, so that reads never wait for it.
-  let compactionThread: ThreadPool
+  /// Apart from the reads, which must never wait for a compaction.
+  let compactions: StoreJobs
   let files: SegmentFiles
   private let configuration: SegmentStoreConfiguration
 
@@ -51,7 +51,7 @@ public final class SegmentStore: Sendable {
         }
       }
       let recovered = try recovery.run()
-      let store = try SegmentStore(recovered, files, configuration, lock)
+      let store = SegmentStore(recovered, files, configuration, lock)
       return (store, recovered.report)
     } catch {
       lock.release()
@@ -62,29 +62,22 @@ public final class SegmentStore: Sendable {
   private init(
     _ recovered: RecoveredStore, _ files: SegmentFiles, _ configuration: SegmentStoreConfiguration,
     _ lock: any DiskLock
-  ) throws(SegmentStoreError) {
+  ) {
     self.files = files
     self.configuration = configuration
     shared = Monitor(recovered.state)
-    readers = try ThreadPool(
-      threads: configuration.isStepped ? 0 : configuration.readerThreads,
-      maximumWaitingJobs: configuration.maximumWaitingReads)
-    remoteReaders = try ThreadPool(
-      threads: files.bucket == nil ? 0 : 32, maximumWaitingJobs: configuration.maximumWaitingReads)
-    compactionThread = try ThreadPool(
-      threads: configuration.isStepped ? 0 : 1, maximumWaitingJobs: 2)
+    readers = StoreJobs(
+      width: configuration.readerThreads, maximumWaiting: configuration.maximumWaitingReads)
+    remoteReaders = StoreJobs(width: 32, maximumWaiting: configuration.maximumWaitingReads)
+    compactions = StoreJobs(width: 1, maximumWaiting: 2)
     writer = SegmentWriter(
       recovered: recovered, shared: shared, files: files, configuration: configuration, lock: lock)
     let writer = writer
-    uploader = try files.bucket.map { reader throws(SegmentStoreError) in
-      try SegmentUploader(reader, writer)
-    }
-    guard !configuration.isStepped else { return }
-    try startThread { writer.run() }
+    uploader = files.bucket.map { SegmentUploader($0, writer) }
   }
 
-  // The threads own what they need and end by themselves; only `close` waits for them.
-  deinit { writer.queue.withLockSignalling { $0.close() } }
+  // Jobs own what they need and end by themselves; only `close` waits for them.
+  deinit { writer.close() }
 
   /// Whether the store accepts writes, and if not, why.
   public var status: SegmentStoreStatus { shared.withLock { $0.status } }
@@ -239,7 +232,7 @@ public final class SegmentStore: Sendable {
       throw .invalidConfiguration("compaction: \(settings)")
     }
     if case .readOnly(let reason) = status { throw .readOnly(reason) }
-    return try await on(compactionThread) { [self] () throws(SegmentStoreError) in
+    return try await compactions.run { [self] () throws(SegmentStoreError) in
       // The new file would only lengthen the backlog.
       if uploader?.isCaughtUp == false { return nil }
       let limit = configuration.maximumSegmentSizeBytes
@@ -266,7 +259,7 @@ public final class SegmentStore: Sendable {
     do throws(SegmentStoreError) {
       let (compacted, result) = try compactor.copy(sources)
       let write = PendingWrite(action: .replaceSegments(compacted), completion: .replaced(outcome))
-      if let refusal = writer.queue.withLockSignalling({ $0.accept([write], configuration) }) {
+      if let refusal = writer.submit([write]) {
         try? files.removeTemporarySegment(compacted.header.segmentIdentifier)
         throw refusal
       }
@@ -287,7 +280,8 @@ public final class SegmentStore: Sendable {
     from position: ScrubPosition = .start, maximumBytes: Int = 4 << 20
   ) async throws(SegmentStoreError) -> ScrubStep {
     let scrubber = Scrubber(shared: shared, files: files)
-    return try await on(uploader == nil ? readers : remoteReaders) { () throws(SegmentStoreError) in
+    return try await (uploader == nil ? readers : remoteReaders).run {
+      () throws(SegmentStoreError) in
       try scrubber.step(from: position, maximumBytes: max(1, maximumBytes))
     }
   }
@@ -295,7 +289,7 @@ public final class SegmentStore: Sendable {
   /// Returns the saved progress of the scrub, or a new one if none was saved.
   public func scrubProgress() async throws(SegmentStoreError) -> ScrubProgress {
     let files = files
-    return try await on(readers) { () throws(SegmentStoreError) in
+    return try await readers.run { () throws(SegmentStoreError) in
       files.readScrubProgress() ?? ScrubProgress()
     }
   }
@@ -307,7 +301,7 @@ public final class SegmentStore: Sendable {
   /// again.
   public func save(_ progress: ScrubProgress) async throws(SegmentStoreError) {
     let files = files
-    try await on(readers) { () throws(SegmentStoreError) in
+    try await readers.run { () throws(SegmentStoreError) in
       do throws(DiskError) { try files.writeScrubProgress(progress) } catch { throw .disk(error) }
     }
   }
@@ -320,7 +314,7 @@ public final class SegmentStore: Sendable {
   public func save(note: [UInt8]) async throws(SegmentStoreError) {
     precondition(note.count <= SegmentFiles.maximumNoteBytes, "a note of \(note.count) bytes")
     let files = files
-    try await on(readers) { () throws(SegmentStoreError) in
+    try await readers.run { () throws(SegmentStoreError) in
       do throws(DiskError) { try files.writeNote(note) } catch { throw .disk(error) }
     }
   }
@@ -360,12 +354,12 @@ public final class SegmentStore: Sendable {
   ///
   /// May be called several times and by several tasks.
   public func close() async {
-    writer.queue.withLockSignalling { $0.close() }
-    let others = [compactionThread, remoteReaders] + (uploader.map { [$0.thread] } ?? [])
-    for threads in others + [readers] { threads.close() }
+    writer.close()
+    let others = [compactions, remoteReaders] + (uploader.map { [$0.jobs] } ?? [])
+    for jobs in others + [readers] { jobs.close() }
     uploader?.interrupt()
     // They must end before the writer does, because the writer unlocks the folder.
-    for threads in others { await threads.waitForEnd() }
+    for jobs in others { await jobs.waitForEnd() }
     await withCheckedContinuation { continuation in
       let isWaiting = writer.queue.withLock { $0.waitForEnd(continuation) }
       if !isWaiting { continuation.resume() }
@@ -395,32 +389,8 @@ public final class SegmentStore: Sendable {
 
   /// Queues the writes, or fails all of them at once.
   private func submit(_ writes: [PendingWrite]) {
-    let refusal = writer.queue.withLockSignalling { $0.accept(writes, configuration) }
+    let refusal = writer.submit(writes)
     if let refusal { for write in writes { write.completion.fail(refusal) } }
   }
 
-  /// Runs blocking work on one of the threads.
-  ///
-  /// The result passes through a mutex because the thread sanitizer does not know that resuming a
-  /// continuation on a thread of ours happens before the waiting task continues.
-  func on<Value: Sendable>(
-    _ threads: ThreadPool, _ job: @escaping @Sendable () throws(SegmentStoreError) -> Value
-  ) async throws(SegmentStoreError) -> Value {
-    let outcome = Monitor<Result<Value, SegmentStoreError>?>(nil)
-    await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
-      let refusal = threads.submit {
-        let result = Result { () throws(SegmentStoreError) in try job() }
-        outcome.withLock { $0 = result }
-        continuation.resume()
-      }
-      if let refusal {
-        outcome.withLock { $0 = .failure(refusal) }
-        continuation.resume()
-      }
-    }
-    guard let result = outcome.withLock({ $0 }) else {
-      preconditionFailure("a reader answered without a result")
-    }
-    return try result.get()
-  }
 }

@@ -111,7 +111,6 @@ public enum SegmentStoreError: Error, Sendable, Equatable, CustomStringConvertib
   /// The store was closed. Nothing of this call was done.
   case closed
   case damaged(SegmentDamage)
-  case threadUnavailable(code: Int32)
   /// The bucket fails. That is no damage.
   case bucket(String)
   /// The bucket is not this folder's.
@@ -136,7 +135,6 @@ public enum SegmentStoreError: Error, Sendable, Equatable, CustomStringConvertib
     case .overloaded: "the segment store has too many calls waiting"
     case .closed: "the segment store is closed"
     case .damaged(let damage): "damaged record: \(damage)"
-    case .threadUnavailable(let code): "no thread could be started (errno \(code))"
     }
   }
 }
@@ -146,7 +144,7 @@ extension SegmentStoreError: ExitStatusConvertible {
   public var exitStatus: ExitStatus {
     switch self {
     case .disk, .unsupportedVersion, .identityLost, .readOnly, .damaged: .inputOutput
-    case .alreadyOpen, .overloaded, .closed, .threadUnavailable, .bucket, .foreignBucket:
+    case .alreadyOpen, .overloaded, .closed, .bucket, .foreignBucket:
       .unavailable
     case .invalidConfiguration: .configuration
     case .invalidKeySize, .payloadTooLarge: .internalError

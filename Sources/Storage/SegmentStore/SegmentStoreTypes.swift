@@ -31,8 +31,7 @@ public struct SegmentStoreConfiguration: Sendable {
   public var isStepped = false
   /// Makes the 16 random bytes that identify a new store. Called once, at creation.
   public var makeStoreIdentifier: @Sendable () -> [UInt8] = {
-    var generator = SystemRandomNumberGenerator()
-    return (0..<StoreIdentifier.sizeBytes).map { _ in UInt8.random(in: 0...255, using: &generator) }
+    Runtime.entropy.bytes(StoreIdentifier.sizeBytes)
   }
 
   public init() {}

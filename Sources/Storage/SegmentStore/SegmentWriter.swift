@@ -1,12 +1,13 @@
 import Base
 
-/// The only thread that changes the files of a store.
+/// The only code that changes the files of a store.
 ///
 /// It takes the queued writes as a batch, writes them and synchronizes once. Only then does it make
 /// the records visible to readers and answer the callers. Everything below `shared` is confined to
-/// this thread.
+/// ``runWaiting()``, whose calls never overlap.
 final class SegmentWriter: @unchecked Sendable {
-  let queue = Monitor(WriteQueue())
+  let queue = Locked(WriteQueue())
+  private let steps = BlockingQueue()
   let shared: Monitor<StoreState>
   let files: SegmentFiles
   let configuration: SegmentStoreConfiguration
@@ -32,16 +33,31 @@ final class SegmentWriter: @unchecked Sendable {
     staging = StagingBuffer()
   }
 
-  func run() {
-    while takeBacklog() { performOrFail() }
-    finish()
+  /// Queues all of the writes or none. Returns the reason for a refusal.
+  func submit(_ writes: [PendingWrite]) -> SegmentStoreError? {
+    changeQueue { $0.accept(writes, configuration) }
   }
 
-  /// Performs the queued writes on the calling thread, for a store without a writer thread.
+  /// Refuses further writes. The queued ones are still performed.
+  func close() { changeQueue { $0.close() } }
+
+  private func changeQueue<Value>(_ change: (inout WriteQueue) -> Value) -> Value {
+    let (value, wasAwake) = queue.withLock { (change(&$0), exchange(&$0.isAwake, with: true)) }
+    if !wasAwake, !configuration.isStepped { steps.submit { self.runWaiting() } }
+    return value
+  }
+
+  /// Performs the queued writes on the calling thread, and then closes a store that is closing.
   func runWaiting() {
-    while !backlog.isEmpty || queue.withLock({ !$0.isEmpty }) {
-      guard takeBacklog() else { return }
-      performOrFail()
+    while true {
+      let hasBacklog = !backlog.isEmpty
+      switch queue.withLock({ $0.next(hasBacklog: hasBacklog) }) {
+      case .write(let incoming):
+        backlog = hasBacklog ? backlog + incoming : incoming[...]
+        performOrFail()
+      case .rest: return
+      case .finish: return finish()
+      }
     }
   }
 
@@ -57,18 +73,6 @@ final class SegmentWriter: @unchecked Sendable {
 
   private static func failure(of status: SegmentStoreStatus) -> SegmentStoreError? {
     if case .readOnly(let reason) = status { .readOnly(reason) } else { nil }
-  }
-
-  /// Waits for work. Returns false if the store is closing and no work is left.
-  private func takeBacklog() -> Bool {
-    let hasBacklog = !backlog.isEmpty
-    let incoming: [PendingWrite]? = queue.wait { queue in
-      if !queue.isEmpty || hasBacklog { return .some(queue.takeIncoming()) }
-      return queue.isClosing ? .some(nil) : nil
-    }
-    guard let incoming else { return false }
-    backlog = hasBacklog ? backlog + incoming : incoming[...]
-    return true
   }
 
   /// A failure after which the store is read-only. The writes of the batch stay in the backlog; the
@@ -135,11 +139,11 @@ final class SegmentWriter: @unchecked Sendable {
       do throws(DiskError) { try staging.flush(to: active!.file) } catch {
         throw BatchFailure(reason: .writeFailed(error))
       }
-      let begin = SystemClock().monotonicNanoseconds()
+      let begin = Runtime.clock.monotonicNanoseconds()
       do throws(DiskError) { try active!.file.synchronizeData() } catch {
         throw BatchFailure(reason: .synchronizationFailed(error))
       }
-      let duration = SystemClock().monotonicNanoseconds() - begin
+      let duration = Runtime.clock.monotonicNanoseconds() - begin
       DurationHistogram.ofFlushes.withLock { $0.record(nanoseconds: duration) }
       active!.sizeBytes = batch.end
       active!.synchronizedSizeBytes = batch.end
@@ -376,7 +380,7 @@ final class SegmentWriter: @unchecked Sendable {
     shared.withLock { $0.endReplacement(by: compacted) }
   }
 
-  /// Ends the thread: makes everything durable, unless an earlier error made the store read-only.
+  /// Makes everything durable, unless an earlier error made the store read-only.
   private func finish() {
     let status = shared.withLock { $0.status }
     if let active, status == .readWrite {

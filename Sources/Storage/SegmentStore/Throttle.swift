@@ -1,21 +1,15 @@
 import Base
-import Glibc
 
 /// Limits the rate of background work by sleeping, which is fine because that work has a thread of
 /// its own.
 final class Throttle {
   private let bytesPerSecond: Int
   private let clock: any Clock
-  private let sleep: (_ microseconds: UInt32) -> Void
   private var owedNanoseconds: UInt64 = 0
   private var since: UInt64
 
   /// - Parameter bytesPerSecond: 0 for no limit.
-  init(
-    bytesPerSecond: Int, clock: any Clock = SystemClock(),
-    sleep: @escaping (_ microseconds: UInt32) -> Void = { usleep($0) }
-  ) {
-    self.sleep = sleep
+  init(bytesPerSecond: Int, clock: any Clock = Runtime.clock) {
     self.bytesPerSecond = bytesPerSecond
     self.clock = clock
     since = clock.monotonicNanoseconds()
@@ -31,7 +25,7 @@ final class Throttle {
     owedNanoseconds -= min(owedNanoseconds, passed)
     // Sleeps at most one second, so that the store can close.
     if owedNanoseconds > 10_000_000 {
-      sleep(UInt32(min(owedNanoseconds, 1_000_000_000) / 1000))
+      clock.block(for: .nanoseconds(min(owedNanoseconds, 1_000_000_000)))
     }
   }
 }

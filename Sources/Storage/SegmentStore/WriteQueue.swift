@@ -101,6 +101,15 @@ struct PendingWrite: Sendable {
 /// Limits the number and the bytes of all accepted writes that are not answered yet. Refuses at
 /// once what exceeds the limits.
 struct WriteQueue {
+  enum Step {
+    case write([PendingWrite])
+    case rest
+    case finish
+  }
+
+  /// Whether the writer will ask for its next step without being started. It stays true after
+  /// `finish`, so that the store closes once.
+  var isAwake = false
   private(set) var waitingWrites = 0
   private var waitingBytes = 0
   private var incoming: [PendingWrite] = []
@@ -126,9 +135,12 @@ struct WriteQueue {
     return nil
   }
 
-  mutating func takeIncoming() -> [PendingWrite] {
-    defer { incoming = [] }
-    return incoming
+  /// - Parameter hasBacklog: whether the writer has writes left that it took earlier.
+  mutating func next(hasBacklog: Bool) -> Step {
+    if hasBacklog || !incoming.isEmpty { return .write(exchange(&incoming, with: [])) }
+    if isClosing { return .finish }
+    isAwake = false
+    return .rest
   }
 
   mutating func answered(_ writes: ArraySlice<PendingWrite>) {

@@ -11,19 +11,19 @@ import Testing
   @Test(arguments: [99, 100, 250]) func aBackupComesBackFromItsParts(size: Int) throws {
     let (folder, shelf) = (try TemporaryDirectory("backups"), BackupBucket(bucket, partBytes: 100))
     let bytes = SystemEntropy().bytes(size)
-    try PrivateFile.write(bytes, to: folder.path("in"))
+    try Runtime.disk.write(bytes, to: folder.path("in"))
     #expect(try shelf.add(folder.path("in"), at: day) == "simulated/1970-01-02T000000Z.backup")
     // An interrupted backup is not the latest one.
     bucket.state.withLock { $0.failsFrom = $0.calls }
     if size >= 100 { _ = try? shelf.add(folder.path("in"), at: 2 * day) }
     bucket.state.withLock { $0.failsFrom = .max }
     #expect(try shelf.fetch("latest", to: folder.path("out")) == "1970-01-02T000000Z.backup")
-    #expect(try PrivateFile.read(folder.path("out"), maximumBytes: 1000) == bytes)
+    #expect(try Runtime.disk.readSecret(folder.path("out"), maximumBytes: 1000) == bytes)
   }
 
   @Test func oldBackupsGoWithAllTheirParts() throws {
     let (folder, shelf) = (try TemporaryDirectory("backups"), BackupBucket(bucket, partBytes: 2))
-    try PrivateFile.write([1, 2, 3], to: folder.path("in"))
+    try Runtime.disk.write([1, 2, 3], to: folder.path("in"))
     for number in 0..<50 as Range<UInt64> { _ = try shelf.add(folder.path("in"), at: number * day) }
     try bucket.put("1970-01-01T120000Z.backup.1", [0])
     try bucket.put("notes", [0])

@@ -53,13 +53,13 @@ import Testing
   @Test func changedAndTruncatedBackupsAreRefused() throws {
     let keys = try Keys()
     try keys.write([("a", [UInt8](repeating: 1, count: 2 << 20))])
-    let bytes = try PrivateFile.read(keys.backup, maximumBytes: 1 << 24)
+    let bytes = try Runtime.disk.readSecret(keys.backup, maximumBytes: 1 << 24)
     for changed in [
       Array(bytes.dropLast()), Array(bytes.dropLast(30)), bytes + [0],
       Array(bytes.prefix(bytes.count / 2)), Array(bytes.prefix(6 + 2 * (1120 + 48))),
       bytes.prefix(5000) + [bytes[5000] ^ 1] + bytes.dropFirst(5001),
     ] {
-      try PrivateFile.write(changed, to: keys.backup)
+      try Runtime.disk.write(changed, to: keys.backup)
       #expect(throws: CommandFailure.self) { try keys.read(with: "one") }
     }
   }

@@ -10,15 +10,15 @@ import Testing
     let (folder, end) = (BackupFolder(directory.path), 20_000 * 24 * hour)
     try directory.write("notes.backup", text: "")
     func add(at time: UInt64) throws {
-      try directory.write(Files.lastComponent(of: folder.newPath(at: time)), text: "")
+      try directory.write(folder.newPath(at: time).lastPathPart, text: "")
     }
     for age in 0..<UInt64(40 * 24) { try add(at: end - age * hour) }
     try folder.prune(at: end)
-    let kept = try Files.names(in: directory.path).sorted()
+    let kept = try Runtime.disk.names(in: directory.path).sorted()
     #expect(kept.count == 49 + 27 + 1 && kept.last == "notes.backup")
     #expect(kept.first == "2024-09-05T000000Z.backup")
     for second in 1...UInt64(100) { try add(at: end + second * 1000) }
     try folder.prune(at: end)
-    #expect(try Set(Files.names(in: directory.path)).isSuperset(of: kept))
+    #expect(try Set(Runtime.disk.names(in: directory.path)).isSuperset(of: kept))
   }
 }

@@ -45,11 +45,11 @@ import Testing
   /// In a shared folder, someone else could have written the file to receive the images.
   @Test func filesThatOthersCanWriteAreNotTrusted() throws {
     let path = "\(folder.path)/cli.toml"
-    #expect(!Files.isOwn(path))
-    try Files.write([], to: path)
+    #expect(!Runtime.disk.isOwn(path))
+    try Runtime.disk.write([], to: path)
     for (mode, isOwn) in [(0o600, true), (0o644, true), (0o620, false), (0o602, false)] {
       #expect(chmod(path, mode_t(mode)) == 0)
-      #expect(Files.isOwn(path) == isOwn, "mode \(String(mode, radix: 8))")
+      #expect(Runtime.disk.isOwn(path) == isOwn, "mode \(String(mode, radix: 8))")
     }
   }
 

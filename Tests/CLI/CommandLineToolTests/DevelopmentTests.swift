@@ -147,12 +147,12 @@ import Testing
     try scratch.write("notes.txt", text: "mine")
     try scratch.write("cli-x.toml", text: "mine")
     try folder.wipe()
-    #expect(try Files.names(in: scratch.path) == ["cli-x.toml", "notes.txt"])
+    #expect(try Runtime.disk.names(in: scratch.path) == ["cli-x.toml", "notes.txt"])
     let own = DevFolder("\(scratch.path)/own")
     try own.create()
     try own.save(plan())
     try own.wipe()
-    #expect(!Files.exists(own.path))
+    #expect(!Runtime.disk.exists(own.path))
   }
 
   @Test func aSecondCommandIsRefused() throws {
@@ -212,7 +212,7 @@ import Testing
     let node = DevNode(name: "mcs-1", role: .master, port: 20_000)
     try folder.create()
     let own = try #require(ProcessTable.identity(of: getpid()))
-    try Files.write(Array(own.json.line.utf8), to: folder.processFile(node.name))
+    try Runtime.disk.write(Array(own.json.line.utf8), to: folder.processFile(node.name))
     let processes = DevProcesses(folder: folder, executableDirectory: scratch.path)
     var elapsed = 0
     let health = try await DevReadiness.waitUntilReady(node, processes, .max, clock: clock) {
@@ -223,7 +223,7 @@ import Testing
     #expect(health == expected)
   }
 
-  @Test func programsAreStartedStoppedAndReaped() throws {
+  @Test func programsAreStartedStoppedAndReaped() async throws {
     #expect(try Spawn.run("/bin/sh", ["-c", "echo out; echo err >&2; exit 7"], log: log) == 7)
     #expect(try scratch.text("log") == "out\nerr\n")
     #expect(try Spawn.run("/bin/sh", ["-c", "kill -9 $$"], log: log) == 128 + 9)
@@ -232,7 +232,7 @@ import Testing
     #expect(ProcessTable.isRunning(process))
     #expect(getsid(process.pid) == process.pid)
     try ProcessTable.signal(process, SIGTERM)
-    while ProcessTable.isRunning(process) { usleep(1000) }
+    await eventually { !ProcessTable.isRunning(process) }
     // The process has already been reaped.
     #expect(waitpid(process.pid, nil, WNOHANG) == -1)
   }
@@ -257,11 +257,11 @@ import Testing
 
   @Test func modelsAreFoundAboveTheProgram() throws {
     let bin = "\(scratch.path)/.build/x/debug"
-    try Files.createDirectories(bin)
+    try Runtime.disk.createDirectories(bin, mode: 0o755)
     try scratch.write("Models/a.safetensors", text: "m")
     try scratch.write("Models/a.md", text: "card")
     let found = try DefaultModel.find(option: nil, executableDirectory: bin)
-    #expect(found == Files.absolute("\(scratch.path)/Models/a.safetensors"))
+    #expect(found == "\(scratch.path)/Models/a.safetensors".absolutePath)
     try scratch.write("Models/b.safetensors", text: "m")
     #expect(throws: CommandFailure.self) {
       try DefaultModel.find(option: nil, executableDirectory: bin)
@@ -269,7 +269,7 @@ import Testing
     try scratch.write("Models/default.safetensors", text: "m")
     #expect(
       try DefaultModel.find(option: nil, executableDirectory: bin)
-        == Files.absolute("\(scratch.path)/Models/default.safetensors"))
+        == "\(scratch.path)/Models/default.safetensors".absolutePath)
     #expect(throws: CommandFailure.self) {
       try DefaultModel.find(option: "\(scratch.path)/none", executableDirectory: bin)
     }
@@ -278,6 +278,6 @@ import Testing
   @Test func installedProgramsFindTheModelOfTheirPackage() throws {
     try scratch.write("usr/share/sfmedir/models/default.safetensors", text: "m")
     let found = try DefaultModel.find(option: nil, executableDirectory: "\(scratch.path)/usr/bin")
-    #expect(found == Files.absolute("\(scratch.path)/usr/share/sfmedir/models/default.safetensors"))
+    #expect(found == "\(scratch.path)/usr/share/sfmedir/models/default.safetensors".absolutePath)
   }
 }

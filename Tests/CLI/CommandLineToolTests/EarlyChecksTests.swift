@@ -15,7 +15,7 @@ import Testing
   init() throws {
     folder = try TemporaryDirectory()
     image = "\(folder.path)/a.jpg"
-    try Files.write([0xFF, 0xD8, 0xFF, 0xE0, 1], to: image)
+    try Runtime.disk.write([0xFF, 0xD8, 0xFF, 0xE0, 1], to: image)
   }
 
   /// The failure of a command without a configuration file.
@@ -43,7 +43,7 @@ import Testing
     // With a writable output, the command fails because of the missing configuration.
     let error = try await failure(["get", id, "-o", "\(folder.path)/x.png"])
     #expect(error.message.contains("none.toml"))
-    #expect(try Files.names(in: folder.path) == ["a.jpg"])
+    #expect(try Runtime.disk.names(in: folder.path) == ["a.jpg"])
   }
 
   @Test func theMontageCannotReplaceTheQuery() async throws {

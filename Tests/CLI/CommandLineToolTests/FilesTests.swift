@@ -57,36 +57,36 @@ import Testing
 
   @Test func abandonedFilesAreRemoved() throws {
     do {
-      let file = try FileWriter("\(folder.path)/a")
+      let file = try AtomicFile("\(folder.path)/a")
       try file.write([1, 2, 3])
     }
-    #expect(try Files.names(in: folder.path).isEmpty)
+    #expect(try Runtime.disk.names(in: folder.path).isEmpty)
   }
 
   @Test func filesAreReplacedOnlyOnRequest() throws {
     try folder.write("a", text: "old")
     #expect(throws: DiskError.exists(path: "\(folder.path)/a")) {
-      try Files.write([1], to: "\(folder.path)/a", replacing: false)
+      try Runtime.disk.write([1], to: "\(folder.path)/a", replacing: false)
     }
     #expect(try folder.text("a") == "old")
-    #expect(try Files.names(in: folder.path) == ["a"])
-    try Files.write(Array("new".utf8), to: "\(folder.path)/a")
+    #expect(try Runtime.disk.names(in: folder.path) == ["a"])
+    try Runtime.disk.write(Array("new".utf8), to: "\(folder.path)/a")
     #expect(try folder.text("a") == "new")
   }
 
   @Test func filesHaveADigestAndALimit() throws {
     try folder.write("a", text: "abc")
-    let (digest, size) = try Files.digest(of: "\(folder.path)/a")
+    let (digest, size) = try Runtime.disk.digest(of: "\(folder.path)/a")
     #expect(size == 3)
     #expect(digest.hex == "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad")
     #expect(throws: DiskError.tooLarge(path: "\(folder.path)/a", maximumBytes: 2)) {
-      try RegularFile.contents(of: "\(folder.path)/a", maximumBytes: 2)
+      try Runtime.disk.read("\(folder.path)/a", maximumBytes: 2)
     }
     #expect(throws: DiskError.notAFile(path: folder.path)) {
-      try Files.digest(of: folder.path)
+      try Runtime.disk.digest(of: folder.path)
     }
     #expect(throws: DiskError.missing(path: "\(folder.path)/b")) {
-      try Files.digest(of: "\(folder.path)/b")
+      try Runtime.disk.digest(of: "\(folder.path)/b")
     }
   }
 
@@ -102,15 +102,15 @@ import Testing
 
   @Test func dicomdirIsNotAnImage() throws {
     let path = "\(folder.path)/DICOMDIR"
-    try Files.write(dicom(storing: "1.2.840.10008.1.3.10"), to: path)
-    #expect(try !Files.looksLikeImage(path))
-    try Files.write(dicom(storing: "1.2.840.10008.5.1.4.1.1.4"), to: path)
-    #expect(try Files.looksLikeImage(path))
+    try Runtime.disk.write(dicom(storing: "1.2.840.10008.1.3.10"), to: path)
+    #expect(try !ImageFiles.looksLikeImage(path))
+    try Runtime.disk.write(dicom(storing: "1.2.840.10008.5.1.4.1.1.4"), to: path)
+    #expect(try ImageFiles.looksLikeImage(path))
   }
 
   @Test func pipesDoNotBlock() throws {
     #expect(mkfifo("\(folder.path)/pipe", 0o600) == 0)
-    #expect(throws: DiskError.self) { try Files.digest(of: "\(folder.path)/pipe") }
+    #expect(throws: DiskError.self) { try Runtime.disk.digest(of: "\(folder.path)/pipe") }
   }
 
   @Test func linksAreRemovedAndNotFollowed() throws {
@@ -118,10 +118,10 @@ import Testing
     try outside.write("keep", text: "keep")
     try folder.write("deep/er/file", text: "x")
     #expect(symlink(outside.path, "\(folder.path)/deep/link") == 0)
-    try Files.removeTree("\(folder.path)/deep")
-    #expect(try Files.names(in: folder.path).isEmpty)
+    try Runtime.disk.removeTree("\(folder.path)/deep")
+    #expect(try Runtime.disk.names(in: folder.path).isEmpty)
     #expect(try outside.text("keep") == "keep")
-    try Files.removeTree("\(folder.path)/nothing-there")
+    try Runtime.disk.removeTree("\(folder.path)/nothing-there")
   }
 
   @Test(arguments: [
@@ -131,12 +131,12 @@ import Testing
   }
 
   @Test func pathsOfMissingFilesBecomeAbsolute() throws {
-    let real = Files.absolute(folder.path)
-    try Files.createDirectories("\(folder.path)/a")
-    #expect(Files.absolute("\(folder.path)/./a/../b") == "\(real)/b")
-    #expect(Files.absolute("\(folder.path)/new/deeper/") == "\(real)/new/deeper")
-    #expect(Files.absolute("./nothing-here") == Files.absolute(".") + "/nothing-here")
-    #expect(Files.absolute("/nothing-here") == "/nothing-here")
+    let real = folder.path.absolutePath
+    try Runtime.disk.createDirectories("\(folder.path)/a", mode: 0o755)
+    #expect("\(folder.path)/./a/../b".absolutePath == "\(real)/b")
+    #expect("\(folder.path)/new/deeper/".absolutePath == "\(real)/new/deeper")
+    #expect("./nothing-here".absolutePath == ".".absolutePath + "/nothing-here")
+    #expect("/nothing-here".absolutePath == "/nothing-here")
   }
 
   @Test func filesInFoldersAreSortedAndUnique() throws {
@@ -148,14 +148,14 @@ import Testing
     var flat = FileCollector(recursive: false)
     flat.add(folder.path)
     // The link leads to a file that is already in the list.
-    #expect(flat.items.map { Files.lastComponent(of: $0.path) } == ["a.png", "b.png"])
+    #expect(flat.items.map { $0.path.lastPathPart } == ["a.png", "b.png"])
     #expect(flat.skipped.map(\.reason) == [.hidden, .folder, .folder])
     #expect(flat.items[0].sizeBytes == 5)
     var deep = FileCollector(recursive: true)
     deep.add(folder.path)
     deep.add("\(folder.path)/a.png")
     deep.add("\(folder.path)/missing.png")
-    #expect(deep.items.map { Files.lastComponent(of: $0.path) } == ["a.png", "b.png", "c.png"])
+    #expect(deep.items.map { $0.path.lastPathPart } == ["a.png", "b.png", "c.png"])
     #expect(deep.failures.map(\.code) == [ENOENT])
   }
 
@@ -170,7 +170,7 @@ import Testing
     #expect(mkfifo("\(study.path)/pipe", 0o600) == 0)
     var collector = FileCollector(recursive: true)
     collector.add(study.path)
-    #expect(collector.items.map { Files.lastComponent(of: $0.path) } == ["slice.png"])
+    #expect(collector.items.map { $0.path.lastPathPart } == ["slice.png"])
     #expect(collector.failures.map(\.path) == ["\(study.path)/gone"])
     #expect(collector.skipped.map(\.reason) == [.notAFile])
   }
@@ -217,12 +217,12 @@ import Testing
     #expect(dup2(other, dirfd(stream)) >= 0)
     close(other)
     #expect(throws: DiskError(.read, folder.path, code: ENOTDIR)) {
-      try Files.names(in: folder.path, from: stream)
+      try SystemDisk.names(in: folder.path, from: stream)
     }
   }
 
   @Test func slashesWithACombiningMarkAreSeparators() {
-    #expect(Files.lastComponent(of: "./\u{FE0F}photo.png") == "\u{FE0F}photo.png")
+    #expect("./\u{FE0F}photo.png".lastPathPart == "\u{FE0F}photo.png")
     #expect("/a/\u{301}b".parentFolder == "/a")
     #expect(".\u{301}hidden".isHiddenName)
   }
@@ -230,11 +230,11 @@ import Testing
   /// The temporary file has a short name of its own.
   @Test func fileNamesMayHaveTheMaximumLength() throws {
     let path = "\(folder.path)/" + String(repeating: "n", count: 255)
-    try Files.write([1], to: path, replacing: false)
+    try Runtime.disk.write([1], to: path, replacing: false)
     #expect(throws: DiskError.exists(path: path)) {
-      try Files.write([2], to: path, replacing: false)
+      try Runtime.disk.write([2], to: path, replacing: false)
     }
-    #expect(try RegularFile.contents(of: path, maximumBytes: 9) == [1])
-    #expect(try Files.names(in: folder.path).count == 1)
+    #expect(try Runtime.disk.read(path, maximumBytes: 9) == [1])
+    #expect(try Runtime.disk.names(in: folder.path).count == 1)
   }
 }

@@ -18,7 +18,7 @@ import Testing
       .file("\(out)/a.dcm", replacing: false), tags: ImageTags(), imageID: [])
     try sink.append([1, 2])
     try sink.finish()
-    try Files.write([3], to: "\(out)/montage.png")
+    try Runtime.disk.write([3], to: "\(out)/montage.png")
     for path in ["\(folder.path)/similar", out] { #expect(permissions(of: path) == 0o700) }
     for name in ["a.dcm", "montage.png"] { #expect(permissions(of: "\(out)/\(name)") == 0o600) }
   }

@@ -39,7 +39,7 @@ private final class FakeOwner: UploadTarget {
   func store(
     _ item: UploadItem, labels: [Label], progress: @escaping @Sendable (Int) -> Void
   ) async throws -> StoreImageReply {
-    let name = Files.lastComponent(of: item.path)
+    let name = item.path.lastPathPart
     let attempt = state.withLock { state in
       state.running += 1
       state.mostRunning = max(state.mostRunning, state.running)
@@ -51,7 +51,7 @@ private final class FakeOwner: UploadTarget {
     await Task.yield()
     if let errors = failures[name], attempt <= errors.count { throw errors[attempt - 1] }
     progress(Int(item.sizeBytes) - Int(item.sizeBytes) / 2)
-    let digest = try Files.digest(of: item.path).digest
+    let digest = try Runtime.disk.digest(of: item.path).digest
     state.withLock { $0.stored[digest] = name }
     return StoreImageReply(imageID: Array(digest.prefix(16)), existed: alreadyStored.contains(name))
   }
@@ -74,10 +74,11 @@ private final class FakeOwner: UploadTarget {
   }
 
   private func uploader(
-    _ owner: FakeOwner, concurrency: Int = 1, retryPauses: [Duration] = []
+    _ owner: FakeOwner, concurrency: Int = 1, attempts: Int = 1
   ) -> Uploader<FakeOwner> {
     Uploader(
-      target: owner, concurrency: concurrency, retryPauses: retryPauses, isImage: { _ in true })
+      target: owner, concurrency: concurrency, attempts: attempts,
+      backoff: Backoff(first: .zero, longest: .zero), isImage: { _ in true })
   }
 
   private func statuses(_ outcomes: [UploadOutcome]) -> [String] {
@@ -111,7 +112,8 @@ private final class FakeOwner: UploadTarget {
     ])
     let progress = Locked(ProgressState())
     let uploader = Uploader(
-      target: owner, concurrency: 4, retryPauses: [.zero, .zero], isImage: { _ in true },
+      target: owner, concurrency: 4, attempts: 3, backoff: Backoff(first: .zero, longest: .zero),
+      isImage: { _ in true },
       progress: { change in progress.withLock { change(&$0) } })
     let outcomes = await uploader.run(items)
     #expect(statuses(outcomes) == ["stored", "failed", "stored", "failed"])
@@ -134,7 +136,7 @@ private final class FakeOwner: UploadTarget {
     let items = try items(Dictionary(uniqueKeysWithValues: (10..<20).map { ("f\($0)", "\($0)") }))
     let gone = Array(repeating: RPCError(.unavailable, "gone"), count: 9)
     let owner = FakeOwner(failures: ["f12": gone])
-    let outcomes = await uploader(owner, retryPauses: [.zero]).run(items)
+    let outcomes = await uploader(owner, attempts: 2).run(items)
     #expect(
       statuses(outcomes)
         == ["stored", "stored", "failed"] + Array(repeating: "not_tried", count: 7))
@@ -157,7 +159,7 @@ private final class FakeOwner: UploadTarget {
     try scratch.write("a.jpg", [0xFF, 0xD8, 0xFF, 0xE0, 1])
     let items = try items(["setup.exe": "MZ a program"])
     let owner = FakeOwner()
-    let uploader = Uploader(target: owner, concurrency: 1, retryPauses: [])
+    let uploader = Uploader(target: owner, concurrency: 1, attempts: 1)
     let outcomes = await uploader.run(items)
     #expect(statuses(outcomes) == ["stored", "not_an_image"])
     #expect(owner.state.withLock { $0.attempts } == ["a.jpg": 1])
@@ -204,7 +206,7 @@ private final class FakeOwner: UploadTarget {
 
   @Test func missingFilesFailIndividually() async throws {
     let items = try items(["a": "1", "b": "2"])
-    try Files.removeTree("\(scratch.path)/a")
+    try Runtime.disk.removeTree("\(scratch.path)/a")
     let reported = Locked<[String]>([])
     let outcomes = await uploader(FakeOwner(), concurrency: 4).run(items) { outcome in
       reported.withLock { $0.append(UploadReport.line(of: outcome).string("status")!) }

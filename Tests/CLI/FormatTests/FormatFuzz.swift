@@ -25,12 +25,12 @@ final class FormatFuzz {
   private let folder: String
 
   init() throws {
-    folder = try Files.makeTemporaryDirectory(prefix: "sfmedir-fuzz")
+    folder = try Runtime.disk.makeTemporaryDirectory(prefix: "sfmedir-fuzz")
     formats =
       try Self.texts() + Self.models() + Self.trust() + Self.shared() + [Self.backup(folder)]
   }
 
-  deinit { try? Files.removeTree(folder) }
+  deinit { try? Runtime.disk.removeTree(folder) }
 
   var seeds: [[UInt8]] { formats.enumerated().map { [UInt8($0)] + $1.seed } }
 
@@ -154,7 +154,7 @@ final class FormatFuzz {
     let (path, keyPath) = (folder + "/backup", folder + "/key")
     // A fixed key, so that a stored input has the same effect in the next run.
     let text = "sfmedir-backup-secret-key-1\n\(sha256([]).hex)\n"
-    try PrivateFile.write(Array(text.utf8), to: keyPath, replacing: false)
+    try Runtime.disk.write(Array(text.utf8), to: keyPath, replacing: false)
     let key = try BackupKey(secretKeyAt: keyPath)
     let writer = try BackupWriter(path, for: [key])
     try writer.begin("part", sizeBytes: 3)

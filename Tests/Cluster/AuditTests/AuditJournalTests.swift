@@ -89,7 +89,7 @@ import Testing
   func aTornTailIsKeptAndRecorded(missing: Int, zeros: Int) async throws {
     try await write(2)
     let torn = Array(try files()[0].dropLast(missing)) + [UInt8](repeating: 0, count: zeros)
-    try PrivateFile.write(torn, to: folder.path(of: 1))
+    try Runtime.disk.write(torn, to: folder.path(of: 1))
     #expect(try folder.verified().findings.map(\.problem) == [.incomplete])
     try await write(1)
     #expect(try folder.entries().map(\.action) == ["a", "journal torn", "a"])
@@ -100,7 +100,7 @@ import Testing
     try await write(2)
     var damaged = try files()[0]
     damaged[60] ^= 1
-    try PrivateFile.write(damaged, to: folder.path(of: 1))
+    try Runtime.disk.write(damaged, to: folder.path(of: 1))
     try await write(1)
     #expect(try folder.entries().filter(\.alarm).map(\.action) == ["journal damaged"])
     #expect(try files()[0] == damaged && folder.verified().findings.map(\.entry) == [1])
@@ -112,7 +112,7 @@ import Testing
     clock.advance(seconds: 10)
     try await write(4) {
       try await $0.expire(
-        beforeMilliseconds: clock.wallMilliseconds(), keeping: kept, on: .global())
+        beforeMilliseconds: clock.wallMilliseconds(), keeping: kept)
     }
     #expect(try folder.entries().first?.sequence == first && folder.verified().findings == [])
   }

@@ -18,7 +18,7 @@ import Testing
   private func startRsyslog(_ name: String, _ configuration: String) async throws
     -> @Sendable () async -> Void
   {
-    try #require(PrivateFile.exists("/usr/sbin/rsyslogd"), "run cluster/install-dependencies.sh")
+    try #require(Runtime.disk.exists("/usr/sbin/rsyslogd"), "run cluster/install-dependencies.sh")
     let file = try directory.write(
       "\(name).conf",
       text: """
@@ -119,7 +119,7 @@ import Testing
     try #require(await export(), "\(log.text)")
     await eventually { hasLogged("not permitted to talk", by: "misled") }
     await killMisled()
-    #expect(!PrivateFile.exists(directory.path("messages")))
+    #expect(!Runtime.disk.exists(directory.path("messages")))
 
     try await startRsyslog("online", forwarding(to: port))
     await append("<\"&é\n")

@@ -45,7 +45,9 @@ private final class NotifySocket: @unchecked Sendable {
   /// Collects the states up to STOPPING=1, and calls `react` with them after each one. It blocks a
   /// thread of its own, because the daemon needs those of the shared pool.
   func listen(_ react: @escaping @Sendable ([String]) -> Void) async throws -> [String] {
-    try await offloadToOwnThread { [self] in
+    let wait = Wait(for: "the notification STOPPING=1")
+    defer { wait.end() }
+    return await blocking { [self] in
       var states: [String] = []
       while states.last != "STOPPING=1", let state = receive() {
         if states.last != state { states.append(state) }
@@ -108,7 +110,7 @@ private struct StartFailure: Error {}
     let folder = try TemporaryDirectory()
     let socket = try NotifySocket(folder.path("notify"))
     let sender = manager(["NOTIFY_SOCKET": folder.path("notify")])
-    try await offloadToOwnThread { while sender.notify("WATCHDOG=1") {} }
+    await blocking { while sender.notify("WATCHDOG=1") {} }
     #expect(socket.receive() == "WATCHDOG=1")
   }
 

@@ -60,6 +60,7 @@ import Testing
       let pauses = Locked(0)
       func monotonicNanoseconds() -> UInt64 { 0 }
       func wallMilliseconds() -> UInt64 { 0 }
+      func block(for duration: Duration) { pauses.withLock { $0 += 1 } }
       func sleep(for duration: Duration) { pauses.withLock { $0 += 1 } }
     }
     let control = KeyControl(nil)
@@ -127,7 +128,7 @@ import Testing
             .version(.threshold, 2))
         }
       }
-      while asked.withLock({ $0 }) == 0 { await Task.yield() }
+      await eventually { asked.withLock { $0 } > 0 }
       await gate.open()
       return try await group.reduce(into: []) { $0.append($1) }
     }

@@ -5,7 +5,7 @@ import Testing
 
 @Suite(.calls) struct SealKeySourceTests {
   private func read(_ script: String, seconds: Double = 200) async throws -> SecretBytes {
-    try await offload {
+    try await blocking {
       try SealKeySource.command(["/bin/sh", "-c", script]).read(timeout: .seconds(seconds))
     }
   }

@@ -61,7 +61,7 @@ import Testing
   @Test func theFileHasNoKeyInPlainText() throws {
     let directory = try TemporaryDirectory("keys")
     try Self.file(directory).add(Self.ring())
-    let bytes = try PrivateFile.read(directory.path("keys.sealed"), maximumBytes: 1 << 20)
+    let bytes = try Runtime.disk.readSecret(directory.path("keys.sealed"), maximumBytes: 1 << 20)
     #expect(!bytes.hex.contains(String(repeating: "02", count: 16)))
   }
 
@@ -70,7 +70,7 @@ import Testing
     let directory = try TemporaryDirectory("keys")
     try Self.file(directory).add(Self.ring())
     #expect(try Self.file(directory, node: "mcs-2").load() == nil)
-    try PrivateFile.write([UInt8](repeating: 7, count: 32), to: directory.path("seal.key"))
+    try Runtime.disk.write([UInt8](repeating: 7, count: 32), to: directory.path("seal.key"))
     #expect(try Self.file(directory).load() == nil)
   }
 
@@ -109,7 +109,7 @@ import Testing
     try Self.file(directory).add(Self.ring())
     try directory.write("seal.key", [1])
     try Self.file(directory).add(Self.ring(retired: 1))
-    #expect(!PrivateFile.exists(directory.path("keys.sealed")))
+    #expect(!Runtime.disk.exists(directory.path("keys.sealed")))
   }
 
   @Test func aRetiredKeyLeavesTheFileAndASlowDeliveryDoesNotBringItBack() throws {

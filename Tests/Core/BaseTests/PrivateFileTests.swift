@@ -13,13 +13,13 @@ import Testing
   @Test func writesWholeFilesForTheOwnerOnly() throws {
     let folder = try TemporaryDirectory()
     let path = folder.path("f")
-    try PrivateFile.write([1, 2, 3], to: path)
+    try Runtime.disk.write([1, 2, 3], to: path)
     #expect(mode(path) == 0o600)
-    #expect(try PrivateFile.read(path, maximumBytes: 3) == [1, 2, 3])
-    try PrivateFile.write([4], to: path, keepingPrevious: path + ".previous")
+    #expect(try Runtime.disk.readSecret(path, maximumBytes: 3) == [1, 2, 3])
+    try Runtime.disk.write([4], to: path, keepingPrevious: path + ".previous")
     #expect(try folder.read("f") == [4])
     #expect(try folder.read("f.previous") == [1, 2, 3])
-    try PrivateFile.write([5], to: path, keepingPrevious: path + ".previous")
+    try Runtime.disk.write([5], to: path, keepingPrevious: path + ".previous")
     #expect(try folder.read("f.previous") == [4])
     // No temporary file remains.
     let names = try FileManager.default.contentsOfDirectory(atPath: folder.path).sorted()
@@ -30,20 +30,20 @@ import Testing
     let folder = try TemporaryDirectory()
     let path = try folder.write("f", [1, 2, 3])
     #expect(throws: DiskError.exists(path: path)) {
-      try PrivateFile.write([9], to: path, replacing: false)
+      try Runtime.disk.write([9], to: path, replacing: false)
     }
     #expect(try folder.read("f") == [1, 2, 3])
     #expect(throws: DiskError.tooLarge(path: path, maximumBytes: 2)) {
-      try PrivateFile.read(path, maximumBytes: 2)
+      try Runtime.disk.readSecret(path, maximumBytes: 2)
     }
     chmod(path, 0o604)
     #expect(throws: DiskError.exposed(path: path)) {
-      try PrivateFile.read(path, maximumBytes: 9)
+      try Runtime.disk.readSecret(path, maximumBytes: 9)
     }
-    #expect(try PrivateFile.read(path, maximumBytes: 9, secret: false) == [1, 2, 3])
-    #expect(throws: DiskError.self) { try PrivateFile.read(folder.path, maximumBytes: 9) }
+    #expect(try Runtime.disk.read(path, maximumBytes: 9) == [1, 2, 3])
+    #expect(throws: DiskError.self) { try Runtime.disk.readSecret(folder.path, maximumBytes: 9) }
     #expect(throws: DiskError.missing(path: folder.path("x"))) {
-      try PrivateFile.read(folder.path("x"), maximumBytes: 9)
+      try Runtime.disk.readSecret(folder.path("x"), maximumBytes: 9)
     }
     let names = try FileManager.default.contentsOfDirectory(atPath: folder.path)
     #expect(names == ["f"])
@@ -52,23 +52,23 @@ import Testing
   @Test func aFileThatCannotBeExaminedIsNotMissing() throws {
     let folder = try TemporaryDirectory()
     let file = try folder.write("file", [1])
-    #expect(try PrivateFile.isThere(file))
-    #expect(try !PrivateFile.isThere(folder.path("none/file")))
-    #expect(try !PrivateFile.isThere(file + "/below"))
+    #expect(try Runtime.disk.contains(file))
+    #expect(try !Runtime.disk.contains(folder.path("none/file")))
+    #expect(try !Runtime.disk.contains(file + "/below"))
     // A loop of links also stops root, who may examine every folder.
     #expect(symlink("loop", folder.path("loop")) == 0)
-    #expect(throws: DiskError.self) { try PrivateFile.isThere(folder.path("loop/file")) }
+    #expect(throws: DiskError.self) { try Runtime.disk.contains(folder.path("loop/file")) }
   }
 
   @Test func privateFoldersAreForTheirOwnerOnly() throws {
     let folder = try TemporaryDirectory()
-    try PrivateFile.makePrivateDirectory(folder.path("a/b/c"))
+    try Runtime.disk.createSecretDirectory(folder.path("a/b/c"))
     #expect(mode(folder.path("a/b/c")) == 0o700)
     chmod(folder.path("a/b/c"), 0o750)
     #expect(throws: DiskError.exposed(path: folder.path("a/b/c"))) {
-      try PrivateFile.makePrivateDirectory(folder.path("a/b/c"))
+      try Runtime.disk.createSecretDirectory(folder.path("a/b/c"))
     }
     try folder.write("file", [1])
-    #expect(throws: DiskError.self) { try PrivateFile.makeDirectory(folder.path("file")) }
+    #expect(throws: DiskError.self) { try Runtime.disk.createDirectories(folder.path("file")) }
   }
 }

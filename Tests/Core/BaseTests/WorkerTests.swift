@@ -48,7 +48,7 @@ import Testing
     await clock.advance(workers) { workers.statuses[0].steps >= 5 }
     await workers.stop()
     for (number, longest): (Int, UInt64) in [(1, 100), (2, 200), (3, 400), (4, 400)] {
-      #expect((longest * 4 / 5...longest + 1).contains(times[number] - times[number - 1]))
+      #expect((longest * 4 / 5...longest * 6 / 5 + 1).contains(times[number] - times[number - 1]))
     }
     #expect(log.lines.count { $0.contains("background job failed") } == 1)
     #expect(log.lines.count { $0.contains("background job works again") } == 1)

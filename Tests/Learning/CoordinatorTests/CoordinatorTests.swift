@@ -166,7 +166,7 @@ import Testing
     for _ in 1...FederationService.consentBurst { _ = await d.refusal(Methods.leave) }
     #expect(await d.refusal(Methods.leave)?.code == .resourceExhausted)
     var silent: [ClientCall<UpdateHeader, Empty>] = []
-    await TestSupport.eventually {
+    await eventually {
       if let call = try? await d.open(Methods.upload, Channel.patient) { silent.append(call) }
       return await rpcError { try await d.stream(Methods.upload, huge) }?.code == .resourceExhausted
     }

@@ -83,7 +83,7 @@ import Testing
 
     // Without this file, only the checkpoint can give the same update.
     try FileManager.default.removeItem(atPath: copy + "/t/moments-1")
-    let checkpoint = try RegularFile.contents(of: copy + "/t/checkpoint", maximumBytes: 1 << 20)
+    let checkpoint = try Runtime.disk.read(copy + "/t/checkpoint", maximumBytes: 1 << 20)
     site.setup.workFolder = copy
     site.restart()
     #expect(try site.train(2, at: 1) == update)

@@ -8,6 +8,7 @@ import LearningMessages
 import LearningPolicy
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -110,7 +111,7 @@ final class FakeCoordinator: Sendable {
       }
     }
     router.unary(FederationMethods.follow) { request, _ in
-      await TestSupport.eventually { self.seen.view.sequence != request.sequence }
+      await eventually { self.seen.view.sequence != request.sequence }
       return self.seen.view
     }
     router.unary(FederationMethods.judge) { request, _ in
@@ -258,7 +259,7 @@ final class MemberFixture {
 
   /// Waits for the member to decline the offered order, and returns the reason.
   func decline() async -> String {
-    await TestSupport.eventually { coordinator.seen.view.order == nil }
+    await eventually { coordinator.seen.view.order == nil }
     return coordinator.seen.declines.last ?? ""
   }
 
@@ -268,7 +269,7 @@ final class MemberFixture {
       $0.messages = []
       $0.view.order?.prompt = request
     }
-    await TestSupport.eventually { coordinator.seen.view.order?.prompt != request }
+    await eventually { coordinator.seen.view.order?.prompt != request }
     return coordinator.seen.messages.last
   }
 
@@ -279,10 +280,10 @@ final class MemberFixture {
   }
 
   func wait(for stage: SumMember.Stage) async throws {
-    try await TestSupport.eventually { try stageOnDisk() == stage }
+    try await eventually { try stageOnDisk() == stage }
   }
 
-  func wait(for pace: Pace?) async { await TestSupport.eventually { trainer.seen.pace == pace } }
+  func wait(for pace: Pace?) async { await eventually { trainer.seen.pace == pace } }
 
   /// Offers an order and runs its session, until the round ends or `answer` returns nil.
   func session(

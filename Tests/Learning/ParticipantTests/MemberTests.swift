@@ -168,7 +168,7 @@ import Testing
       try await site.wait(for: .trained)
       let checkpoint = try site.folder.write("federation/trainer/checkpoint", [1])
       #expect(try await site.ask(MemberMethods.leaveCampaign).participation == .leaving)
-      #expect(try site.stageOnDisk() == .idle && !PrivateFile.exists(checkpoint))
+      #expect(try site.stageOnDisk() == .idle && !Runtime.disk.exists(checkpoint))
       #expect(try await site.training.records().map(\.seed) == [0])
       site.offer(try site.order(2))
       try await site.restart()

@@ -76,7 +76,7 @@ import Testing
 
   private func processState() -> Character? {
     guard let pid = try? Int(folder.text("pid").dropLast()),
-      let line = try? RegularFile.contents(of: "/proc/\(pid)/stat", maximumBytes: 4096)
+      let line = try? Runtime.disk.read("/proc/\(pid)/stat", maximumBytes: 4096)
     else { return nil }
     return String(decoding: line, as: UTF8.self).split(separator: " ")[2].first
   }

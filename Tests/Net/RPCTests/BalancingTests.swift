@@ -197,8 +197,7 @@ import Testing
   @Test func aStoppedServerIsAvoidedUntilItReturns() async throws {
     let cluster = try Cluster(3) { index, _ in reply(index) }
     var configuration = ServiceClient.Configuration()
-    configuration.health.firstEjectionMilliseconds = 5
-    configuration.health.maximumEjectionMilliseconds = 5
+    configuration.health.ejection = Backoff(first: .milliseconds(5), longest: .milliseconds(5))
     let client = try cluster.client(configuration)
     try await client.warmUp(servers: 3)
     let port = cluster.harnesses[1].server.port

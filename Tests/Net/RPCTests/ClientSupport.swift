@@ -1,5 +1,6 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -23,7 +24,7 @@ struct PlanScript {
   init(
     endpoints: Int = 3, ready: Bool = true, idempotency: Idempotency = .noSideEffects,
     timeoutMilliseconds: UInt64 = 10_000, waitsForReady: Bool = false,
-    policy: RetryPolicy = RetryPolicy(), health: HealthPolicy = HealthPolicy(),
+    policy: FailoverPolicy = FailoverPolicy(), health: HealthPolicy = HealthPolicy(),
     followsLeader: Bool = false, seed: UInt64 = 1
   ) {
     core = ClientCore(
@@ -187,6 +188,9 @@ extension ServiceClient {
   /// Calls until every server has answered, so that all addresses are ready.
   func warmUp(servers: Int) async throws {
     var met: Set<Int> = []
-    while met.count < servers, !Task.isCancelled { met.insert(try await ask()) }
+    try await eventually {
+      met.insert(try await ask())
+      return met.count == servers
+    }
   }
 }

@@ -89,7 +89,7 @@ import Testing
     let leader = (try #require(script.running).endpoint + 1) % 3
     script.fail(denial(1), hinted: leader)
     let notReady = RPCError(.leadershipChanges, "leadership is changing").asRefusal.answered
-    for _ in 0..<RetryPolicy().maximumLeaderWaits {
+    for _ in 0..<FailoverPolicy().maximumLeaderWaits {
       script.fail(notReady)
       script.elapse()
       #expect(script.running?.endpoint == leader)
@@ -167,7 +167,7 @@ import Testing
   private var following: ServiceClient.Configuration {
     var configuration = ServiceClient.Configuration()
     configuration.followsLeader = true
-    configuration.retries.firstDelayMilliseconds = 5
+    configuration.retries.backoff = Backoff(first: .milliseconds(5), longest: .seconds(2))
     return configuration
   }
 

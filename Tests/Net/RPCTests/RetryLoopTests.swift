@@ -12,19 +12,14 @@ import Testing
       metadata: [])
   }
 
-  private var impatient: Retry {
-    var retry = Retry(maximumAttempts: nil)
-    retry.firstDelayMilliseconds = 1
-    retry.maximumDelayMilliseconds = 1
-    return retry
-  }
+  private let impatient = Backoff(first: .milliseconds(1), longest: .milliseconds(1))
 
   private func attempts(
-    _ retry: Retry, seconds: UInt64, failingWith errors: [RPCError]
+    _ backoff: Backoff, atMost limit: Int = .max, seconds: UInt64, failingWith errors: [RPCError]
   ) async -> (count: Int, error: RPCError?) {
     let count = Locked(0)
     do {
-      try await retry.run(within: context(seconds: seconds)) {
+      try await context(seconds: seconds).retrying(attempts: limit, backoff: backoff) {
         let index = count.withLock { count in
           count += 1
           return count - 1
@@ -56,7 +51,7 @@ import Testing
   @Test func errorsThatNeedAnOperatorAreRepeatedOnlyBriefly() async {
     let few = RPCError(.notEnoughSlaves, "two slaves")
     let (count, error) = await attempts(
-      Retry(maximumAttempts: nil), seconds: 3600, failingWith: Array(repeating: few, count: 1000))
+      .ofCalls, seconds: 3600, failingWith: Array(repeating: few, count: 1000))
     #expect(error == few && count > 1)
     let halted = RPCError(.unavailable, "stopped", reason: .halted)
     #expect(await attempts(impatient, seconds: 3600, failingWith: [halted]) == (1, halted))
@@ -64,12 +59,9 @@ import Testing
 
   @Test func attemptsAndDeadlineLimitTheRetries() async {
     let away = RPCError(.unavailable, "away")
-    var brief = impatient
-    brief.maximumAttempts = 3
     let always = Array(repeating: away, count: 1000)
-    #expect(await attempts(brief, seconds: 3600, failingWith: always) == (3, away))
-    var slow = impatient
-    slow.firstDelayMilliseconds = 60_000
+    #expect(await attempts(impatient, atMost: 3, seconds: 3600, failingWith: always) == (3, away))
+    let slow = Backoff(first: .seconds(60), longest: .seconds(60))
     #expect(await attempts(slow, seconds: 1, failingWith: always) == (1, away))
   }
 }

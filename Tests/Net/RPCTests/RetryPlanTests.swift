@@ -58,12 +58,8 @@ import Testing
       #expect(wait >= 0.8 * middle && wait <= 1.2 * middle)
     }
     // Two clients choose different delays.
-    let policy = RetryPolicy()
-    var (left, right) = (SplitMix64(seed: 1), SplitMix64(seed: 2))
-    #expect(
-      policy.delayNanoseconds(beforeRetry: 0, unit: left.unit())
-        != policy.delayNanoseconds(beforeRetry: 0, unit: right.unit()))
-    #expect(policy.delayNanoseconds(beforeRetry: 1_000_000, unit: 1) <= 2_400_000_000)
+    #expect(Backoff.ofCalls.delay(afterFailures: 1) != Backoff.ofCalls.delay(afterFailures: 1))
+    #expect(Backoff.ofCalls.delay(afterFailures: .max, jitter: 0.5) == .seconds(2))
   }
 
   @Test func attemptsAndDelaysStayWithinTheDeadline() throws {

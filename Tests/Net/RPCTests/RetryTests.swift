@@ -35,7 +35,7 @@ import Testing
       return reply(7)
     }
     var configuration = ServiceClient.Configuration()
-    configuration.retries.firstDelayMilliseconds = 300
+    configuration.retries.backoff = Backoff(first: .milliseconds(300), longest: .seconds(2))
     let client = try cluster.client(configuration)
     let timeout = Duration.seconds(50)
     #expect(try await client.ask(idempotentMethod, CallOptions(timeout: timeout)) == 7)
@@ -76,8 +76,7 @@ import Testing
 
   private var endlessDelays: ServiceClient.Configuration {
     var configuration = ServiceClient.Configuration()
-    configuration.retries.firstDelayMilliseconds = 1_000_000
-    configuration.retries.maximumDelayMilliseconds = 1_000_000
+    configuration.retries.backoff = Backoff(first: .seconds(1000), longest: .seconds(1000))
     return configuration
   }
 
@@ -119,7 +118,7 @@ import Testing
       throw RPCError(.unavailable, "trouble")
     }
     var configuration = ServiceClient.Configuration()
-    configuration.retries.firstDelayMilliseconds = 1
+    configuration.retries.backoff = Backoff(first: .milliseconds(1), longest: .seconds(2))
     let client = try cluster.client(configuration)
     let calls = 480
     let failed = await withTaskGroup(of: Int.self) { group in

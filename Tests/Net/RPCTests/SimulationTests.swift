@@ -37,21 +37,8 @@ import Testing
     return outcome
   }
 
-  /// Uses its own thread, because a simulation never waits and would block one of the few threads
-  /// that all tests share.
-  private func onOwnThread(_ body: @escaping @Sendable () -> Void) async {
-    await withCheckedContinuation { done in
-      let thread = Thread {
-        body()
-        done.resume()
-      }
-      thread.stackSize = 8 << 20
-      thread.start()
-    }
-  }
-
   @Test func everyCallEndsOnceAndNothingLeaks() async {
-    await onOwnThread { everyCallEndsOnce() }
+    await blocking { everyCallEndsOnce() }
   }
 
   private func everyCallEndsOnce() {
@@ -78,7 +65,7 @@ import Testing
   }
 
   @Test func equalSeedsGiveEqualRuns() async {
-    await onOwnThread { compareRuns() }
+    await blocking { compareRuns() }
   }
 
   private func compareRuns() {
@@ -96,7 +83,7 @@ import Testing
 
   /// Checks that the simulation's checks can fail.
   @Test(arguments: Sabotage.allCases) func aBrokenTransportIsDetected(_ sabotage: Sabotage) async {
-    await onOwnThread { expectDetection(sabotage) }
+    await blocking { expectDetection(sabotage) }
   }
 
   private func expectDetection(_ sabotage: Sabotage) {

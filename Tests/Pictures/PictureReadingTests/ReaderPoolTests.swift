@@ -62,7 +62,7 @@ import Testing
     #expect(await rpcError { try await pool.read(hostile, job, for: nil) }?.reason == .readerLost)
     #expect(try await pool.read(hostile, job, for: nil).failure == nil)
     kill(try #require(reader.pids.last), SIGKILL)
-    await TestSupport.eventually { reader.states == ["Z"] }
+    await eventually { reader.states == ["Z"] }
     #expect(try await pool.read(hostile, job, for: nil).failure == nil)
   }
 
@@ -73,7 +73,7 @@ import Testing
     let pool = reader.pool { ($0.quick, $0.small) = (1.5, 1000) }
     let caller = Identity(cluster: "test", role: .gateway, node: "g")
     let calls = (0..<3).map { _ in Task { try await pool.read(hostile, job, for: caller) } }
-    await TestSupport.eventually { reader.states.sorted() == ["R", "T", "T"] }
+    await eventually { reader.states.sorted() == ["R", "T", "T"] }
     #expect(try await pool.read(honest, job, for: caller).failure == nil)
     for call in calls { call.cancel() }
     for call in calls { await #expect(throws: (any Error).self) { try await call.value } }

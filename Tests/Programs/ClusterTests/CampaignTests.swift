@@ -3,6 +3,7 @@ import Foundation
 import Imaging
 import Messages
 import Similarity
+import TestScheduling
 import Testing
 
 let campaignMembers = (1...4).map { "participant-\($0)" }
@@ -70,9 +71,9 @@ extension TestCluster {
     try await wait(for: "round=1 step=done", at: "coordinator-1")
 
     let checkpoints = state("participant-4") + "/federation/trainer"
-    #expect(try PrivateFile.isThere(checkpoints))
+    #expect(try Runtime.disk.contains(checkpoints))
     try await administrator(of: 4).lines("federation", "leave")
-    #expect(try !PrivateFile.isThere(checkpoints))
+    #expect(try !Runtime.disk.contains(checkpoints))
     try await admin.lines("campaign", "resume", "t")
     try await wait(for: "participation has ended", at: "participant-1")
     let rounds = try await admin.lines("federation", "status")
@@ -94,7 +95,7 @@ extension TestCluster {
     let node = "participant-\(site)"
     for index in 0..<24 {
       let folder = "\(node)/c\(index % 2)"
-      try PrivateFile.makeDirectory(directory.path(folder))
+      try Runtime.disk.createDirectories(directory.path(folder))
       let picture = Phantom.pngFile(seed: UInt64(site), index: index, side: 64)
       try directory.write("\(folder)/\(index).png", picture)
     }

@@ -4,6 +4,7 @@ import ImageEncoder
 import ImageTestSupport
 import Imaging
 import Similarity
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -49,7 +50,7 @@ extension EndToEndTests {
         let person = cluster.administrator(of: site + 1)
         // The class with one patient must stay out of the sums.
         for (label, count) in [("s0", 10 + site), ("s1", 12), ("rare", 1)] {
-          try PrivateFile.makeDirectory(folder.path(owner + label))
+          try Runtime.disk.createDirectories(folder.path(owner + label))
           for number in 0..<count {
             let index =
               2 * (20 * site + number + (label == "rare" ? 19 : 0)) + (label == "s0" ? 0 : 1)

@@ -8,6 +8,7 @@ import LearningPolicy
 import Logging
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -116,18 +117,16 @@ extension TestCluster {
     return count
   }
 
-  /// Repeats a check until it holds. After five minutes it fails with the cluster's status.
+  /// Repeats a check until it holds. If it never does, the failure shows the cluster's status.
   func eventually(
     at caller: SourceLocation = #_sourceLocation, _ check: () async throws -> Bool
   ) async throws {
-    let deadline = ContinuousClock.now + .seconds(300)
-    while try await !check() {
-      if ContinuousClock.now > deadline {
-        let status = try await follow(["sfmedir status"]).text
-        try #require(Bool(false), "this has not happened:\n\(status)", sourceLocation: caller)
-      }
-      try await Task.sleep(for: .milliseconds(100))
-    }
+    try await TestScheduling.eventually(
+      limit: Wait.programLimit, longestPause: .milliseconds(500), at: caller, check)
+    guard Task.isCancelled else { return }
+    let status = try await follow(["sfmedir status"]).text
+    Issue.record("the cluster's status:\n\(status)", sourceLocation: caller)
+    throw CancellationError()
   }
 }
 
@@ -232,6 +231,8 @@ final class Thief: Sendable {
 
   /// Calls the leader, and again if that changes.
   func atLeader<Value>(_ body: (String) async throws -> Value) async throws -> Value {
+    let wait = Wait(for: "a master that leads")
+    defer { wait.end() }
     while true {
       for master in ["mcs-1", "mcs-2"] {
         do { return try await body(master) } catch let error as RPCError

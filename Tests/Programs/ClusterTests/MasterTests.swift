@@ -1,4 +1,5 @@
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -39,8 +40,8 @@ extension InspectionTests {
       let leading = try await cluster.leader()
       let left = leading == "mcs-1" ? "mcs-2" : "mcs-1"
       // Wait until the other master has all entries.
-      while !(try await voters(cluster).allSatisfy { $0["behind"]?.number == 0 }) {
-        try await Task.sleep(for: .milliseconds(20))
+      try await cluster.eventually {
+        try await voters(cluster).allSatisfy { $0["behind"]?.number == 0 }
       }
       try await cluster.kill(leading)
       try await cluster.kill("witness-1")
@@ -67,7 +68,9 @@ extension InspectionTests {
       let first = try await cluster.leader()
       let second = first == "mcs-1" ? "mcs-2" : "mcs-1"
       try cluster.signal(first, SIGTERM)
-      try await cluster.wait { (try? cluster.log(first))?.contains("notice   stopped") == true }
+      try await cluster.eventually {
+        (try? cluster.log(first))?.contains("notice   stopped") == true
+      }
       let lines = try cluster.log(first).split(separator: "\n")
       let stopping = try #require(lines.firstIndex { $0.contains("notice   stopping") })
       // It may stop before it has heard from its successor.

@@ -1,4 +1,5 @@
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -119,7 +120,7 @@ extension InspectionTests {
   }
 
   private func waitUntilClientsKnowMasters(_ cluster: TestCluster) async throws {
-    try await cluster.wait {
+    try await cluster.eventually {
       ["mo-1", "mu-1"].allSatisfy {
         FileManager.default.fileExists(atPath: cluster.state($0) + "/masters")
       }

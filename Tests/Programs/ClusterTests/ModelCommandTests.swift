@@ -71,6 +71,8 @@ import Testing
     try process.run()
     // Foundation may have closed it in `run`; closing it twice is harmless.
     try? said.fileHandleForWriting.close()
+    let wait = Wait(for: "the training to report an epoch and to end", limit: Wait.programLimit)
+    defer { wait.end() }
     let reader = said.fileHandleForReading
     var text = Data()
     while text.firstRange(of: Data("clean   1/200".utf8)) == nil {

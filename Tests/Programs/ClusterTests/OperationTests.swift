@@ -1,4 +1,5 @@
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -42,7 +43,7 @@ extension InspectionTests {
         "kce-1", "mcs-1", "mcs-2", "witness-1", "mo-1", "mu-1", "scs-1", "scs-2", "scs-3",
       ]
       for node in nodes { try cluster.signal(node, SIGHUP) }
-      try await cluster.wait {
+      try await cluster.eventually {
         nodes.allSatisfy { node in
           (try? cluster.log(node))?.contains("notice   reloaded") == true
         }
@@ -62,7 +63,7 @@ extension InspectionTests {
       let kept = try Data(contentsOf: URL(fileURLWithPath: certificate))
       try Data("nothing".utf8).write(to: URL(fileURLWithPath: certificate))
       try cluster.signal("mo-1", SIGHUP)
-      try await cluster.wait {
+      try await cluster.eventually {
         (try? cluster.log("mo-1"))?.contains("reload failed; the old certificates stay in use")
           == true
       }

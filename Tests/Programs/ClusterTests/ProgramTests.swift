@@ -113,11 +113,10 @@ import Testing
     try process.run()
     defer { process.killIfRunning() }
     // Poll, because the process sends no notification.
-    while processFacts("Max core file size", in: "limits", of: process.processIdentifier)
-      .prefix(2) != ["0", "0"]
-    {
+    try await eventually("the command to forbid core files") {
       try #require(process.isRunning, "the command has ended without printing")
-      try await Task.sleep(for: .milliseconds(5))
+      return processFacts("Max core file size", in: "limits", of: process.processIdentifier).prefix(
+        2) == ["0", "0"]
     }
   }
 }

@@ -60,8 +60,8 @@ import Testing
       let older = try Data(contentsOf: store)
       var ids = try await cluster.upload(try await cluster.phantoms(2))
       // A master must confirm the key store first.
-      while try await cluster.run(["keys", "rotate", "image"]).status != 0 {
-        try await Task.sleep(for: .milliseconds(100))
+      try await cluster.eventually {
+        try await cluster.run(["keys", "rotate", "image"]).status == 0
       }
       ids.merge(try await cluster.upload(try await cluster.phantoms(2, seed: 2))) { $1 }
       try await cluster.require(try Runbook("backup").commands("Steps"))
@@ -70,10 +70,11 @@ import Testing
       try older.write(to: store)
       try await cluster.restart("kce-1")
       var refusal = ""
-      while !refusal.contains("older copy") {
+      try await cluster.eventually {
         let outcome = try await cluster.run(["keys", "rotate", "image"])
         #expect(outcome.status != 0)
         refusal = outcome.errors
+        return refusal.contains("older copy")
       }
       #expect(refusal.contains("lacks image/2"), "\(refusal)")
       #expect(refusal.contains("restore the newest copy"), "\(refusal)")

@@ -1,4 +1,5 @@
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -74,9 +75,9 @@ extension InspectionTests {
 extension TestCluster {
   /// Repeats the command until it ends with this status, because the processes send no
   /// notification.
-  func waitForRun(_ arguments: [String], status: Int32) async throws {
-    while try await run(arguments).status != status {
-      try await Task.sleep(for: .milliseconds(200))
-    }
+  func waitForRun(
+    _ arguments: [String], status: Int32, at caller: SourceLocation = #_sourceLocation
+  ) async throws {
+    try await eventually(at: caller) { try await run(arguments).status == status }
   }
 }

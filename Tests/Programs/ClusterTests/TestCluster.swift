@@ -203,11 +203,6 @@ final class TestCluster: Sendable {
     try await lines(of: ["dev", "restart", "--dir", directory.path("dev"), node])
   }
 
-  /// Polls the condition, because the daemons send no notification.
-  func wait(until condition: () -> Bool) async throws {
-    while !condition() { try await Task.sleep(for: .milliseconds(20)) }
-  }
-
   func signal(_ node: String, _ number: Int32) throws {
     let text = try directory.text("dev/run/\(node).json")
     let process = try #require(JSONScalar.object(text)?["pid"]?.number)

@@ -4,7 +4,9 @@ import Dicom
 import Messages
 import RPC
 import Simulator
+import TestScheduling
 import TestSupport
+import Testing
 
 @testable import DicomNetwork
 @testable import Gateway

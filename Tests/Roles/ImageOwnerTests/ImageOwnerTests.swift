@@ -58,7 +58,7 @@ final class OwnerFixture: Sendable {
 
   /// Stops all servers. Checks first that no call has left any work, memory or call to the master.
   func stop() async {
-    #expect(await isIdle(), "\(owner.imagesInWork.load), \(master.runningCalls)")
+    await waitUntilIdle()
     await network.stop([server])
   }
 
@@ -94,7 +94,7 @@ final class OwnerFixture: Sendable {
     await refusalOf { _ = try await self.store(bytes, timeout: timeout) }
   }
 
-  func isIdle() async -> Bool {
+  func waitUntilIdle() async {
     await eventually { self.owner.imagesInWork.load == (0, 0, 0) && self.master.runningCalls == 0 }
   }
 }
@@ -266,7 +266,7 @@ final class OwnerFixture: Sendable {
     call.cancel()
     let error = await refusalOf { _ = try await call.receiveOnly() }
     #expect(error?.code == .cancelled)
-    #expect(await fixture.isIdle())
+    await fixture.waitUntilIdle()
     #expect(fixture.master.images().isEmpty)
     await fixture.stop()
   }
@@ -283,7 +283,7 @@ final class OwnerFixture: Sendable {
       Task { try await fixture.store(TestImages.png(index)) }
     }
     let inWork = fixture.owner.imagesInWork
-    #expect(await eventually { inWork.load.places == 12 && inWork.load.waiting == 1 })
+    await eventually { inWork.load.places == 12 && inWork.load.waiting == 1 }
     let error = await fixture.refusal(TestImages.png(13))
     #expect((error?.code, error?.reason) == (.resourceExhausted, .queueFull))
     gate.open()

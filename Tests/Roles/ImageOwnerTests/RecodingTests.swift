@@ -92,11 +92,11 @@ import Testing
     owner.uploads.begin()
     let workers = Workers(clock: ManualClock(), logger: CapturedLog().logger)
     owner.start(on: workers)
-    await TestSupport.eventually { owner.backlog.withLock { $0.images } > 0 }
+    await eventually { owner.backlog.withLock { $0.images } > 0 }
     for index in 1...3 { _ = try await fixture.store(TestImages.png(index)) }
     #expect(owner.backlog.withLock { $0.imagesToRecode } == 2)
     owner.uploads.end()
-    await TestSupport.eventually { owner.backlog.withLock { $0.imagesToRecode } == 1 }
+    await eventually { owner.backlog.withLock { $0.imagesToRecode } == 1 }
     await workers.stop()
     await fixture.stop()
   }

@@ -71,7 +71,7 @@ import Testing
       let places = results.compactMap { result in ids.firstIndex { $0.bytes == result.imageID } }
       return (summary.head, places.count { $0 % 2 == index % 2 })
     }
-    while try await search().head?.pictures != 60 {}
+    try await eventually { try await search().head?.pictures == 60 }
     var gain = 0
     for index in 70..<80 {
       let without = try await search(index) { $0.withoutHead = true }
@@ -85,7 +85,7 @@ import Testing
     }
     fixture.master.delete(ids[0])
     #expect(try await search().head?.pictures != 60, "not even once")
-    while try await search().head?.pictures != 59 {}
+    try await eventually { try await search().head?.pictures == 59 }
     await fixture.stop()
   }
 

@@ -23,7 +23,7 @@ import Testing
   /// Updates the index and returns the number of its images.
   private func indexed(_ fixture: UserFixture) async -> Int {
     var images = 0
-    await TestSupport.eventually {
+    await eventually {
       let snapshot = await fixture.user.index.current(timeout: .seconds(300))
       images = snapshot.images
       return snapshot.problem.isEmpty
@@ -115,7 +115,7 @@ import Testing
     let traces = [gone.imageID, gone.pictures[0].sealedDescriptor]
     for trace in traces { #expect(try folder.files(containing: trace) != []) }
     // A purge can time out on a busy machine. The daemon retries it too.
-    await TestSupport.eventually { (try? await fixture.user.purge(through: 0)) == [] }
+    await eventually { (try? await fixture.user.purge(through: 0)) == [] }
     for trace in traces { #expect(try folder.files(containing: trace) == []) }
     #expect(try folder.files(containing: kept.bytes) == ["pictures.index"])
     await fixture.stop()

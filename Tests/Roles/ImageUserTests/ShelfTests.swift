@@ -13,8 +13,8 @@ import Testing
   private let id = [UInt8](repeating: 1, count: 16)
 
   private func contents(_ folder: TemporaryDirectory, _ name: String) throws -> [[UInt8]] {
-    try Files.names(in: folder.path(name)).map {
-      try PrivateFile.read(folder.path("\(name)/\($0)"), maximumBytes: 1 << 24)
+    try Runtime.disk.names(in: folder.path(name)).map {
+      try Runtime.disk.readSecret(folder.path("\(name)/\($0)"), maximumBytes: 1 << 24)
     }
   }
 

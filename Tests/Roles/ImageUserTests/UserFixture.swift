@@ -9,6 +9,7 @@ import Keys
 import Messages
 import RPC
 import Similarity
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -69,10 +70,9 @@ final class UserFixture: Sendable {
 
   /// Stops all servers. Checks first that no call has left any work, memory or call to the master.
   func stop() async {
-    let isIdle = await eventually {
+    await eventually {
       self.user.imagesInMemory.load == (0, 0, 0) && self.master.runningCalls == 0
     }
-    #expect(isIdle, "\(user.imagesInMemory.load), \(master.runningCalls)")
     await network.stop([server])
   }
 

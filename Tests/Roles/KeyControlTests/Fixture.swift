@@ -45,7 +45,7 @@ final class Fixture: Sendable {
   /// - Parameter backup: replaces the key store.
   func restart(with backup: [UInt8]? = nil) async throws {
     await stop()
-    if let backup { try PrivateFile.write(backup, to: configuration.storePath) }
+    if let backup { try Runtime.disk.write(backup, to: configuration.storePath) }
     let daemon = try await KeyControlDaemon.start(configuration, context)
     running.withLock { $0 = daemon }
   }
@@ -209,7 +209,7 @@ extension KeyStore {
 extension TemporaryDirectory {
   /// Writes the files of a member that has joined.
   func install(_ credentials: Credentials) throws {
-    try PrivateFile.makePrivateDirectory(path("state/identity"))
+    try Runtime.disk.createSecretDirectory(path("state/identity"))
     try write("state/identity/certificate.pem", text: credentials.certificatePEM)
     try write("state/identity/key.pem", text: credentials.privateKeyPEM)
     try write("state/identity/authority.pem", text: credentials.authorityPEM)

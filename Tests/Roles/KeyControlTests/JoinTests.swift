@@ -45,7 +45,7 @@ import Testing
     #expect(permissions(of: file) == 0o600)
     let joined = try await load(joinFile: file)
     #expect(joined.identity.uri == "sfmedir://hospital/main/mcs/mcs-1")
-    #expect(!PrivateFile.exists(file))
+    #expect(!Runtime.disk.exists(file))
     #expect(permissions(of: folder.path("state/identity")) == 0o700)
     for name in ["certificate", "key", "authority"] {
       #expect(permissions(of: folder.path("state/identity/\(name).pem")) == 0o600)
@@ -270,7 +270,7 @@ import Testing
     await #expect(throws: EnrollmentError.self) {
       try await load(joinFile: fixture.joinFile(in: empty), in: empty)
     }
-    #expect(!PrivateFile.exists(empty.path("state/identity/certificate.pem")))
+    #expect(!Runtime.disk.exists(empty.path("state/identity/certificate.pem")))
   }
 
   @Test func anIncompleteOrForeignIdentityIsAnError() async throws {

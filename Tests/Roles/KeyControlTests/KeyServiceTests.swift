@@ -298,8 +298,9 @@ import Testing
     }
     #expect(await failure { try await fetch("clinic", .seconds(1)) } != nil)
     // The server logs the refusal later.
-    while !fixture.log.contains("a certificate of cluster 'clinic'") {
+    await eventually("the refusal in the server's log") {
       _ = await failure { try await fetch("clinic", .seconds(1)) }
+      return fixture.log.contains("a certificate of cluster 'clinic'")
     }
     #expect(try fixture.audited("FetchKeys") == 0)
     // With the right cluster the same call succeeds.

@@ -153,7 +153,7 @@ private struct GoldenEntropy: Entropy {
 
   @Test func aRotationThatCannotBeWrittenHasNoEffect() async throws {
     let folder = try TemporaryDirectory()
-    try PrivateFile.makeDirectory(folder.path("state"))
+    try Runtime.disk.createDirectories(folder.path("state"))
     let path = folder.path("state/key-store")
     let store = try create(at: path)
     try FileManager.default.moveItem(atPath: folder.path("state"), toPath: folder.path("gone"))

@@ -16,7 +16,7 @@ import Testing
 
   init() async throws {
     fixture = try await Fixture()
-    before = try PrivateFile.read(fixture.configuration.storePath, maximumBytes: 1 << 20)
+    before = try Runtime.disk.readSecret(fixture.configuration.storePath, maximumBytes: 1 << 20)
   }
 
   private func rotate(_ kind: KeyKind) async throws {

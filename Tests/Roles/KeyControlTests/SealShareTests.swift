@@ -39,7 +39,7 @@ import Testing
       #expect(SealKey(shares: given, needed: 2) == nil)
     }
     #expect(!opens(shares([1, 2, 2])))
-    #expect(!PrivateFile.exists("\(configuration.sealKey)"))
+    #expect(!Runtime.disk.exists("\(configuration.sealKey)"))
   }
 
   @Test func aForgedShareNeitherOpensTheStoreNorBlocksTheOthers() throws {
@@ -61,7 +61,7 @@ import Testing
     try await store.rotate(.index)
     try configuration.reseal(shares: shares([1, 2, 3]), split: split("new"))
     #expect(!opens(shares([1, 2, 3, 4, 5])))
-    #expect(!PrivateFile.exists(store.path + ".previous"))
+    #expect(!Runtime.disk.exists(store.path + ".previous"))
     try configuration.reseal(shares: shares([2, 4, 5], in: "new"), split: nil)
     #expect(try configuration.openStore().contents.secrets == store.contents.secrets)
   }

@@ -81,8 +81,10 @@ import Testing
       slaves: 2, extra: [slow], sharing: Sharing(threshold: 2, shadowCount: 3),
       authority: authority, background: false)
     let images = try await RepairTests.put(10, on: harness)
-    while slow.asked.withLock({ $0 }) == 0 {
-      #expect(try await fetch(images, from: harness) == images.map(\.sealed))
+    try await eventually("a read that asks the slow slave") {
+      let fetched = try await fetch(images, from: harness)
+      #expect(fetched == images.map(\.sealed))
+      return slow.asked.withLock { $0 } > 0
     }
     #expect(slow.asked.withLock { $0 } == 1 && harness.master.slaves.isLate("scs-9"))
   }

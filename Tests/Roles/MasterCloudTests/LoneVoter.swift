@@ -3,6 +3,8 @@ import Consensus
 import Messages
 import RPC
 import Raft
+import TestScheduling
+import Testing
 
 @testable import MasterCloud
 @testable import MasterState
@@ -45,7 +47,7 @@ enum LoneVoter {
     voter.start()
     await leadership.waitUntilLeading()
     let log = ConsensusLog(driver: voter.driver)
-    while (try? await log.readBarrier()) == nil { await Task.yield() }
+    await eventually { (try? await log.readBarrier()) != nil }
     return log
   }
 }

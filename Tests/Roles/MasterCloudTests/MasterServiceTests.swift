@@ -136,7 +136,11 @@ import Testing
       authority: authority)
     let image = try await harness.store(TestImage(seed: 1, bytes: 50_000))
     // Three of four slaves are asked at random. Repeat until the silent one was among them.
-    while slow.asked.withLock({ $0 }) == 0 { #expect(try await harness.returns(image)) }
+    try await eventually("a read that asks the silent slave") {
+      let isReturned = try await harness.returns(image)
+      #expect(isReturned)
+      return slow.asked.withLock { $0 } > 0
+    }
   }
 
   @Test func readsAskALateSlaveLastForAWhile() async throws {

@@ -65,10 +65,10 @@ import Testing
     _ slave: TestSlave, verifying: Bool = false, on harness: MasterHarness
   ) async throws {
     try slave.restart(verifying: verifying)
-    repeat {
+    try await eventually("the master to reach \(slave.node)") {
       try await harness.master.poller.poll()
-      await Task.yield()
-    } while !harness.master.slaves.isReachable(slave.node)
+      return harness.master.slaves.isReachable(slave.node)
+    }
   }
 
   static func explain(

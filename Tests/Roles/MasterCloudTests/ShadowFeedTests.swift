@@ -44,7 +44,7 @@ import Testing
     let feed = feed(isDispensable: false)
     await feed.close(1)
     async let fast = read(feed, 0)
-    while await feed.waiting[2]?.count ?? 6 < 6 { await Task.yield() }
+    await eventually { await feed.waiting[2]?.count ?? 6 >= 6 }
     let shadows = try await [read(feed, 2), fast].compactMap { $0 }
     #expect(try codec.join(shadows) == secret)
   }

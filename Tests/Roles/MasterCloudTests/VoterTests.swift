@@ -91,14 +91,10 @@ import Testing
 
   /// Proposes again until a leader accepts the command.
   private static func propose(_ command: LogCommand, to log: ConsensusLog) async throws {
-    while true {
-      do throws(RPCError) {
-        _ = try await log.propose(command)
-        return
-      } catch {
-        guard error.code == .unavailable else { throw error }
-      }
-      try await Task.sleep(for: .milliseconds(5))
+    try await eventually("a leader that accepts the command") {
+      guard let error = await rpcError({ try await log.propose(command) }) else { return true }
+      guard error.code == .unavailable else { throw error }
+      return false
     }
   }
 
@@ -178,7 +174,7 @@ import Testing
     }
     func untilTheSecondFollows() async throws {
       let applied = try await one.appliedIndex()
-      while try await two.appliedIndex() < applied { try await Task.sleep(for: .milliseconds(5)) }
+      try await eventually { try await two.appliedIndex() >= applied }
     }
     try await untilTheSecondFollows()
     // The second master got the first images and the membership from the snapshot, not from
@@ -292,10 +288,10 @@ import Testing
     let witness = try await Voter(
       cluster.members[2], NoStateMachine(), state: nil, in: directory, cluster)
     var leader: Int?
-    while leader == nil {
+    await eventually("a leader") {
       for (number, voter) in voters.enumerated()
       where await voter.node.driver.status().leadership.role == .leader { leader = number }
-      try await Task.sleep(for: .milliseconds(5))
+      return leader != nil
     }
     let leading = try #require(leader)
     let follower = ConsensusLog(driver: voters[1 - leading].node.driver)
@@ -305,18 +301,12 @@ import Testing
     // Only the leader answers reads of the current state. The follower answers those that allow a
     // second.
     #expect(await rpcError { try await follower.readBarrier() } != nil)
-    while await rpcError({
-      try await follower.readBarrier(noOlderThan: 1000)
-    }) != nil { try await Task.sleep(for: .milliseconds(5)) }
-    while try await states[1 - leading].counts().images == 0 {
-      try await Task.sleep(for: .milliseconds(5))
-    }
+    await eventually { (try? await follower.readBarrier(noOlderThan: 1000)) != nil }
+    try await eventually { try await states[1 - leading].counts().images > 0 }
     // Without a leader, the follower's state becomes too old.
     await voters[leading].stop()
     await witness.stop()
-    while await rpcError({
-      try await follower.readBarrier(noOlderThan: 100)
-    }) == nil { try await Task.sleep(for: .milliseconds(5)) }
+    await eventually { (try? await follower.readBarrier(noOlderThan: 100)) == nil }
     let refusal = await rpcError {
       try await follower.readBarrier(noOlderThan: 100)
     }

@@ -32,7 +32,7 @@ import Testing
     for (key, value) in session {
       #expect(await site.ask("GET /api/session", [key: value]).status == 401)
     }
-    let file = try PrivateFile.read(site.folder.path("logins"), maximumBytes: 1 << 20)
+    let file = try Runtime.disk.readSecret(site.folder.path("logins"), maximumBytes: 1 << 20)
     #expect(session.values.allSatisfy { file.firstRange(of: $0.suffix(32).utf8) == nil })
     #expect(await site.ask("DELETE /api/session", session).status == 204)
     try site.restart()

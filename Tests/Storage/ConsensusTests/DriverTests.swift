@@ -86,7 +86,7 @@ import Testing
       configuration.electionTicks = 100
       let raft = Raft(
         id: "a", configuration: configuration, base: stored.base, applied: 0,
-        now: BootClock().monotonicNanoseconds() / 1_000_000)
+        now: Runtime.bootClock.monotonicNanoseconds() / 1_000_000)
       driver = ReplicaDriver(
         replica: Replica(raft), journal: journal, machine: machine, directory: directory.path,
         logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
@@ -95,7 +95,7 @@ import Testing
 
     func lead() async {
       driver.start(SilentTransport())
-      while (try? await driver.read()) == nil { await Task.yield() }
+      await eventually { (try? await driver.read()) != nil }
     }
   }
 
@@ -176,14 +176,16 @@ import Testing
       voter.driver.receive([Message(from: "b", to: "a", term: 1, body: .heartbeat(heartbeat))])
     }
     func stamp(of round: UInt64) async -> UInt64 {
-      while true {
+      var stamp: UInt64?
+      await eventually("the answer to heartbeat \(round)") {
         for message in transport.sent.withLock({ $0 }) {
           if case .heartbeatAnswer(let answer) = message.body, answer.round == round {
-            return answer.stamp
+            stamp = answer.stamp
           }
         }
-        await Task.yield()
+        return stamp != nil
       }
+      return stamp ?? 0
     }
     receive(1, answered: 0)
     receive(2, answered: await stamp(of: 1))

@@ -2,17 +2,10 @@ import Base
 import Foundation
 import Simulator
 import TestScheduling
+import TestSupport
 import Testing
 
 @testable import SegmentStore
-
-/// A clock that advances only when somebody sleeps.
-private final class SleepingClock: Clock {
-  private let now = Locked<UInt64>(1)
-  func monotonicNanoseconds() -> UInt64 { now.withLock { $0 } }
-  func wallMilliseconds() -> UInt64 { 0 }
-  func sleep(_ microseconds: UInt32) { now.withLock { $0 += UInt64(microseconds) * 1000 } }
-}
 
 @Suite(.computes) struct CompactionTests {
   private static let eager = CompactionSettings(garbageFraction: 0.05)
@@ -170,7 +163,7 @@ private final class SleepingClock: Clock {
     async let results = compactAll(store)
     do {
       defer { gate.withLockSignalling { $0.isOpen = true } }
-      await until { gate.withLock { $0.isReached } }
+      await eventually { gate.withLock { $0.isReached } }
       for round in 0..<133 { try await readAndWrite(round) }
       #expect(disk.paths.contains { $0.hasSuffix(".segment.new") })
     }
@@ -185,12 +178,12 @@ private final class SleepingClock: Clock {
 
   /// 30 MB at 10 MB/s take three seconds. Without a limit, nothing sleeps.
   @Test func throttledWorkKeepsItsRate() {
-    let clock = SleepingClock()
-    let throttle = Throttle(bytesPerSecond: 10_000_000, clock: clock, sleep: clock.sleep)
+    let clock = ManualClock()
+    let throttle = Throttle(bytesPerSecond: 10_000_000, clock: clock)
     for _ in 0..<3000 { throttle.spend(bytes: 10_000) }
     #expect((2_980_000_000...3_000_000_001).contains(clock.monotonicNanoseconds()))
-    let still = SleepingClock()
-    let free = Throttle(bytesPerSecond: 0, clock: still, sleep: still.sleep)
+    let still = ManualClock()
+    let free = Throttle(bytesPerSecond: 0, clock: still)
     free.spend(bytes: 1 << 40)
     #expect(still.monotonicNanoseconds() == 1)
   }

@@ -78,7 +78,7 @@ import Testing
     let next = disk.synchronizations + 1
     disk.onSynchronize { if $0 == next { gate.wait { $0 ? () : nil } } }
     let purge = Task { try await store.purge() }
-    await until { disk.synchronizations == next }
+    await eventually { disk.synchronizations == next }
     #expect(await failure { try await store.delete(key: bytes("key-2")) } == nil)
     purge.cancel()
     gate.withLockSignalling { $0 = true }

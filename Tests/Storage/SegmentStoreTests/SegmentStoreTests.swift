@@ -9,15 +9,15 @@ import Testing
   @Test func concurrentAppendsShareSynchronizations() async throws {
     let disk = SimulatedDisk()
     let (store, _) = try open(disk, smallConfiguration(segmentBytes: 1 << 20))
-    let gate = Locked(false)
+    let gate = Monitor(false)
     let hasBegun = Locked(false)
     let before = disk.synchronizations
     disk.onSynchronize { _ in
       hasBegun.withLock { $0 = true }
-      while !gate.withLock({ $0 }) { usleep(50) }
+      gate.wait { $0 ? () : nil }
     }
     let first = Task { try await store.append(key: [100], payload: []) }
-    await until { hasBegun.withLock { $0 } }
+    await eventually { hasBegun.withLock { $0 } }
     try await withThrowingTaskGroup(of: Void.self) { group in
       for writer in 0..<64 as Range<UInt8> {
         group.addTask {
@@ -25,8 +25,8 @@ import Testing
         }
       }
       // The first batch waits in its synchronization until all others are queued.
-      await until { store.statistics().waitingWrites == 65 }
-      gate.withLock { $0 = true }
+      await eventually { store.statistics().waitingWrites == 65 }
+      gate.withLockSignalling { $0 = true }
       try await group.waitForAll()
     }
     _ = try await first.value
@@ -40,20 +40,20 @@ import Testing
 
   @Test func aWriteIsAnsweredOnlyAfterItsSynchronization() async throws {
     let (disk, store) = try newStore()
-    let gate = Locked(false)
+    let gate = Monitor(false)
     let hasBegun = Locked(false)
     disk.onSynchronize { _ in
       hasBegun.withLock { $0 = true }
-      while !gate.withLock({ $0 }) { usleep(50) }
+      gate.wait { $0 ? () : nil }
     }
     let isAnswered = Locked(false)
     let write = Task {
       _ = try await store.append(key: [1], payload: [1])
       isAnswered.withLock { $0 = true }
     }
-    await until { hasBegun.withLock { $0 } }
+    await eventually { hasBegun.withLock { $0 } }
     #expect(!isAnswered.withLock { $0 } && !store.contains(key: [1]))
-    gate.withLock { $0 = true }
+    gate.withLockSignalling { $0 = true }
     try await write.value
     #expect(store.contains(key: [1]))
     await store.close()
@@ -65,10 +65,10 @@ import Testing
     configuration.maximumWaitingWrites = 3
     configuration.maximumWaitingWriteBytes = 100
     let (store, _) = try open(disk, configuration)
-    let gate = Locked(false)
-    disk.onSynchronize { _ in while !gate.withLock({ $0 }) { usleep(50) } }
+    let gate = Monitor(false)
+    disk.onSynchronize { _ in gate.wait { $0 ? () : nil } }
     let first = Task { try await store.append(key: [1], payload: [UInt8](repeating: 1, count: 90)) }
-    await until { store.statistics().waitingWrites == 1 }
+    await eventually { store.statistics().waitingWrites == 1 }
     let tooMany = await failure {
       try await store.append([
         (key: [2], payload: []), (key: [3], payload: []), (key: [4], payload: []),
@@ -84,8 +84,8 @@ import Testing
         (key: [5], payload: [UInt8](repeating: 1, count: 10)), (key: [6], payload: []),
       ])
     }
-    await until { store.statistics().waitingWrites == 3 }
-    gate.withLock { $0 = true }
+    await eventually { store.statistics().waitingWrites == 3 }
+    gate.withLockSignalling { $0 = true }
     _ = try await first.value
     #expect(try await second.value.map(\.sequence) == [2, 3])
     #expect(store.keys(limit: 10) == [[1], [5], [6]])

@@ -100,8 +100,3 @@ extension SegmentStore {
     return try result.get()
   }
 }
-
-/// Lets other tasks run until the condition holds.
-func until(_ condition: () -> Bool) async {
-  while !condition() { await Task.yield() }
-}

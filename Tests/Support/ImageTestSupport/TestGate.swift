@@ -1,4 +1,5 @@
 import TestSupport
+import Testing
 
 /// A point where a fake waits until the test lets it continue.
 public final class TestGate: Sendable {
@@ -18,14 +19,7 @@ public final class TestGate: Sendable {
   public func open() { Task { await departure.open() } }
 
   /// Returns when a task has reached the gate.
-  public func reached() async { await arrival.wait() }
-}
-
-/// Waits for a condition that another thread will make true. Returns false after 30 seconds.
-public func eventually(_ condition: () async -> Bool) async -> Bool {
-  for _ in 0..<6000 {
-    if await condition() { return true }
-    try? await Task.sleep(for: .milliseconds(5))
+  public func reached(at location: SourceLocation = #_sourceLocation) async {
+    await arrival.wait(at: location)
   }
-  return false
 }

@@ -4,11 +4,12 @@ import Testing
 
 /// Lets all tests share one process. Every suite has ``calls`` or ``computes``.
 ///
-/// Swift Testing starts all tests at once, on as many threads as there are cores. Computations
-/// would then hold these threads while the deadlines of other tests pass.
+/// Swift Testing starts all tests at once on Swift's pool. Here they take turns, and run on threads
+/// that may block, so the pool stays free for the code under test.
 public struct Schedule: SuiteTrait, TestTrait, TestScoping {
   fileprivate let places: Places
-  fileprivate let ownThread: Bool
+  /// How many tasks of one test run at once.
+  fileprivate let width: Int
 
   public var isRecursive: Bool { true }
 
@@ -21,31 +22,19 @@ public struct Schedule: SuiteTrait, TestTrait, TestScoping {
   ) async throws {
     await places.take()
     defer { places.give() }
-    let thread = ownThread ? SerialThread() : nil
-    defer { thread?.stop() }
-    try await withoutActuallyEscaping(body) { body in
-      try await withThrowingTaskGroup(of: Void.self) { group in
-        group.addTask(executorPreference: thread) {
-          // On Linux this lowers the priority of the calling thread only.
-          if ownThread { setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 4) }
-          try await body()
-        }
-        group.addTask {
-          try await Task.sleep(for: Self.limit)
-          Issue.record("the test has not ended after \(Self.limit)")
-        }
-        defer { group.cancelAll() }
-        try await group.next()
-      }
+    try await Wait.watching {
+      let wait = Wait(for: "the end of the test", limit: Self.limit, at: test.sourceLocation)
+      defer { wait.end() }
+      try await BlockingQueue(width: width).host(body)
     }
   }
 }
 
 extension Trait where Self == Schedule {
   /// For tests that wait for servers, threads or processes. A few run at a time.
-  public static var calls: Self { Self(places: .forCalls, ownThread: false) }
-  /// For tests that only compute. Each gets a thread with a lower priority.
-  public static var computes: Self { Self(places: .forComputing, ownThread: true) }
+  public static var calls: Self { Self(places: .forCalls, width: 4) }
+  /// For tests that only compute. Each gets one thread.
+  public static var computes: Self { Self(places: .forComputing, width: 1) }
 }
 
 /// A semaphore whose waiters are served in order.

@@ -59,8 +59,18 @@ public final class FillableDisk: Disk, @unchecked Sendable {
   public func synchronizeDirectory(_ path: String) throws(DiskError) {
     try real.synchronizeDirectory(path)
   }
-  public func createDirectory(_ path: String) throws(DiskError) -> Bool {
-    try real.createDirectory(path)
+  public func createDirectory(_ path: String, mode: FilePermissions) throws(DiskError) -> Bool {
+    try real.createDirectory(path, mode: mode)
+  }
+  public func removeDirectory(_ path: String) throws(DiskError) { try real.removeDirectory(path) }
+  public func renameExclusively(_ source: String, to target: String) throws(DiskError) {
+    try real.renameExclusively(source, to: target)
+  }
+  public func link(_ source: String, to target: String) throws(DiskError) {
+    try real.link(source, to: target)
+  }
+  public func status(of path: String, followingLinks: Bool) throws(DiskError) -> FileStatus? {
+    try real.status(of: path, followingLinks: followingLinks)
   }
   public func freeSpaceBytes(_ path: String) throws(DiskError) -> UInt64 {
     whenAsked()

@@ -1,4 +1,6 @@
 import RPC
+import TestScheduling
+import Testing
 
 /// Blocks tasks until it is opened, once and for all. Cancelling a task also ends its wait, for
 /// instance at a test's time limit.
@@ -15,8 +17,10 @@ public actor Gate {
     waiters = [:]
   }
 
-  public func wait() async {
+  public func wait(at location: SourceLocation = #_sourceLocation) async {
     if isOpen { return }
+    let wait = Wait(at: location)
+    defer { wait.end() }
     count += 1
     let number = count
     await withTaskCancellationHandler {
@@ -29,19 +33,6 @@ public actor Gate {
   }
 
   private func release(_ number: Int) { waiters.removeValue(forKey: number)?.resume() }
-}
-
-/// Waits until the condition is true, or until the test's time limit cancels the task. After many
-/// checks it sleeps between them, so that other work can run.
-public func eventually(
-  isolation: isolated (any Actor)? = #isolation, _ condition: () async throws -> Bool
-) async rethrows {
-  var checks = 0
-  while try await !condition() {
-    if Task.isCancelled { return }
-    checks += 1
-    if checks < 100 { await Task.yield() } else { try? await Task.sleep(for: .milliseconds(1)) }
-  }
 }
 
 /// Returns the error of a call, or nil if it succeeds.

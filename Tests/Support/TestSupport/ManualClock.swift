@@ -1,4 +1,6 @@
 import Base
+import TestScheduling
+import Testing
 
 /// A clock whose time changes only when a test advances it.
 public final class ManualClock: Clock {
@@ -41,29 +43,35 @@ public final class ManualClock: Clock {
     try Task.checkCancellation()
   }
 
-  public func advance(seconds: UInt64) { advance(milliseconds: seconds * 1000) }
+  /// Advances the time, because nothing else would end the wait.
+  public func block(for duration: Duration) {
+    advance(nanoseconds: duration.wholeNanoseconds)
+  }
+
+  public func advance(seconds: UInt64) { advance(nanoseconds: seconds * 1_000_000_000) }
 
   /// Lets time pass until the condition is true. Time stands still while a worker is busy.
   public func advance(
-    _ workers: Workers, isolation: isolated (any Actor)? = #isolation,
+    _ workers: Workers, at location: SourceLocation = #_sourceLocation,
+    isolation: isolated (any Actor)? = #isolation,
     until condition: () async throws -> Bool
   ) async rethrows {
-    try await eventually {
+    try await eventually(longestPause: .milliseconds(1), at: location) {
       if try await condition() { return true }
       let wait = state.withLock { state in
         state.sleeps.map { $0.end - min($0.end, state.monotonicNanoseconds) }.min()
       }
       if let wait, !workers.statuses.contains(where: \.isBusy) {
-        advance(milliseconds: wait / 1_000_000 + 1)
+        advance(nanoseconds: (wait / 1_000_000 + 1) * 1_000_000)
       }
       return false
     }
   }
 
-  private func advance(milliseconds: UInt64) {
+  private func advance(nanoseconds: UInt64) {
     let ended = state.withLock { state in
-      state.monotonicNanoseconds += milliseconds * 1_000_000
-      state.wallMilliseconds += milliseconds
+      state.monotonicNanoseconds += nanoseconds
+      state.wallMilliseconds += nanoseconds / 1_000_000
       let now = state.monotonicNanoseconds
       defer { state.sleeps.removeAll { $0.end <= now } }
       return state.sleeps.filter { $0.end <= now }

@@ -1,5 +1,7 @@
-import Dispatch
+import Base
 import Glibc
+import TestScheduling
+import Testing
 
 /// A TCP connection to this machine without encryption.
 public final class PlainClient: Sendable {
@@ -32,14 +34,18 @@ public final class PlainClient: Sendable {
 
   /// Reads until the server closes the connection. It waits on a thread that may block.
   public func readToEnd() async -> String {
-    await withCheckedContinuation { continuation in
-      DispatchQueue.global().async { [self] in
+    let wait = Wait(for: "the server to close the connection")
+    defer { wait.end() }
+    return await withTaskCancellationHandler {
+      await blocking { [self] in
         var (all, buffer) = ([UInt8](), [UInt8](repeating: 0, count: 64 << 10))
         while case let count = recv(descriptor, &buffer, buffer.count, 0), count > 0 {
           all += buffer.prefix(count)
         }
-        continuation.resume(returning: String(decoding: all, as: UTF8.self))
+        return String(decoding: all, as: UTF8.self)
       }
+    } onCancel: {
+      shutdown(descriptor, Int32(SHUT_RDWR))
     }
   }
 

@@ -1,5 +1,7 @@
-import Dispatch
+import Base
 import Glibc
+import TestScheduling
+import Testing
 
 public struct ProgramOutcome: Sendable {
   public var status: Int32
@@ -7,22 +9,24 @@ public struct ProgramOutcome: Sendable {
   public var errors: [UInt8]
 }
 
-/// Runs a program to its end. It waits on a thread that may block, because blocking one of Swift's
-/// few threads would delay all other tests.
+/// Runs a program to its end. A cancellation during the run kills it. A task that was cancelled
+/// before can still run one, to clean up.
 public func runProgram(
   _ path: String, _ arguments: [String], environment: [String: String] = [:]
 ) async throws -> ProgramOutcome {
-  try await withCheckedThrowingContinuation { continuation in
-    DispatchQueue.global().async {
-      continuation.resume(
-        with: Result { try runProgramBlocking(path, arguments, environment: environment) })
-    }
+  let wait = Wait(for: "the end of \(path) \(arguments)", limit: Wait.programLimit)
+  defer { wait.end() }
+  let running = Locked<pid_t?>(nil)
+  return try await withTaskCancellationHandler {
+    try await blocking { try runProgramBlocking(path, arguments, environment, running) }
+  } onCancel: {
+    running.withLock { if let process = $0 { kill(process, SIGKILL) } }
   }
 }
 
 /// The output goes to files. With a pipe, a daemon that the program starts could block the caller.
 private func runProgramBlocking(
-  _ path: String, _ arguments: [String], environment: [String: String]
+  _ path: String, _ arguments: [String], _ environment: [String: String], _ running: Locked<pid_t?>
 ) throws -> ProgramOutcome {
   let scratch = try TemporaryDirectory("program")
   let (output, errors) = (scratch.path("output"), scratch.path("errors"))
@@ -50,6 +54,8 @@ private func runProgramBlocking(
     ProgramFailure(description: "\(path) cannot be run: error \(code)")
   }
   guard failure == 0 else { throw error(failure) }
+  running.withLock { $0 = process }
+  defer { running.withLock { $0 = nil } }
   var state: Int32 = 0
   while waitpid(process, &state, 0) < 0 {
     guard errno == EINTR else { throw error(errno) }

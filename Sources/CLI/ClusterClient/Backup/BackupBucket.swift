@@ -15,7 +15,7 @@ package struct BackupBucket: Sendable {
 
   /// Returns the backup's address.
   package func add(_ path: String, at now: UInt64) throws -> String {
-    let (file, name) = (try SystemDisk().open(path, mode: .readOnly), BackupFolder.name(at: now))
+    let (file, name) = (try Runtime.disk.open(path, mode: .readOnly), BackupFolder.name(at: now))
     let size = try file.sizeBytes()
     for part in (0...size / partBytes).reversed() {
       try bucket.putVerified(
@@ -51,7 +51,7 @@ package struct BackupBucket: Sendable {
         .notFound, "\(bucket.name) has no backup '\(printable(wanted))'",
         advice: names.last.map { "it has \(names.count), from \(names[0]) to \($0)" } ?? "")
     }
-    let file = try SystemDisk().open(path, mode: .createNew)
+    let file = try Runtime.disk.open(path, mode: .createNew)
     var (part, start): (UInt64, UInt64) = (0, 0)
     while sizes[Self.key(name, part)] != nil {
       var failure: (any Error)?

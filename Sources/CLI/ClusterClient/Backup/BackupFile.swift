@@ -22,7 +22,7 @@ enum BackupFormat {
 
 /// Writes an encrypted backup. It appears under its name only when it is complete.
 package final class BackupWriter {
-  private let file: FileWriter
+  private let file: AtomicFile
   private let header: [UInt8]
   private let key: SecretBytes
   private var text: [UInt8] = []
@@ -31,7 +31,7 @@ package final class BackupWriter {
   /// - Parameter recipients: Each of these keys can open the file.
   package init(_ path: String, for recipients: [BackupKey]) throws {
     precondition((1...255).contains(recipients.count), "\(recipients.count) recipients")
-    let key = SecretBytes(randomCount: BackupFormat.keyBytes, entropy: SystemEntropy())
+    let key = SecretBytes(randomCount: BackupFormat.keyBytes, entropy: Runtime.entropy)
     var header = BackupFormat.magic + [BackupFormat.version, UInt8(recipients.count)]
     for recipient in recipients {
       let sealed = key.withBytes {
@@ -40,7 +40,7 @@ package final class BackupWriter {
       guard let sealed else { throw CommandFailure(.badInput, "a public key is not valid") }
       header += sealed
     }
-    let file = try FileWriter(path)
+    let file = try AtomicFile(path)
     try file.write(header)
     (self.file, self.header, self.key) = (file, sha256(header), key)
   }
@@ -78,7 +78,7 @@ package final class BackupWriter {
 
 /// Reads a backup and verifies each block before it returns its text.
 package final class BackupReader {
-  private let file: RegularFile
+  private let file: FileReader
   private let header: [UInt8]
   private let key: SecretBytes
   private var remainingBytes: UInt64
@@ -87,7 +87,7 @@ package final class BackupReader {
 
   package init(_ path: String, with recipient: BackupKey) throws {
     guard let privateKey = recipient.privateKey else { preconditionFailure("a public key") }
-    let file = try RegularFile(path)
+    let file = try FileReader(path)
     var header = try file.next(6)
     guard header.count == 6, Array(header[..<5]) == BackupFormat.magic + [BackupFormat.version]
     else { throw CommandFailure(.badInput, "\(printable(path)) is no backup of this version") }
@@ -115,14 +115,14 @@ package final class BackupReader {
 
   /// Writes the parts as files, and returns them.
   package func unpack(into folder: String) throws -> [(path: String, sizeBytes: UInt64)] {
-    try Files.createDirectories(folder, mode: 0o700)
+    try Runtime.disk.createDirectories(folder, mode: 0o700)
     var files: [(path: String, sizeBytes: UInt64)] = []
     while let (name, sizeBytes) = try nextPart() {
       guard ["key-store", "state.sqlite"].contains(name) else { throw damaged }
-      let part = try FileWriter("\(folder)/\(name)")
+      let part = try AtomicFile("\(folder)/\(name)")
       var left = sizeBytes
       while left > 0 {
-        let piece = try read(Int(min(left, UInt64(Files.pieceBytes))))
+        let piece = try read(Int(min(left, UInt64(FileReader.pieceBytes))))
         guard !piece.isEmpty else { throw damaged }
         try part.write(piece)
         left -= UInt64(piece.count)

@@ -12,13 +12,13 @@ package struct BackupFolder {
   package init(_ path: String) { self.path = path }
 
   package func newPath(at now: UInt64) throws -> String {
-    try Files.createDirectories(path, mode: 0o700)
+    try Runtime.disk.createDirectories(path, mode: 0o700)
     return "\(path)/\(Self.name(at: now))"
   }
 
   package func prune(at now: UInt64) throws {
-    for name in Self.expired(among: try Files.names(in: path), at: now) {
-      try PrivateFile.remove("\(path)/\(name)")
+    for name in Self.expired(among: try Runtime.disk.names(in: path), at: now) {
+      try Runtime.disk.removeDurably("\(path)/\(name)")
     }
   }
 

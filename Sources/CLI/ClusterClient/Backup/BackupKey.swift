@@ -16,12 +16,12 @@ package struct BackupKey: Sendable {
   /// Makes a key pair: the secret key at `path`, the public one at `path` with ".pub". Never
   /// replaces a key.
   package static func make(at path: String) throws {
-    var seed = SystemEntropy().bytes(SealingKey.seedBytes)
+    var seed = Runtime.entropy.bytes(SealingKey.seedBytes)
     defer { zero(&seed) }
-    try PrivateFile.write(
+    try Runtime.disk.write(
       Array("\(secretFormat)\n\(seed.hex)\n".utf8), to: path, replacing: false)
     let bytes = SealingKey(seed: seed)?.publicKey ?? []
-    try PrivateFile.write(
+    try Runtime.disk.write(
       Array("\(publicFormat)\n\(bytes.hex)\n".utf8), to: path + ".pub", replacing: false)
   }
 
@@ -43,7 +43,10 @@ package struct BackupKey: Sendable {
   private static func read(
     _ path: String, _ format: String, count: Int, secret: Bool
   ) throws -> [UInt8] {
-    var text = try PrivateFile.read(path, maximumBytes: 8192, secret: secret)
+    var text =
+      try secret
+      ? Runtime.disk.readSecret(path, maximumBytes: 8192)
+      : Runtime.disk.read(path, maximumBytes: 8192)
     defer { zero(&text) }
     let lines = text.split(separator: UInt8(ascii: "\n"))
     guard lines.count == 2, lines[0].elementsEqual(format.utf8),

@@ -53,7 +53,7 @@ package struct ClientConfiguration: Sendable {
   package static func found(option: String? = nil) -> String? {
     find(
       option: option, environment: { name in getenv(name).map { String(cString: $0) } },
-      exists: { $0 == developmentPath ? Files.isOwn($0) : Files.exists($0) })
+      exists: { $0 == developmentPath ? Runtime.disk.isOwn($0) : Runtime.disk.exists($0) })
   }
 
   /// The file for a new login, which need not exist. Never that of a development cluster.
@@ -74,7 +74,7 @@ package struct ClientConfiguration: Sendable {
       return try ClientConfiguration(path: found)
     } catch {
       throw CommandFailure(
-        Files.exists(found) ? .configuration : .notFound, "\(error)",
+        Runtime.disk.exists(found) ? .configuration : .notFound, "\(error)",
         advice: "docs/command-line.md lists the settings in cli.toml")
     }
   }

@@ -29,9 +29,9 @@ package struct Leader: Sendable {
   static func outlastElections<Value>(
     for patience: Duration, _ attempt: () async throws -> Value
   ) async throws -> Value {
-    let deadline = ContinuousClock.now + patience
+    let deadline = Instant.now + patience
     return try await Backoff(first: .milliseconds(20), longest: .milliseconds(500)).run(attempt) {
-      guard let error = $0 as? RPCError, ContinuousClock.now < deadline else { return false }
+      guard let error = $0 as? RPCError, Instant.now < deadline else { return false }
       return error.reason == .notLeader || error.reason == .leadershipChanges
     }
   }

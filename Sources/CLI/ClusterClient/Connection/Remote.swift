@@ -1,3 +1,4 @@
+import Base
 import Messages
 import RPC
 import Terminal
@@ -61,16 +62,16 @@ package struct Remote: Sendable {
   {
     // The daemons of owners and users have no stand-in while they restart.
     let patience = Duration.seconds(role == .imageOwner || role == .imageUser ? 10 : 0)
-    let deadline = ContinuousClock.now + min(patience, timeouts.small)
+    let deadline = Instant.now + min(patience, timeouts.small)
     while true {
       do { return try await body() } catch let error as RPCError {
         guard error.code == .unavailable, error.wasNotStarted,
-          !error.isAnswer || error.reason == .draining, ContinuousClock.now < deadline
+          !error.isAnswer || error.reason == .draining, Instant.now < deadline
         else {
           guard let action else { throw error }
           throw CommandFailure(error, during: action)
         }
-        try await Task.sleep(for: .milliseconds(100))
+        try await Runtime.clock.sleep(for: .milliseconds(100))
       }
     }
   }

@@ -39,11 +39,11 @@ extension ClientCall {
   package func sendContent(of path: String, sizeBytes: UInt64, progress: @Sendable (Int) -> Void)
     async throws
   {
-    let reader = try RegularFile(path)
+    let reader = try FileReader(path)
     var sent: UInt64 = 0
     while true {
       try Task.checkCancellation()
-      let piece = try reader.next(Files.pieceBytes)
+      let piece = try reader.next(FileReader.pieceBytes)
       if piece.isEmpty { break }
       sent += UInt64(piece.count)
       guard sent <= sizeBytes else { break }

@@ -55,7 +55,7 @@ package struct TrustCalls: Sendable {
   package func takeOutOfService<Request>(
     _ node: String, by method: Method<Request, Empty>, _ request: Request, during action: String
   ) async throws {
-    var deadline: ContinuousClock.Instant?
+    var deadline: Instant?
     while true {
       do {
         _ = try await cluster.remote(.master).call(method, request)
@@ -70,7 +70,7 @@ package struct TrustCalls: Sendable {
         // The leader learns of it with its next bulletin.
         deadline = .now + remote.timeouts.small
       }
-      try await Task.sleep(for: Self.pause)
+      try await Runtime.clock.sleep(for: Self.pause)
     }
   }
 
@@ -114,10 +114,10 @@ package struct TrustCalls: Sendable {
   /// - Returns: the number of daemons that have, with the key control entity.
   @discardableResult
   package func waitForDaemons() async throws -> Int {
-    let deadline = ContinuousClock.now + .seconds(10)
+    let deadline = Instant.now + .seconds(10)
     var nodes = try await progress().nodes
-    while nodes.contains(where: { $0.reports && !$0.isCurrent }), ContinuousClock.now < deadline {
-      try await Task.sleep(for: Self.pause)
+    while nodes.contains(where: { $0.reports && !$0.isCurrent }), Instant.now < deadline {
+      try await Runtime.clock.sleep(for: Self.pause)
       nodes = try await progress().nodes
     }
     let late = nodes.filter { !$0.isCurrent }.map(\.node)
@@ -134,14 +134,14 @@ package struct TrustCalls: Sendable {
   package func wait(advice: String, _ step: () async throws -> String?) async throws {
     let (line, patience) = (ProgressLine(output), remote.timeouts.chosenSeconds ?? 600)
     defer { line.end() }
-    var (last, since) = ("", ContinuousClock.now)
+    var (last, since) = ("", Instant.now)
     while let state = try await step().map(printable) {
       if state != last { (last, since) = (state, .now) }
       guard .now < since + .seconds(patience) else {
         throw CommandFailure(.temporary, "no progress: \(state)", advice: advice)
       }
       line.show(state)
-      try await Task.sleep(for: Self.pause)
+      try await Runtime.clock.sleep(for: Self.pause)
     }
   }
 }

@@ -1,3 +1,4 @@
+import Base
 import Messages
 import RPC
 import Terminal
@@ -15,7 +16,7 @@ package struct EmbeddingWait {
   package func run() async throws {
     let line = ProgressLine(output)
     defer { line.end() }
-    var (last, changedAt): (UInt64?, ContinuousClock.Instant) = (nil, .now)
+    var (last, changedAt): (UInt64?, Instant) = (nil, .now)
     while .now < changedAt + Self.patience {
       // The daemon or its master may be restarting.
       let status = try? await owner.cluster.imageOwner().unary(
@@ -29,7 +30,7 @@ package struct EmbeddingWait {
         if status.imagesToEmbed < last ?? .max { (last, changedAt) = (status.imagesToEmbed, .now) }
         line.show("\(Units.count(status.imagesToEmbed, "image")) to embed")
       }
-      try await Task.sleep(for: .milliseconds(300))
+      try await Runtime.clock.sleep(for: .milliseconds(300))
     }
     throw CommandFailure(
       .temporary, "the files are stored, but their embedding makes no progress",

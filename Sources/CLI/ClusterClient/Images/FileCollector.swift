@@ -86,7 +86,7 @@ package struct FileCollector {
     guard isNew(folder) else { return }
     let names: [String]
     do {
-      names = try Files.names(in: folder)
+      names = try Runtime.disk.names(in: folder)
     } catch {
       failures.append(error)
       return

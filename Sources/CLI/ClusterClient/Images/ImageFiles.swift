@@ -1,7 +1,7 @@
 import Base
 import Imaging
 
-extension Files {
+package enum ImageFiles {
   /// Enough to recognize DICOM files without a preamble.
   private static let headBytes = 64 << 10
 
@@ -10,7 +10,7 @@ extension Files {
 
   /// Whether the first bytes are those of an image.
   package static func looksLikeImage(_ path: String) throws(DiskError) -> Bool {
-    let head = try RegularFile(path).next(headBytes)
+    let head = try FileReader(path).next(headBytes)
     // An empty file is probably a failed copy: do not skip it silently.
     return head.isEmpty || (ImageFormat.sniffed(from: head) != nil && !isDirectory(dicom: head))
   }

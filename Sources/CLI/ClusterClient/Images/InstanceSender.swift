@@ -66,7 +66,7 @@ package struct SendProgress {
 
   init(_ path: String, restart: Bool) throws {
     self.path = path
-    file = try SystemDisk().open(path, mode: Files.exists(path) ? .readWrite : .createNew)
+    file = try Runtime.disk.open(path, mode: Runtime.disk.exists(path) ? .readWrite : .createNew)
     if restart { try file.truncate(toSizeBytes: 0) }
     while case let id = try file.read(at: sizeBytes, count: ImageID.byteCount),
       id.count == ImageID.byteCount
@@ -81,5 +81,5 @@ package struct SendProgress {
     sizeBytes += UInt64(id.count)
   }
 
-  package func remove() throws { try SystemDisk().remove(path) }
+  package func remove() throws { try Runtime.disk.remove(path) }
 }

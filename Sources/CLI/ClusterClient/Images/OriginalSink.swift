@@ -16,7 +16,7 @@ package final class OriginalSink {
   private let destination: Destination
   private let tags: ImageTags
   private let imageID: [UInt8]
-  private let file: FileWriter?
+  private let file: AtomicFile?
   private let running = RunningDigest()
 
   package init(
@@ -26,7 +26,7 @@ package final class OriginalSink {
     self.tags = tags
     self.imageID = imageID
     if case .file(let path, _) = destination {
-      file = try FileWriter(path)
+      file = try AtomicFile(path)
     } else {
       file = nil
     }
@@ -57,13 +57,13 @@ package final class OriginalSink {
   }
 
   private static func name(
-    _ file: FileWriter, _ path: String, digest: [UInt8], replacing: Bool
+    _ file: AtomicFile, _ path: String, digest: [UInt8], replacing: Bool
   ) throws {
     do {
       try file.commit(replacing: replacing)
     } catch {
       guard error.code == EEXIST else { throw error }
-      if let there = try? Files.digest(of: path).digest, there == digest { return }
+      if let there = try? Runtime.disk.digest(of: path).digest, there == digest { return }
       throw CommandFailure(
         .inputOutput, "\(printable(path)) exists with different content and was not overwritten",
         advice: "move it, or choose another destination", code: "FILE_EXISTS")

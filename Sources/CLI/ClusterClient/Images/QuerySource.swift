@@ -17,16 +17,16 @@ package enum QuerySource {
   /// A file or a folder wins over an id or a UID with the same text. The caller must complete an
   /// id whose last digits are missing.
   package init(_ text: String) throws {
-    if !Files.exists(text), let prefix = ImageID.Prefix(text) {
+    if !Runtime.disk.exists(text), let prefix = ImageID.Prefix(text) {
       self = .stored(.imageID(prefix.range.lowerBound.bytes))
-    } else if !Files.exists(text), text.contains("."), DicomUID.isValid(text) {
+    } else if !Runtime.disk.exists(text), text.contains("."), DicomUID.isValid(text) {
       self = .stored(.seriesUid(text))
     } else {
-      let path = Files.isDirectory(text) ? try Self.centralSlice(in: text) : text
-      guard try Files.looksLikeImage(path) else {
-        throw CommandFailure.notAnImage(path, Files.noImage, advice: Self.advice)
+      let path = Runtime.disk.isDirectory(text) ? try Self.centralSlice(in: text) : text
+      guard try ImageFiles.looksLikeImage(path) else {
+        throw CommandFailure.notAnImage(path, ImageFiles.noImage, advice: Self.advice)
       }
-      self = .file(path, sizeBytes: try UInt64(RegularFile(path).sizeBytes))
+      self = .file(path, sizeBytes: try UInt64(FileReader(path).sizeBytes))
     }
   }
 
@@ -41,7 +41,7 @@ package enum QuerySource {
 
   /// The attributes at the start of a file, or nil if it is no DICOM file.
   package static func summary(ofFile path: String) -> DicomSummary? {
-    try? DicomObject(prefix: RegularFile(path).next(headBytes)).summary
+    try? DicomObject(prefix: FileReader(path).next(headBytes)).summary
   }
 
   private static func centralSlice(in folder: String) throws -> String {

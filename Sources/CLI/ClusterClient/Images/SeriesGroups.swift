@@ -12,7 +12,7 @@ enum SeriesGroups {
   static func find(among indices: [Int], of items: [UploadItem]) -> [[Int]] {
     var series: [String: [(number: UInt32, index: Int)]] = [:]
     for index in indices where items[index].sizeBytes <= PackLimits.fileBytes {
-      guard let head = try? RegularFile(items[index].path).next(headBytes),
+      guard let head = try? FileReader(items[index].path).next(headBytes),
         let object = try? DicomObject(prefix: head), case let summary = object.summary,
         !summary.seriesUID.isEmpty
       else { continue }

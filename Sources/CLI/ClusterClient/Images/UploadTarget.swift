@@ -47,7 +47,7 @@ package struct ImageOwnerTarget: UploadTarget {
     let call = try await owner.open(
       ImageOwnerMethods.storeImage, timeout: owner.timeouts.transfer(sizeBytes: item.sizeBytes))
     let header = StoreImageHeader(
-      fileName: Files.lastComponent(of: item.path), fileBytes: item.sizeBytes, labels: labels,
+      fileName: item.path.lastPathPart, fileBytes: item.sizeBytes, labels: labels,
       collection: collection)
     try await call.send(header)
     try await call.sendFile(item.path, sizeBytes: item.sizeBytes, progress: progress)
@@ -62,7 +62,7 @@ package struct ImageOwnerTarget: UploadTarget {
       timeout: owner.timeouts.transfer(sizeBytes: items.reduce(0) { $0 + $1.sizeBytes }))
     defer { call.cancel() }
     let files = items.map {
-      SeriesFile(fileName: Files.lastComponent(of: $0.path), fileBytes: $0.sizeBytes)
+      SeriesFile(fileName: $0.path.lastPathPart, fileBytes: $0.sizeBytes)
     }
     try await call.send(StoreSeriesHeader(files: files, labels: labels, collection: collection))
     for item in items {

@@ -39,20 +39,19 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   package let target: Target
   package let concurrency: Int
   package let labels: [Label]
-  let retryPauses: [Duration]
+  let attempts: Int
+  let backoff: Backoff
   let progress: @Sendable ((inout ProgressState) -> Void) -> Void
   /// Whether a file looks like an image; other files are not sent.
   let isImage: @Sendable (String) throws -> Bool
 
   static var batchFiles: Int { 2048 }
   static var batchBytes: UInt64 { 1 << 30 }
-  static var defaultRetryPauses: [Duration] {
-    [.milliseconds(500), .seconds(1), .seconds(2), .seconds(4)]
-  }
+  static var defaultBackoff: Backoff { Backoff(first: .milliseconds(500), longest: .seconds(4)) }
 
   package init(
     target: Target, concurrency: Int, labels: [Label] = [],
-    retryPauses: [Duration] = defaultRetryPauses,
+    attempts: Int = 5, backoff: Backoff = defaultBackoff,
     isImage: (@Sendable (String) throws -> Bool)? = nil,
     progress: @escaping @Sendable ((inout ProgressState) -> Void) -> Void = { _ in }
   ) {
@@ -60,9 +59,10 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     self.target = target
     self.concurrency = concurrency
     self.labels = labels
-    self.retryPauses = retryPauses
+    self.attempts = attempts
+    self.backoff = backoff
     self.progress = progress
-    self.isImage = isImage ?? { try Files.looksLikeImage($0) }
+    self.isImage = isImage ?? { try ImageFiles.looksLikeImage($0) }
   }
 
   /// Returns one outcome for each item, in order. `onOutcome` gets each outcome as soon as it is
@@ -143,11 +143,11 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     for (index, item) in items.enumerated() {
       if Task.isCancelled { return (batch.results, true) }
       do {
-        let digest = try await offload { () throws -> [UInt8]? in
-          try isImage(item.path) ? try Files.digest(of: item.path).digest : nil
+        let digest = try await blocking { () throws -> [UInt8]? in
+          try isImage(item.path) ? try Runtime.disk.digest(of: item.path).digest : nil
         }
         guard let digest else {
-          finish(index, Self.notAnImage(item, Files.noImage, isDoubtful: true))
+          finish(index, Self.notAnImage(item, ImageFiles.noImage, isDoubtful: true))
           continue
         }
         if let first = seen[digest] {
@@ -209,7 +209,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   private func sendSeries(
     among indices: [Int], of batch: [UploadItem], _ finish: (Int, StoreImageReply) -> Void
   ) async {
-    var waiting = (try? await offload { SeriesGroups.find(among: indices, of: batch) })?[...] ?? []
+    var waiting = await blocking { SeriesGroups.find(among: indices, of: batch)[...] }
     await withTaskGroup(of: [(Int, StoreImageReply)]?.self) { group in
       func sendNext() {
         guard !Task.isCancelled, let series = waiting.popFirst() else { return }
@@ -315,16 +315,12 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   }
 
   private func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
-    for pause in retryPauses {
-      do {
-        return try await body()
-      } catch let error as RPCError
-        where RetryRules.isWorthRepeatingForPeople(error) && !Task.isCancelled
-      {
-        try await Task.sleep(for: pause)
-      }
+    var failures = 0
+    return try await backoff.run(body) { error in
+      failures += 1
+      return failures < attempts
+        && (error as? RPCError).map(RetryRules.isWorthRepeatingForPeople) == true
     }
-    return try await body()
   }
 
   private func count(_ result: UploadOutcome.Result, _ item: UploadItem, sent: UInt64) {

@@ -138,7 +138,7 @@ package struct LabelFile {
   private func target(_ text: String, in column: String, line: Int) throws -> LabelTarget {
     if column == "path" {
       let beside = "\(path.parentFolder)/\(text)"
-      return .path(!text.hasPrefix("/") && Files.exists(beside) ? beside : text)
+      return .path(!text.hasPrefix("/") && Runtime.disk.exists(beside) ? beside : text)
     }
     if column.hasSuffix("uid") { return .uid(text) }
     if column.hasPrefix("accession") { return .accession(text) }

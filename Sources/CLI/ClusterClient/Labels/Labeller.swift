@@ -25,7 +25,7 @@ package struct Labeller: Sendable {
         missing = "this owner has no image \(name)"
       case .path(let path):
         reply = try await apply(row, toFilesAt: path)
-        missing = Files.exists(path) ? "\(name) is not stored" : "there is no file \(name)"
+        missing = Runtime.disk.exists(path) ? "\(name) is not stored" : "there is no file \(name)"
       case .uid(let uid):
         reply = try await send(row, to: .uid(uid))
         missing = "no stored study, series or instance has the UID \(name)"
@@ -46,13 +46,13 @@ package struct Labeller: Sendable {
   }
 
   private func apply(_ row: LabelRow, toFilesAt path: String) async throws -> LabelImagesReply {
-    guard Files.exists(path) else { return LabelImagesReply() }
+    guard Runtime.disk.exists(path) else { return LabelImagesReply() }
     var collector = FileCollector(recursive: true)
     collector.add(path)
     if let failure = collector.failures.first { throw CommandFailure(failure) }
     var sum = LabelImagesReply()
-    for item in collector.items where try Files.looksLikeImage(item.path) {
-      var reply = try await send(row, to: .fileDigest(Files.digest(of: item.path).digest))
+    for item in collector.items where try ImageFiles.looksLikeImage(item.path) {
+      var reply = try await send(row, to: .fileDigest(Runtime.disk.digest(of: item.path).digest))
       // Another copy of the instance may be the stored one, such as that from a PACS.
       if reply.images == 0, let copy = QuerySource.summary(ofFile: item.path),
         !copy.instanceUID.isEmpty

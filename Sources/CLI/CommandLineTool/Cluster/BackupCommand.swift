@@ -69,10 +69,10 @@ struct BackupCommand: ClusterCommand {
       output.print("\(makeKey) opens backups for \(makeKey).pub; keep it outside of the cluster")
       return .success
     }
-    let (shelf, now) = (folder.map(BackupFolder.init), SystemClock().wallMilliseconds())
+    let (shelf, now) = (folder.map(BackupFolder.init), Runtime.clock.wallMilliseconds())
     guard let out = try out ?? shelf?.newPath(at: now) else { preconditionFailure("validated") }
     let keys = try to.map { try BackupKey(publicKeyAt: $0) }
-    guard !Files.exists(out) else { throw CommandFailure.taken(out) }
+    guard !Runtime.disk.exists(out) else { throw CommandFailure.taken(out) }
     let cluster = try await connection.connect(output)
     let writer = try BackupWriter(out, for: keys)
     let header = try await Leader.perform(in: cluster, during: "copying the masters' state") {
@@ -87,7 +87,7 @@ struct BackupCommand: ClusterCommand {
     if header.missingKeys.isEmpty { try shelf?.prune(at: now) }
     // The backup counts only when the bucket has it, so that a failing bucket raises an alert.
     let bucket = cluster.configuration.bucket.map { BackupBucket(S3Bucket($0)) }
-    let url = try await offloadToOwnThread { try bucket?.add(out, at: now) }
+    let url = try await blocking { try bucket?.add(out, at: now) }
     _ = try await cluster.remote(.keyControl).call(
       KeyControlMethods.recordBackup, BackupRecord(unneededKeys: header.unneededKeys),
       during: "recording the backup")
@@ -99,7 +99,7 @@ struct BackupCommand: ClusterCommand {
     output.emit(line)
     output.print("\(out): \(header.images) images, \(Units.bytes(header.sizeBytes))")
     if let url { output.print("copied to \(url)") }
-    if header.missingKeys.isEmpty { try await offloadToOwnThread { try bucket?.prune(at: now) } }
+    if header.missingKeys.isEmpty { try await blocking { try bucket?.prune(at: now) } }
     guard header.missingKeys.isEmpty else {
       throw CommandFailure(.someFailed, printable(header.missingKeys.missingKeysText))
     }
@@ -168,13 +168,13 @@ struct RestoreCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let (key, fetched) = (try BackupKey(secretKeyAt: key), "\(out)/fetched.backup")
-    defer { if bucket != nil { try? Files.removeTree(fetched) } }
+    defer { if bucket != nil { try? Runtime.disk.removeTree(fetched) } }
     if let bucket {
       guard let settings = try ClientConfiguration.load(option: bucket).bucket else {
         throw CommandFailure(.configuration, "\(bucket) has no table [bucket]")
       }
-      try Files.createDirectories(out, mode: 0o700)
-      let name = try await offloadToOwnThread { [backup] in
+      try Runtime.disk.createDirectories(out, mode: 0o700)
+      let name = try await blocking { [backup] in
         try BackupBucket(S3Bucket(settings)).fetch(backup, to: fetched)
       }
       output.print("fetched \(name)")

@@ -300,7 +300,7 @@ struct DrainOptions: ParsableArguments, Sendable {
             + "one waits for"
         )
       }
-      try await Task.sleep(for: .milliseconds(500))
+      try await Runtime.clock.sleep(for: .milliseconds(500))
     }
   }
 }

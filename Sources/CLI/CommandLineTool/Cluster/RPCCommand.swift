@@ -53,7 +53,7 @@ struct RPCCallCommand: ClusterCommand {
   var waitsForEvents: Bool { true }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    if let bulkOut, Files.exists(bulkOut) { throw CommandFailure.taken(bulkOut) }
+    if let bulkOut, Runtime.disk.exists(bulkOut) { throw CommandFailure.taken(bulkOut) }
     try OutputPaths.check([bulkOut])
     let found = try RPCCommand.methods(named: method)
     guard found.count == 1 else {
@@ -78,8 +78,8 @@ struct RPCCallCommand: ClusterCommand {
         .badInput, CommandFailure(error).message,
         advice: "the request has the fields {\(Described.Request.keys)}")
     }
-    let size = try bulkIn.map { try UInt64(RegularFile($0).sizeBytes) }
-    let file = try bulkOut.map { try FileWriter($0) }
+    let size = try bulkIn.map { try UInt64(FileReader($0).sizeBytes) }
+    let file = try bulkOut.map { try AtomicFile($0) }
     let cluster = try await connection.connect(output)
     defer { cluster.close() }
     let timeouts = connection.timeouts

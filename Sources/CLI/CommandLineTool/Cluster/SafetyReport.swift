@@ -46,7 +46,7 @@ struct SafetyReport {
     if keys.changedAtMilliseconds > time {
       output.print(output.styled("\(line); keys, grants or members have changed since", .yellow))
     } else {
-      let isOld = time + 3 * 3_600_000 < SystemClock().wallMilliseconds()
+      let isOld = time + 3 * 3_600_000 < Runtime.clock.wallMilliseconds()
       output.print(isOld ? output.styled("\(line), more than 3 hours ago", .yellow) : line)
     }
   }

@@ -51,7 +51,7 @@ struct StatusCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let deadline = ContinuousClock.now + .seconds(wait)
+    let deadline = Instant.now + .seconds(wait)
     var commitIndex: UInt64?
     var open: ClusterConnection?
     while true {
@@ -65,7 +65,7 @@ struct StatusCommand: ClusterCommand {
         let isSettled = report.isHealthy && report.allVotersHave(commitIndex ?? 0)
         // A master that has just started, or a slave, is audited within seconds.
         let patience = report.awaitsOnlyAudits ? connection.timeouts.small : .zero
-        if isSettled || ContinuousClock.now >= deadline + patience {
+        if isSettled || Instant.now >= deadline + patience {
           if workers {
             await printWorkers(report, cluster, output)
           } else {
@@ -74,11 +74,11 @@ struct StatusCommand: ClusterCommand {
           return report.isHealthy ? .success : .someFailed
         }
       } catch let failure as CommandFailure
-        where failure.status == .unavailable && ContinuousClock.now < deadline
+        where failure.status == .unavailable && Instant.now < deadline
       {
         // This command may have to join, and the key control entity may not run yet.
       }
-      try await Task.sleep(for: .seconds(1))
+      try await Runtime.clock.sleep(for: .seconds(1))
     }
   }
 

@@ -47,8 +47,8 @@ struct TestBackupCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let reader = try BackupReader(backup, with: BackupKey(secretKeyAt: key))
-    let folder = try Files.makeTemporaryDirectory(prefix: "sfmedir-backup-")
-    defer { try? Files.removeTree(folder) }
+    let folder = try Runtime.disk.makeTemporaryDirectory(prefix: "sfmedir-backup-")
+    defer { try? Runtime.disk.removeTree(folder) }
     _ = try reader.unpack(into: folder)
     let (kce, keys): (KeyControlConfiguration, KeyRing)
     do {
@@ -96,7 +96,7 @@ struct TestBackupCommand: ClusterCommand {
     _ cluster: ClusterConnection, _ kce: KeyControlConfiguration, _ folder: String
   ) async -> [ErasureOrder] {
     do {
-      try Files.write(try await cluster.copyKeyStore(), to: folder + "/key-store")
+      try Runtime.disk.write(try await cluster.copyKeyStore(), to: folder + "/key-store")
       return try kce.erasureOrders(ofCopyIn: folder, shares: share)
     } catch { return [] }
   }

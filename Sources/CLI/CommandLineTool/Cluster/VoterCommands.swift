@@ -32,10 +32,10 @@ struct NodeTransferCommand: ClusterCommand {
         output.emit(VoterReport.line(of: leader.status))
         return output.print("\(master) is already the leader")
       }
-      let began = SystemClock().monotonicNanoseconds()
+      let began = Runtime.clock.monotonicNanoseconds()
       let status = try await leader.remote.call(
         ConsensusMethods.transferLeadership, TransferLeadershipRequest(to: master ?? ""))
-      let milliseconds = (SystemClock().monotonicNanoseconds() - began) / 1_000_000
+      let milliseconds = (Runtime.clock.monotonicNanoseconds() - began) / 1_000_000
       output.emit(VoterReport.line(of: status))
       output.print("\(status.leader) became the leader after \(milliseconds) ms")
     }

@@ -168,7 +168,7 @@ struct DevUpCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let folder = dev.folder
-    try Files.createDirectories(folder.path)
+    try Runtime.disk.createDirectories(folder.path, mode: 0o755)
     let lock = try folder.lock()
     defer { lock.release() }
     var settings = DevSettings(
@@ -331,7 +331,7 @@ struct DevRestartCommand: ToolCommand {
     try cluster.processes.checkExecutables([node])
     try cluster.stop([node])
     _ = try cluster.processes.start(node)
-    let deadline = SystemClock().monotonicNanoseconds() + UInt64(wait) * 1_000_000_000
+    let deadline = Runtime.clock.monotonicNanoseconds() + UInt64(wait) * 1_000_000_000
     let rows = try await cluster.readiness().waitUntilReady(
       [node], processes: cluster.processes, deadlineNanoseconds: deadline)
     DevTable.show(rows, cluster, to: output)

@@ -42,11 +42,11 @@ struct PhantomCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    try Files.createDirectories(out)
+    try Runtime.disk.createDirectories(out, mode: 0o755)
     var (files, bytes, labels) = (0, 0, "accession,diagnosis,report\n")
     func write(_ file: [UInt8], as name: String, _ index: Int, _ format: ImageFormat) throws {
       try Task.checkCancellation()
-      try Files.write(file, to: "\(out)/\(name)", mode: Files.sharedMode)
+      try Runtime.disk.write(file, to: "\(out)/\(name)", mode: AtomicFile.sharedMode)
       (files, bytes) = (files + 1, bytes + file.count)
       output.emit([
         "type": "file", "path": .string("\(out)/\(name)"),
@@ -61,7 +61,7 @@ struct PhantomCommand: ToolCommand {
         continue
       }
       let patient = PhantomCase(seed: seed, index: index)
-      try Files.createDirectories("\(out)/\(patient.accession)")
+      try Runtime.disk.createDirectories("\(out)/\(patient.accession)", mode: 0o755)
       for slice in 0..<PhantomCase.sliceCount {
         try write(
           patient.file(slice: slice, side: side), as: "\(patient.accession)/\(slice + 1).dcm",
@@ -70,7 +70,8 @@ struct PhantomCommand: ToolCommand {
       labels += "\(patient.accession),\(patient.diagnosis),\"\(patient.report)\"\n"
     }
     if archive {
-      try Files.write(Array(labels.utf8), to: "\(out)/labels.csv", mode: Files.sharedMode)
+      try Runtime.disk.write(
+        Array(labels.utf8), to: "\(out)/labels.csv", mode: AtomicFile.sharedMode)
     }
     let patients = archive ? " of \(Units.count(count, "patient"))" : ""
     let pictures = Units.count(files, "picture") + patients

@@ -66,7 +66,7 @@ struct ExportCommand: ClusterCommand {
       (row: $0, file: $1, name: manifest.path(of: $1, in: $0))
     }
     for parent in Set(planned.map { "\(folder)/\($0.name)".parentFolder }) {
-      try Files.createDirectories(parent, mode: 0o700)
+      try Runtime.disk.createDirectories(parent, mode: 0o700)
     }
     var downloads = Downloads(planned.map { ($0.file.imageID, "\(folder)/\($0.name)") }, from: user)
     for (row, file, name) in planned {
@@ -91,7 +91,7 @@ struct ExportCommand: ClusterCommand {
       output.emit(line)
       try Task.checkCancellation()
     }
-    try Files.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
+    try Runtime.disk.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
     output.fail(items: failures)
     output.emit([
       "type": "summary", "exported": JSONValue(exported), "failed": JSONValue(failures.count),

@@ -44,7 +44,7 @@ struct GetCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let path = self.output
     if path != "-" {
-      if !force, Files.exists(path) {
+      if !force, Runtime.disk.exists(path) {
         throw CommandFailure.taken(path, hasForce: true)
       }
       try OutputPaths.check([path])

@@ -83,7 +83,7 @@ struct LabelCommand: ClusterCommand {
   }
 
   /// A file wins over any other meaning of its name.
-  private func isLabel(_ word: String) -> Bool { word.contains("=") && !Files.exists(word) }
+  private func isLabel(_ word: String) -> Bool { word.contains("=") && !Runtime.disk.exists(word) }
 
   private func givenLabels() throws -> [Label] {
     try Self.labels(words.filter(isLabel), removing: remove)
@@ -104,11 +104,11 @@ struct LabelCommand: ClusterCommand {
     let given = try givenLabels()
     var rows = try imported.flatMap {
       try LabelFile.rows(
-        of: RegularFile.contents(of: $0, maximumBytes: LabelFile.maximumBytes), path: $0)
+        of: Runtime.disk.read($0, maximumBytes: LabelFile.maximumBytes), path: $0)
     }
     for word in words where !isLabel(word) {
       let target: LabelTarget =
-        if Files.exists(word) {
+        if Runtime.disk.exists(word) {
           .path(word)
         } else if let id = ImageID(hex: word) {
           file ? .id(id) : .series(of: id)
@@ -221,7 +221,7 @@ struct LabelCommand: ClusterCommand {
       unreadable += page.filter { !$0.problem.isEmpty }
       for image in page { sheet.add(image) }
     }
-    try Files.write(Array(sheet.text.utf8), to: path)
+    try Runtime.disk.write(Array(sheet.text.utf8), to: path)
     let (images, patients) = (sheet.rows.count, sheet.groups.count)
     output.emit([
       "type": "summary", "path": .string(path), "images": JSONValue(images),

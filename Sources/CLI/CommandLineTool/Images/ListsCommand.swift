@@ -72,7 +72,7 @@ struct ListsCommand: ClusterCommand {
     -> CaseList
   {
     var request = ChangeListRequest(
-      listID: list?.listID ?? SystemEntropy().bytes(16), create: list == nil, deleteList: delete,
+      listID: list?.listID ?? Runtime.entropy.bytes(16), create: list == nil, deleteList: delete,
       name: list == nil ? name : "")
     let complete = IDCompletion(user)
     for prefix in add {

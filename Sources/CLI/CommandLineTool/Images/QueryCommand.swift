@@ -140,7 +140,7 @@ struct QueryCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let start = SystemClock().monotonicNanoseconds()
+    let start = Runtime.clock.monotonicNanoseconds()
     // Check all files before the query is sent.
     var source = try QuerySource(query)
     if let out { try OutputPaths.makeImageFolder(out) }
@@ -168,12 +168,12 @@ struct QueryCommand: ClusterCommand {
       output.emit(answer.line)
       results.append(answer)
     }
-    let name = Files.lastComponent(of: source.name)
+    let name = source.name.lastPathPart
     if let montage {
       let title = ImageID(hex: name).map { $0.bytes.shortID } ?? name
-      try Files.write(try CaseSheet(title, header, summary, results).pngFile, to: montage)
+      try Runtime.disk.write(try CaseSheet(title, header, summary, results).pngFile, to: montage)
     }
-    let nanoseconds = SystemClock().monotonicNanoseconds() - start
+    let nanoseconds = Runtime.clock.monotonicNanoseconds() - start
     return report(results, summary, of: name, seconds: Double(nanoseconds) / 1e9, to: output)
   }
 

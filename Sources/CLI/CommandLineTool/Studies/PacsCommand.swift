@@ -200,7 +200,7 @@ struct PacsSyncCommand: ClusterCommand {
 
   private func days() throws -> ClosedRange<Int> {
     // The hospital's today may be tomorrow in UTC.
-    let today = Int(SystemClock().wallMilliseconds() / 86_400_000) + 1
+    let today = Int(Runtime.clock.wallMilliseconds() / 86_400_000) + 1
     guard let first = CalendarDay(since)?.number,
       let last = until == nil ? today : CalendarDay(until)?.number, first <= last
     else { throw ValidationError("--since and --until must be dates such as 2026-03-01, in order") }

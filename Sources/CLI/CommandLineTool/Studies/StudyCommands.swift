@@ -77,7 +77,7 @@ struct StudyGetCommand: ClusterCommand {
       let ending: String = ["png", "jpeg"].first { $0 == image.tags?.format } ?? "dcm"
       files.append((image.imageID, "\(out)/\(image.imageID.hex).\(ending)"))
     }
-    try Files.createDirectories(out, mode: 0o700)
+    try Runtime.disk.createDirectories(out, mode: 0o700)
     let paths = Dictionary(files.map { ($0.id, $0.path) }) { $1 }
     var downloads = Downloads(files, from: try owner.cluster.remote(.imageUser))
     return try await ImageBatch.download.run(ids, IDCompletion(owner), output) { id in

@@ -45,7 +45,7 @@ struct AuditVerifyCommand: ClusterCommand {
       daemons.removeAll { !$0.role.servesOneSite }
       output.remark("auditors of the site 'main' verify the journals that cover all sites")
     }
-    try PrivateFile.makeDirectory(cluster.auditHeadsFolder)
+    try Runtime.disk.createDirectories(cluster.auditHeadsFolder)
     var areIntact = true
     for daemon in daemons {
       do {
@@ -75,17 +75,19 @@ struct AuditVerifyCommand: ClusterCommand {
     }
     // After a finding the old head stays, because it is the evidence.
     guard Self.report(verifier, of: daemon.name, to: output) else {
-      if Files.exists(path) { output.print("if \(daemon.name) has got a new disk, delete \(path)") }
+      if Runtime.disk.exists(path) {
+        output.print("if \(daemon.name) has got a new disk, delete \(path)")
+      }
       return false
     }
-    try PrivateFile.write(
+    try Runtime.disk.write(
       Array("\(verifier.head.sequence) \(verifier.head.hash.hex)\n".utf8), to: path)
     return true
   }
 
   private static func head(at path: String) throws -> ChainHead? {
-    guard try PrivateFile.isThere(path) else { return nil }
-    let words = try RegularFile.contents(of: path, maximumBytes: 100).split { $0 <= 0x20 }
+    guard try Runtime.disk.contains(path) else { return nil }
+    let words = try Runtime.disk.read(path, maximumBytes: 100).split { $0 <= 0x20 }
     guard words.count == 2, let sequence = UInt64(String(decoding: words[0], as: UTF8.self)),
       let hash = [UInt8](hex: words[1])
     else { throw CommandFailure(.badInput, "\(path) is damaged", advice: "restore or delete it") }

@@ -52,8 +52,8 @@ struct ReceiptOptions: ParsableArguments, Sendable {
 
   func validate() throws {
     guard let receipt else { return }
-    if Files.exists(receipt) { throw ValidationError("\(receipt) exists already") }
-    guard Files.exists(receipt.parentFolder) else {
+    if Runtime.disk.exists(receipt) { throw ValidationError("\(receipt) exists already") }
+    guard Runtime.disk.exists(receipt.parentFolder) else {
       throw ValidationError("the folder of \(receipt) does not exist")
     }
   }
@@ -97,7 +97,7 @@ struct ReceiptOptions: ParsableArguments, Sendable {
         (".sig", signed.signature), (".pem", Array((authority.pem + "\n").utf8)),
         ("", Array(signed.text.utf8)),
       ] {
-        try Files.write(bytes, to: receipt + suffix, replacing: false)
+        try Runtime.disk.write(bytes, to: receipt + suffix, replacing: false)
       }
     }
     return erasure.outcome?.unknownIDs.isEmpty == true ? .success : .someFailed

@@ -168,7 +168,7 @@ struct KeysRewrapCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
-    let began = ContinuousClock.now
+    let began = Instant.now
     let keys = try await calls.call(
       KeyControlMethods.rewrapKeys, scope.request(kind, calls), during: "closing older keys"
     ).keys
@@ -247,6 +247,6 @@ struct KeysRetireCommand: ClusterCommand {
   }
 }
 
-extension ContinuousClock.Instant {
+extension Instant {
   var secondsAgo: Double { (.now - self) / .seconds(1) }
 }

@@ -113,8 +113,8 @@ struct LoginCommand: ClusterCommand {
         .usage, "this join file is for a daemon (\(file.identity.role))",
         advice: "name it as join_file in the node's configuration")
     }
-    let path = Files.absolute(ClientConfiguration.ownPath(option: connection.config))
-    if Files.exists(path) { return path }
+    let path = ClientConfiguration.ownPath(option: connection.config).absolutePath
+    if Runtime.disk.exists(path) { return path }
     guard !file.settings.isEmpty else {
       throw CommandFailure(
         .configuration, "\(path) does not exist, and the join file has no addresses",
@@ -124,8 +124,8 @@ struct LoginCommand: ClusterCommand {
       "\(path.parentFolder)/\(file.identity.cluster).\(file.identity.site).\(file.identity.name)"
     let head =
       "cluster = \"\(file.identity.cluster)\"\nstate_directory = \(JSONValue.string(state).text)\n"
-    try Files.createDirectories(path.parentFolder, mode: 0o700)
-    try Files.write(Array((head + file.settings).utf8), to: path, replacing: false)
+    try Runtime.disk.createDirectories(path.parentFolder, mode: 0o700)
+    try Runtime.disk.write(Array((head + file.settings).utf8), to: path, replacing: false)
     output.print("wrote \(path)")
     return path
   }
@@ -133,7 +133,7 @@ struct LoginCommand: ClusterCommand {
   private func passphrase(isNew: Bool) throws -> SecretBytes {
     let given: SecretBytes
     if let passphraseFile {
-      var bytes = try RegularFile.contents(of: passphraseFile, maximumBytes: 4096)
+      var bytes = try Runtime.disk.read(passphraseFile, maximumBytes: 4096)
       var line = Array(bytes.prefix { $0 != 10 })
       given = SecretBytes(line)
       zero(&line)

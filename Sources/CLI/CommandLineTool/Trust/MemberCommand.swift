@@ -92,7 +92,7 @@ struct MemberListCommand: ClusterCommand {
     }) {
       output.emit(member.line)
       table.add([
-        Identity.site(of: member.name), Files.lastComponent(of: member.name), member.state,
+        Identity.site(of: member.name), member.name.lastPathPart, member.state,
         String(member.keyDigest.hex.prefix(16)),
         member.revokedAtMilliseconds > 0
           ? "-" : Units.time(milliseconds: member.expiresAtMilliseconds),
@@ -170,9 +170,9 @@ struct MemberAddCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    guard !Files.exists(out) else { throw CommandFailure.taken(out) }
+    guard !Runtime.disk.exists(out) else { throw CommandFailure.taken(out) }
     // Open the file first, so that signatures are not used up for a token that cannot be stored.
-    let writer = try FileWriter(out, mode: 0o600)
+    let writer = try AtomicFile(out, mode: 0o600)
     let calls = try await connection.trustCalls(output)
     let (configuration, name) = (calls.cluster.configuration, name.resolved(calls))
     let request = CreateTokenRequest(
@@ -203,7 +203,7 @@ struct MemberAddCommand: ClusterCommand {
     )
     output.print(
       identity.role.isPerson
-        ? "\(identity.name) runs: sfmedir login \(Files.lastComponent(of: out))"
+        ? "\(identity.name) runs: sfmedir login \(out.lastPathPart)"
         : "name it as join_file in the node's configuration")
     return .success
   }
@@ -231,7 +231,7 @@ struct MemberRevokeCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
-    let (name, began) = (name.resolved(calls), ContinuousClock.now)
+    let (name, began) = (name.resolved(calls), Instant.now)
     let member = try await calls.call(
       TrustMethods.revokeMember, MemberRequest(name: name), during: "revoking \(name)")
     output.emit(member.line)

@@ -107,7 +107,7 @@ struct WebAdmitCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    var text = try secretFile.map { try RegularFile.contents(of: $0, maximumBytes: 4096) } ?? []
+    var text = try secretFile.map { try Runtime.disk.read($0, maximumBytes: 4096) } ?? []
     var provider = IdentityProvider(
       issuer: issuer, clientID: client, clientSecret: Array(text.prefix { $0 != 10 && $0 != 13 }),
       scopes: scopes.split { $0 == " " || $0 == "," }.map(String.init), rolesClaim: claim,

@@ -16,7 +16,7 @@ final class IdleMessages: Sendable {
   static let firstInterval = Duration.seconds(5)
   static let longestInterval = Duration.seconds(60)
 
-  init(clock: any Clock = SystemClock()) {
+  init(clock: any Clock = Runtime.clock) {
     let now = clock.monotonicNanoseconds()
     self.clock = clock
     startNanoseconds = now
@@ -37,7 +37,7 @@ final class IdleMessages: Sendable {
 
   /// Runs until `sleep` throws, as it does in a cancelled task.
   func run(
-    sleep: @Sendable (Duration) async throws -> Void = { try await Task.sleep(for: $0) },
+    sleep: @Sendable (Duration) async throws -> Void = { try await Runtime.clock.sleep(for: $0) },
     say: @Sendable (String) -> Void
   ) async {
     var interval = Self.firstInterval

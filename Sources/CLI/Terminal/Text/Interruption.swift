@@ -36,7 +36,7 @@ package enum Interruption {
   }
 
   private static func interrupt(_ number: Int32) {
-    let now = SystemClock().monotonicNanoseconds()
+    let now = Runtime.clock.monotonicNanoseconds()
     let cancel = state.withLock { state -> (@Sendable () -> Void)? in
       if state.happened {
         // timeout(1) and some shells signal the process and then its group: count that as one

@@ -66,14 +66,14 @@ package final class ProgressReporter: Sendable {
     self.output = output
     state = Locked(ProgressState())
     ticker = Locked(nil)
-    startNanoseconds = SystemClock().monotonicNanoseconds()
+    startNanoseconds = Runtime.clock.monotonicNanoseconds()
   }
 
   package func update(_ change: (inout ProgressState) -> Void) { state.withLock { change(&$0) } }
 
   package var current: ProgressState {
     var state = state.withLock { $0 }
-    let elapsed = SystemClock().monotonicNanoseconds() - startNanoseconds
+    let elapsed = Runtime.clock.monotonicNanoseconds() - startNanoseconds
     state.elapsedSeconds = Double(elapsed) / 1e9
     return state
   }
@@ -85,7 +85,7 @@ package final class ProgressReporter: Sendable {
     let interval = output.errorIsTerminal ? Self.terminalInterval : Self.plainInterval
     let task = Task { [self] in
       while true {
-        do { try await Task.sleep(for: interval) } catch { return }
+        do { try await Runtime.clock.sleep(for: interval) } catch { return }
         draw()
       }
     }

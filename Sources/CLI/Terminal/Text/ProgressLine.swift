@@ -12,8 +12,8 @@ package final class ProgressLine: Sendable {
 
   private let output: Output
   private let interval: UInt64
-  private let clock = SystemClock()
-  private let state = Locked(State(lastDraw: SystemClock().monotonicNanoseconds()))
+  private let clock = Runtime.clock
+  private let state = Locked(State(lastDraw: Runtime.clock.monotonicNanoseconds()))
 
   /// - Parameter messageSeconds: time between messages if there is no terminal. Nil for none.
   package init(_ output: Output, messageSeconds: UInt64? = 5) {

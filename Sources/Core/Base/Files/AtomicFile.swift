@@ -5,35 +5,40 @@ import Glibc
 /// After a crash, the name belongs to the old or to the new content. A crash may leave a temporary
 /// file in the folder.
 public final class AtomicFile {
+  /// The permissions of models, tables and synthetic images, which other users may read.
+  public static let sharedMode: FilePermissions = 0o644
+
   public let path: String
+  private let disk: any Disk
   private let temporaryPath: String
   private let file: any DiskFile
   private var sizeBytes: UInt64 = 0
+  private var isCommitted = false
 
   private static let prefix = ".sfmedir-"
   private static let suffix = ".part"
 
   /// Creates a temporary file in the folder of `path`.
   ///
-  /// - Parameter mode: The permissions, less those that the umask forbids.
-  public init(_ path: String, mode: mode_t = 0o600) throws(DiskError) {
+  /// - Parameter mode: by default only this user can read the file, which may show a patient.
+  public init(
+    _ path: String, mode: FilePermissions = 0o600, on disk: any Disk = Runtime.disk
+  ) throws(DiskError) {
     self.path = path
+    self.disk = disk
     // A short name, because that of the target may already have the maximum length.
     temporaryPath =
-      "\(path.parentFolder)/\(Self.prefix)\(SystemEntropy().bytes(8).hex)\(Self.suffix)"
-    do { file = try SystemDisk().create(temporaryPath, mode: mode, named: path) } catch {
+      "\(path.parentFolder)/\(Self.prefix)\(Runtime.entropy.bytes(8).hex)\(Self.suffix)"
+    do { file = try disk.open(temporaryPath, mode: .create(mode)) } catch {
       throw DiskError(.create, path, code: error.code)
     }
   }
 
-  deinit {
-    // After a commit, the name no longer exists.
-    unlink(temporaryPath)
-  }
+  deinit { if !isCommitted { try? disk.remove(temporaryPath) } }
 
   /// Appends the bytes.
   public func write(_ bytes: [UInt8]) throws(DiskError) {
-    try file.write(bytes, at: sizeBytes)
+    do { try file.write(bytes, at: sizeBytes) } catch { throw underFinalName(error) }
     sizeBytes += UInt64(bytes.count)
   }
 
@@ -45,31 +50,40 @@ public final class AtomicFile {
   public func commit(
     replacing: Bool = true, keepingPrevious previous: String? = nil
   ) throws(DiskError) {
-    try file.synchronize()
+    do { try file.synchronize() } catch { throw underFinalName(error) }
     if replacing {
-      if let previous, PrivateFile.exists(path) {
-        unlink(previous)
-        guard link(path, previous) == 0 else {
-          throw DiskError(operation: .rename, path: previous, code: errno)
-        }
+      if try hasFileToReplace(), let previous {
+        try? disk.remove(previous)
+        try disk.link(path, to: previous)
       }
-      guard rename(temporaryPath, path) == 0 else {
-        throw DiskError(operation: .rename, path: path, code: errno)
-      }
+      do { try disk.rename(temporaryPath, to: path) } catch { throw underFinalName(error) }
     } else {
-      let code = ExclusiveRename.claim(path, for: temporaryPath)
-      if code == EEXIST { throw .exists(path: path) }
-      guard code == 0 else { throw DiskError(.create, path, code: code) }
+      try disk.renameExclusively(temporaryPath, to: path)
     }
-    try SystemDisk().synchronizeDirectory(path.parentFolder)
+    isCommitted = true
+    do { try disk.synchronizeDirectory(path.parentFolder) } catch {
+      // Some shared folders cannot be read or synchronized at all. An I/O error is still thrown.
+      guard error.code == EACCES || error.code == EINVAL else { throw error }
+    }
   }
 
   /// Removes temporary files that crashes left. No process may be writing to the folder.
   public static func removeTemporaryFiles(in folder: String) throws(DiskError) {
-    let disk = SystemDisk()
+    let disk = Runtime.disk
     for name in try disk.listDirectory(folder)
     where name.hasPrefix(prefix) && name.hasSuffix(suffix) {
       try disk.remove("\(folder)/\(name)")
     }
+  }
+
+  /// Throws for a link, a device or a pipe, which must never be replaced, least of all by root.
+  func hasFileToReplace() throws(DiskError) -> Bool {
+    guard let found = try disk.status(of: path, followingLinks: false) else { return false }
+    guard found.kind == .file else { throw DiskError(.replace, path, code: EEXIST) }
+    return true
+  }
+
+  private func underFinalName(_ error: DiskError) -> DiskError {
+    DiskError(error.operation, path, code: error.code)
   }
 }

@@ -1,13 +1,14 @@
-import Glibc
-
 /// How a file is opened.
-public enum DiskOpenMode: Sendable {
-  /// For reading. The file must exist.
+public enum DiskOpenMode: Sendable, Equatable {
+  /// For reading. The file must exist, and be no pipe or device, which might never end.
   case readOnly
   /// For reading and writing. The file must exist.
   case readWrite
-  /// Creates an empty file that only its owner can read. The file must not exist.
-  case createNew
+  /// Creates an empty file. The file must not exist.
+  case create(FilePermissions)
+
+  /// Creates an empty file that only its owner can read.
+  public static let createNew = create(0o600)
 }
 
 /// Bytes that can be read at any offset. Calls block, and may run in parallel.
@@ -32,7 +33,7 @@ public final class BytesFile: ReadableFile {
 
 /// An open file. It closes with the last reference.
 ///
-/// All calls block the calling thread, so they must not run on Swift's cooperative threads. Calls
+/// All calls block the calling thread, so they belong in ``blocking(_:)``. Calls
 /// with different offsets may run in parallel.
 public protocol DiskFile: ReadableFile {
   /// Writes all of `buffer` at `offset`. After an error, any part of it may have been written.
@@ -54,7 +55,7 @@ public protocol DiskLock: AnyObject, Sendable {
   func release()
 }
 
-/// The interface between stores and the disk. Daemons use `SystemDisk`, tests a simulated disk.
+/// The files of a node, as ``Runtime/disk``: the machine's in daemons, simulated ones in tests.
 ///
 /// All calls block the calling thread.
 public protocol Disk: Sendable {
@@ -62,13 +63,21 @@ public protocol Disk: Sendable {
   /// Renames a file atomically and replaces an existing one. Durable only after
   /// `synchronizeDirectory`.
   func rename(_ source: String, to target: String) throws(DiskError)
+  /// Renames a file, but throws EEXIST if the new name is taken.
+  func renameExclusively(_ source: String, to target: String) throws(DiskError)
+  /// Gives a file a second name.
+  func link(_ source: String, to target: String) throws(DiskError)
   func remove(_ path: String) throws(DiskError)
+  /// Removes an empty directory.
+  func removeDirectory(_ path: String) throws(DiskError)
+  /// Returns nil if the name does not exist.
+  func status(of path: String, followingLinks: Bool) throws(DiskError) -> FileStatus?
   /// Returns the names in the directory, without `.` and `..`, in no particular order.
   func listDirectory(_ path: String) throws(DiskError) -> [String]
   /// Makes creations, renames and removals in the directory durable.
   func synchronizeDirectory(_ path: String) throws(DiskError)
   /// Creates one directory. Returns false if it exists.
-  func createDirectory(_ path: String) throws(DiskError) -> Bool
+  func createDirectory(_ path: String, mode: FilePermissions) throws(DiskError) -> Bool
   /// Returns the number of bytes that an unprivileged process may still write to the file system of
   /// `path`.
   func freeSpaceBytes(_ path: String) throws(DiskError) -> UInt64
@@ -100,17 +109,5 @@ extension DiskFile {
       do throws(DiskError) { try write(buffer, at: offset) } catch { failure = error }
     }
     if let failure { throw failure }
-  }
-}
-
-extension Disk {
-  /// Creates a directory and those above it, if they do not exist.
-  public func createDirectories(_ path: String) throws(DiskError) {
-    do throws(DiskError) { _ = try createDirectory(path) } catch {
-      let parent = path.parentFolder
-      guard error.code == ENOENT, parent != path else { throw error }
-      try createDirectories(parent)
-      _ = try createDirectory(path)
-    }
   }
 }

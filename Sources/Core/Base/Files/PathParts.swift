@@ -1,3 +1,5 @@
+import Glibc
+
 /// Splits paths by their bytes. `String.split` would not find a slash that is followed by a
 /// combining mark, because both form one `Character`.
 extension StringProtocol {
@@ -14,6 +16,21 @@ extension StringProtocol {
     while path.count > 1, path.last == Self.slash { path.removeLast() }
     guard let slash = path.lastIndex(of: Self.slash) else { return "." }
     return slash == path.startIndex ? "/" : String(Substring(path[..<slash]))
+  }
+
+  /// "c" for "/a/b/c" and "/a/b/c/"; empty for "/".
+  public var lastPathPart: String { String(pathParts.last ?? "") }
+
+  /// The absolute path on this machine, with links resolved as far as the path exists.
+  public var absolutePath: String {
+    let path = String(self)
+    if let resolved = realpath(path, nil) {
+      defer { free(resolved) }
+      return String(cString: resolved)
+    }
+    guard parentFolder != path else { return path }
+    let folder = parentFolder.absolutePath
+    return folder == "/" ? "/\(lastPathPart)" : "\(folder)/\(lastPathPart)"
   }
 
   /// Whether the name begins with a dot.

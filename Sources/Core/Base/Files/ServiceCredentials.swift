@@ -13,7 +13,7 @@ public struct ServiceCredentials: Sendable {
 
   /// Returns the path of a credential, or nil if the service did not get it.
   public func path(of name: String) -> String? {
-    guard let path = folder.map({ "\($0)/\(name)" }), PrivateFile.exists(path) else { return nil }
+    guard let path = folder.map({ "\($0)/\(name)" }), Runtime.disk.exists(path) else { return nil }
     return path
   }
 

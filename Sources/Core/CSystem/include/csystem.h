@@ -34,6 +34,16 @@ int sfm_rename_without_replacing(const char *from, const char *to);
 /// memory. Returns 0 or an errno.
 int sfm_protect_process(void);
 
+/// Returns 1 for the main thread, and for threads that `sfm_thread_set_may_block` has marked.
+int sfm_thread_may_block(void);
+
+/// Sets the mark of the calling thread, and returns its former value.
+int sfm_thread_set_may_block(int may_block);
+
+/// Prints the message and the calling functions on standard error, and traps. Daemons have no
+/// other stack trace, because `sfm_protect_process` removes Swift's.
+void sfm_trap(const char *message);
+
 /// Returns 0 if other processes of the same user cannot read this one's memory. For tests.
 int sfm_is_dumpable(void);
 

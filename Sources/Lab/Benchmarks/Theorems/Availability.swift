@@ -47,9 +47,9 @@ struct Availability: Sendable {
     for (threshold, count) in [(3, 5), (6, 10)] {
       let sharing = Sharing(threshold: threshold, shadowCount: count)
       let reads = try await SlaveOutages.failedReads(sharing, seed: seed, cluster, output)
-      experiments.append(try await offloadToOwnThread { try Experiment(sharing, reads) })
+      experiments.append(try await blocking { try Experiment(sharing, reads) })
     }
-    return try await offloadToOwnThread { [experiments] in
+    return await blocking { [experiments] in
       Availability(experiments, draws: 1_000_000, seed: seed)
     }
   }

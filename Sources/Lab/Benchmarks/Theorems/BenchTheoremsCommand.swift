@@ -56,13 +56,13 @@ struct BenchTheoremsCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    if let pictures { try Files.createDirectories(pictures) }
+    if let pictures { try Runtime.disk.createDirectories(pictures, mode: 0o755) }
     if numbers.isEmpty, data == nil { output.remark("skipping theorems 1 and 5: they need --data") }
     for number in possible where numbers.isEmpty || numbers.contains(number) {
       output.remark("testing theorem \(number)")
       let finding = try await finding(number, output)
       let path = pictures.map { "\($0)/theorem-\(number).png" }
-      if let path, let picture = finding.picture { try Files.write(picture.png, to: path) }
+      if let path, let picture = finding.picture { try Runtime.disk.write(picture.png, to: path) }
       finding.show(picturePath: path, to: output)
     }
     output.print(BenchContext.text)
@@ -72,13 +72,13 @@ struct BenchTheoremsCommand: ToolCommand {
   private func finding(_ number: Int, _ output: Output) async throws -> Finding {
     switch (number, data) {
     case (1, let data?):
-      try await compute { try learning.inversion(data: data, seed: seed, output) }
-    case (2, _): try await offloadToOwnThread { try ShadowGames(count: 5000, seed: seed).finding() }
+      try await runLongJob { try learning.inversion(data: data, seed: seed, output) }
+    case (2, _): try await blocking { try ShadowGames(count: 5000, seed: seed).finding() }
     case (3, _):
-      try await offloadToOwnThread { try ThresholdAttacks(count: 5000, seed: seed).finding() }
+      try await blocking { try ThresholdAttacks(count: 5000, seed: seed).finding() }
     case (4, _): try await Availability.measure(seed: seed, cluster, output).finding()
     case (5, let data?):
-      try await compute { try learning.distances(data: data, seed: seed, output) }
+      try await runLongJob { try learning.distances(data: data, seed: seed, output) }
     default: preconditionFailure("theorem \(number) is not in \(possible)")
     }
   }

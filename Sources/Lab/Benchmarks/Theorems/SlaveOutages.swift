@@ -70,7 +70,7 @@ struct SlaveOutages {
   private static func isReadable(
     _ id: [UInt8], as item: UploadItem, over user: Remote
   ) async throws -> Bool {
-    let original = try RegularFile.contents(of: item.path, maximumBytes: 1 << 30)
+    let original = try Runtime.disk.read(item.path, maximumBytes: 1 << 30)
     do {
       if try await RepairBench.original(of: id, over: user) == original { return true }
     } catch {

@@ -13,7 +13,7 @@ struct QueryPicture: Sendable {
 
   /// The middle frame. Nil if the file has no picture that searches find.
   init?(path: String) throws {
-    let bytes = try RegularFile.contents(of: path, maximumBytes: 1 << 30)
+    let bytes = try Runtime.disk.read(path, maximumBytes: 1 << 30)
     guard let file = try? PictureFile(bytes), let frame = try? file.frame(file.frameCount / 2),
       frame.exclusion == nil
     else { return nil }

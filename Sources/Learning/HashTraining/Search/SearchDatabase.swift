@@ -158,10 +158,10 @@ package struct SearchNetworks: Sendable {
       let path = cache.flatMap {
         caches ? "\($0)/\(sha256(encoder.version.utf8 + input(of: picture)).hex)" : nil
       }
-      bytes = path.flatMap { try? RegularFile.contents(of: $0, maximumBytes: 4096) } ?? []
+      bytes = path.flatMap { try? Runtime.disk.read($0, maximumBytes: 4096) } ?? []
       if bytes.count != Embedding.count + PatchCells.byteCount, let encoded = encode(picture) {
         bytes = encoded.embedding.bytes + PatchCells(encoded).bytes
-        if let path { try PrivateFile.write(bytes, to: path) }
+        if let path { try Runtime.disk.write(bytes, to: path) }
       }
     }
     return SearchDatabase.Described(

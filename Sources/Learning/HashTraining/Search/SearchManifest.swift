@@ -21,8 +21,8 @@ package struct SearchManifest: Sendable {
 
   package init(folders: [String]) throws(PictureFolderError) {
     for folder in folders {
-      guard PrivateFile.exists(folder) else { throw .notFound(path: folder) }
-      let children = ((try? SystemDisk().listDirectory(folder)) ?? []).sorted().map {
+      guard Runtime.disk.exists(folder) else { throw .notFound(path: folder) }
+      let children = ((try? Runtime.disk.listDirectory(folder)) ?? []).sorted().map {
         "\(folder)/\($0)"
       }
       let found =

@@ -10,7 +10,7 @@ public final class JobControl: Sendable {
   }
 
   private let state = Monitor(State.running)
-  private let reportedAtNanoseconds = Locked(SystemClock().monotonicNanoseconds())
+  private let reportedAtNanoseconds = Locked(Runtime.clock.monotonicNanoseconds())
   private let send: @Sendable (TrainerReply) -> Void
 
   public init(send: @escaping @Sendable (TrainerReply) -> Void) { self.send = send }
@@ -29,7 +29,7 @@ public final class JobControl: Sendable {
   /// - Parameter save: writes a checkpoint.
   func proceed(_ progress: TrainerProgress, save: () throws -> Void) rethrows {
     let isDue = reportedAtNanoseconds.withLock { last in
-      let now = SystemClock().monotonicNanoseconds()
+      let now = Runtime.clock.monotonicNanoseconds()
       guard now >= last + 1_000_000_000 else { return false }
       last = now
       return true

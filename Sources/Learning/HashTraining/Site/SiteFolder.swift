@@ -83,7 +83,7 @@ struct SiteFolder {
   private var maximumFileBytes: Int { setup.memoryMiB << 17 }
 
   private func contents(_ path: String) -> [UInt8]? {
-    try? RegularFile.contents(of: "\(setup.pictures)/\(path)", maximumBytes: maximumFileBytes)
+    try? Runtime.disk.read("\(setup.pictures)/\(path)", maximumBytes: maximumFileBytes)
   }
 
   private func read(_ path: String, known: Facts?) -> Facts? {
@@ -134,7 +134,7 @@ struct SiteFolder {
     while let folder = pending.popLast() {
       control.proceed(TrainerProgress(.reading, done: 0, total: entries.count))
       var names: [String] = []
-      do { names = try SystemDisk().listDirectory("\(setup.pictures)/\(folder)") } catch {
+      do { names = try Runtime.disk.listDirectory("\(setup.pictures)/\(folder)") } catch {
         if folder.isEmpty {
           throw .unreadable(what: setup.pictures, reason: String(cString: strerror(error.code)))
         }
@@ -160,7 +160,7 @@ struct SiteFolder {
     guard case .csv(let file) = setup.labels else { return [:] }
     let bytes: [UInt8]
     do {
-      bytes = try RegularFile.contents(of: setup.path(of: file), maximumBytes: maximumFileBytes / 4)
+      bytes = try Runtime.disk.read(setup.path(of: file), maximumBytes: maximumFileBytes / 4)
     } catch { throw .unreadable(what: file, reason: error.description) }
     var rows = CSVReader(String(decoding: bytes, as: UTF8.self))
     let columns = rows.next()?.fields ?? []

@@ -98,7 +98,7 @@ struct SiteRound {
 
   /// Trains this round's part of the member's endless sequence of epochs.
   private func run(_ trainer: HashTrainer, _ progress: inout Progress) throws {
-    let (clock, batches, steps) = (SystemClock(), trainer.batchesPerEpoch, steps)
+    let (clock, batches, steps) = (Runtime.clock, trainer.batchesPerEpoch, steps)
     let epochs = Double(plan.terms.stages[order.stage].rounds * steps) / Double(batches)
     var savedAt = clock.monotonicNanoseconds()
     func save() throws {

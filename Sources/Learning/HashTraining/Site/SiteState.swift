@@ -13,13 +13,13 @@ struct SiteState {
     path = "\(workFolder)/\(plan.terms.name)"
     terms = plan.terms.digest.hex
     maximumBytes = 12 * plan.parameterCount + 1 << 20
-    if try SystemDisk().createDirectory(path) { try SystemDisk().synchronizeDirectory(workFolder) }
+    if try Runtime.disk.createDirectory(path) { try Runtime.disk.synchronizeDirectory(workFolder) }
     try AtomicFile.removeTemporaryFiles(in: path)
   }
 
-  func names() throws -> [String] { try SystemDisk().listDirectory(path) }
+  func names() throws -> [String] { try Runtime.disk.listDirectory(path) }
 
-  func remove(_ name: String) throws { try SystemDisk().remove("\(path)/\(name)") }
+  func remove(_ name: String) throws { try Runtime.disk.remove("\(path)/\(name)") }
 
   /// Replaces a file atomically and durably.
   func write(_ header: some Encodable, _ vectors: [String: [Float]] = [:], to name: String) throws {
@@ -28,7 +28,7 @@ struct SiteState {
     for (name, values) in vectors {
       writer.add(Tensor(shape: [values.count], elements: values), named: name)
     }
-    try PrivateFile.write(writer.encoded(), to: "\(path)/\(name)")
+    try Runtime.disk.write(writer.encoded(), to: "\(path)/\(name)")
   }
 
   /// Returns nil if the file is missing or damaged, or belongs to other terms. Training can
@@ -36,7 +36,7 @@ struct SiteState {
   func read<Header: Decodable>(
     _ name: String, as _: Header.Type
   ) -> (header: Header, vectors: [String: [Float]])? {
-    guard let bytes = try? RegularFile.contents(of: "\(path)/\(name)", maximumBytes: maximumBytes),
+    guard let bytes = try? Runtime.disk.read("\(path)/\(name)", maximumBytes: maximumBytes),
       let file = try? Safetensors(bytes: bytes), let text = file.metadata["header"]
     else { return nil }
     var vectors: [String: [Float]] = [:]

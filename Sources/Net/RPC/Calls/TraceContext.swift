@@ -39,7 +39,7 @@ public struct TraceContext: Equatable, Sendable {
 
   private static func nonzero(_ count: Int) -> [UInt8] {
     while true {
-      let bytes = (0..<count).map { _ in UInt8.random(in: 0...255) }
+      let bytes = Runtime.entropy.bytes(count)
       if bytes.contains(where: { $0 != 0 }) { return bytes }
     }
   }

@@ -128,8 +128,9 @@ struct Balancer {
 
   private mutating func eject(_ endpoint: Int, _ now: UInt64, _ random: inout SplitMix64) {
     endpoints[endpoint].ejections += 1
-    let delay = policy.ejectionNanoseconds(
-      number: endpoints[endpoint].ejections, unit: random.unit())
+    let delay = policy.ejection.delay(
+      afterFailures: endpoints[endpoint].ejections, jitter: random.unit()
+    ).wholeNanoseconds
     endpoints[endpoint].condition = .out(until: now + delay)
     endpoints[endpoint].generation += 1
   }

@@ -29,9 +29,9 @@ extension ServiceClient {
   }
 
   private static func wait(until moment: UInt64) async -> CallPlan.Event {
-    let now = SystemClock().monotonicNanoseconds()
+    let now = Runtime.clock.monotonicNanoseconds()
     do {
-      if moment > now { try await Task.sleep(nanoseconds: moment - now) }
+      if moment > now { try await Runtime.clock.sleep(for: .nanoseconds(moment - now)) }
       return .waited
     } catch {
       return .cancelled

@@ -172,7 +172,8 @@ struct CallPlan {
   private mutating func wait(
     before number: Int, _ error: RPCError, _ now: UInt64, _ core: inout ClientCore
   ) -> [Action] {
-    var delay = core.policy.delayNanoseconds(beforeRetry: number, unit: core.random.unit())
+    var delay = core.policy.backoff.delay(afterFailures: number + 1, jitter: core.random.unit())
+      .wholeNanoseconds
     if let milliseconds = error.retryAfterMilliseconds {
       let asked = Double(milliseconds) * (1 + 0.2 * core.random.unit()) * 1_000_000
       delay = max(delay, UInt64(asked))

@@ -44,8 +44,6 @@ public final class Channel: @unchecked Sendable {
   /// The connection of ``State/connecting``. An earlier one may close much later.
   private weak var attempt: Connection?
 
-  private static let firstBackoffMilliseconds = 50.0
-  private static let backoffFactor = 1.6
   /// How often a call moves to the next connection because a leaving server has not begun it.
   private static let maximumMoves = 3
 
@@ -55,7 +53,7 @@ public final class Channel: @unchecked Sendable {
     interceptors: [any ClientInterceptor] = []
   ) {
     self.init(
-      address: address, connector: SocketConnector(address: address, tls: tls),
+      address: address, connector: group.network.connector(to: address, tls: tls),
       expecting: expectation, loop: group.nextLoop(), logger: logger, limits: limits,
       interceptors: interceptors, group: group)
   }
@@ -428,11 +426,11 @@ public final class Channel: @unchecked Sendable {
     logger.debug(
       "connection failed", metadata: ["to": "\(connector.name)", "reason": "\(error.message)"])
     answerWaiters(.failure(error))
-    var delay = Self.firstBackoffMilliseconds
-    for _ in 1..<min(failures, 20) { delay *= Self.backoffFactor }
-    // Jitter, so that the clients of one server do not all reconnect at once.
-    delay = min(delay, Double(limits.maximumReconnectMilliseconds)) * loop.jitter(in: 0.8...1.2)
-    _ = loop.schedule(afterMilliseconds: UInt64(delay)) { [weak self] in
+    let backoff = Backoff(
+      first: .milliseconds(50), longest: .milliseconds(limits.maximumReconnectMilliseconds),
+      factor: 1.6)
+    let delay = backoff.delay(afterFailures: failures, jitter: loop.jitter(in: 0...1))
+    _ = loop.schedule(afterMilliseconds: delay.wholeNanoseconds / 1_000_000) { [weak self] in
       guard let self, case .backingOff = state else { return }
       state = .idle
       if !waiters.isEmpty { connect() }

@@ -3,7 +3,7 @@ import Messages
 
 /// State that all calls of one client share. A value that its client keeps behind a lock.
 struct ClientCore {
-  let policy: RetryPolicy
+  let policy: FailoverPolicy
   let followsLeader: Bool
   var balancer: Balancer
   var budget: RetryBudget
@@ -11,7 +11,8 @@ struct ClientCore {
   var random: SplitMix64
 
   init(
-    endpoints: Int, policy: RetryPolicy = RetryPolicy(), health: HealthPolicy = HealthPolicy(),
+    endpoints: Int, policy: FailoverPolicy = FailoverPolicy(),
+    health: HealthPolicy = HealthPolicy(),
     followsLeader: Bool = false, seed: UInt64
   ) {
     self.policy = policy

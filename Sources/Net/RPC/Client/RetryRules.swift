@@ -1,8 +1,9 @@
+import Base
 import Messages
 
 /// Which errors justify repeating a call, and for how long (docs/formats/wire.md, "Retries").
 ///
-/// ``ServiceClient`` and ``Retry`` share these rules. A call is repeated only by the caller that
+/// Clients and handlers of calls share these rules. A call is repeated only by the caller that
 /// holds all its data: an owner's daemon repeats what masters refuse, and the command line repeats
 /// only what no daemon answered.
 public enum RetryRules {
@@ -35,5 +36,35 @@ public enum RetryRules {
     error.standing == .unsent
       ? error.code != .cancelled && error.code != .deadlineExceeded
       : error.standing == .refused && error.code == .unavailable
+  }
+}
+
+extension Backoff {
+  /// The delays between the attempts of a call.
+  public static let ofCalls = Backoff(first: .milliseconds(50), longest: .seconds(2))
+}
+
+extension CallContext {
+  /// Runs `body`, which must be safe to repeat, again after transient errors (``RetryRules``).
+  ///
+  /// If this call's deadline leaves no time for another attempt, the last error is thrown: it tells
+  /// more than DEADLINE_EXCEEDED would.
+  ///
+  /// - Parameter attempts: the limit for work that a person waits for. An election may exceed it.
+  public func retrying<Value: Sendable>(
+    attempts: Int = .max, backoff: Backoff = .ofCalls, _ body: @Sendable () async throws -> Value
+  ) async throws -> Value {
+    var failures = 0
+    var lasting: (reason: Reason?, since: Instant) = (nil, .now)
+    return try await backoff.run(body) { error, delay in
+      guard let error = error as? RPCError, RetryRules.isTransient(error) else { return nil }
+      failures += 1
+      if failures >= attempts, error.notLeader == nil { return nil }
+      if error.reason != lasting.reason { lasting = (error.reason, .now) }
+      if let patience = error.reason?.patience, lasting.since + patience <= .now { return nil }
+      // Elections are short, so do not wait long for a leader.
+      let pause = error.notLeader == nil ? delay : min(delay, .milliseconds(30))
+      return pause < remaining ? pause : nil
+    }
   }
 }

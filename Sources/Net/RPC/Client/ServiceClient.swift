@@ -20,7 +20,7 @@ public final class ServiceClient: Sendable {
   }
 
   public struct Configuration: Sendable {
-    public var retries = RetryPolicy()
+    public var retries = FailoverPolicy()
     public var health = HealthPolicy()
     public var limits = ConnectionLimits()
     /// Whether calls go to the leader that a `NotLeader` answer names, and later calls go there
@@ -55,7 +55,7 @@ public final class ServiceClient: Sendable {
   public convenience init(
     _ endpoints: [Endpoint], tls: TLSContext, expecting expectation: PeerExpectation,
     group: EventLoopGroup, logger: Logger, configuration: Configuration = Configuration(),
-    entropy: any Entropy = SystemEntropy(), interceptors: [any ClientInterceptor] = []
+    entropy: any Entropy = Runtime.entropy, interceptors: [any ClientInterceptor] = []
   ) {
     let makeChannel = { @Sendable (endpoint: Endpoint) in
       Channel(
@@ -73,7 +73,7 @@ public final class ServiceClient: Sendable {
   /// Uses channels that the caller has created. ``close()`` closes them.
   public convenience init(
     over channels: [Channel], configuration: Configuration = Configuration(),
-    entropy: any Entropy = SystemEntropy()
+    entropy: any Entropy = Runtime.entropy
   ) {
     self.init(
       channels.map { Endpoint($0.address) }, channels: channels, configuration: configuration,
@@ -154,7 +154,7 @@ public final class ServiceClient: Sendable {
   ) -> CallPlan {
     CallPlan(
       method: method, idempotency: idempotency,
-      deadlineNanoseconds: SystemClock().monotonicNanoseconds() + options.timeout.wholeNanoseconds,
+      deadlineNanoseconds: Runtime.clock.monotonicNanoseconds() + options.timeout.wholeNanoseconds,
       waitsForReady: options.waitsForReady)
   }
 
@@ -179,7 +179,7 @@ public final class ServiceClient: Sendable {
   // MARK: for the driver of calls
 
   func step(_ plan: inout CallPlan, _ event: CallPlan.Event) -> [CallPlan.Action] {
-    state.withLock { plan.step(event, now: SystemClock().monotonicNanoseconds(), &$0.core) }
+    state.withLock { plan.step(event, now: Runtime.clock.monotonicNanoseconds(), &$0.core) }
   }
 
   /// Notes that a call of `open` has ended.
@@ -194,7 +194,7 @@ public final class ServiceClient: Sendable {
       }
     }
     state.withLock { state in
-      state.core.end(visit, error, now: SystemClock().monotonicNanoseconds())
+      state.core.end(visit, error, now: Runtime.clock.monotonicNanoseconds())
       if error == nil { state.core.budget.succeeded() }
     }
   }
@@ -211,7 +211,7 @@ public final class ServiceClient: Sendable {
       }
       state.withLock { state in
         state.core.balancer.probed(
-          endpoint, connected: connected, now: SystemClock().monotonicNanoseconds(),
+          endpoint, connected: connected, now: Runtime.clock.monotonicNanoseconds(),
           &state.core.random)
       }
     }

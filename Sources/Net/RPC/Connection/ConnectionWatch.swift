@@ -76,7 +76,7 @@ extension Connection {
     watch.certificateTimer = loop.schedule(afterMilliseconds: 2000) { [weak self] in
       guard let self, !isClosed else { return }
       if let refusal = refusalOfKey { return closeWithGoAway(refusal) }
-      guard SystemClock().wallMilliseconds() >= end else { return watchCertificate(until: end) }
+      guard Runtime.clock.wallMilliseconds() >= end else { return watchCertificate(until: end) }
       watchCertificate(until: .max)
       loop.cancel(watch.ageTimer)
       endOfAge(min(limits.ageGraceMilliseconds, ConnectionWatch.expiryGraceMilliseconds))

@@ -18,7 +18,7 @@ final class LineAllowance: Sendable {
   private let clock: any Clock
   private let state: Locked<State>
 
-  init(burst: Int, perSecond: Double, clock: any Clock = SystemClock()) {
+  init(burst: Int, perSecond: Double, clock: any Clock = Runtime.clock) {
     self.clock = clock
     state = Locked(
       State(

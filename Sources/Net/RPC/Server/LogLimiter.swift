@@ -8,7 +8,7 @@ final class LogLimiter: Sendable {
   private let clock: any Clock
   private let allowances = Locked<[String: LineAllowance]>([:])
 
-  init(clock: any Clock = SystemClock()) { self.clock = clock }
+  init(clock: any Clock = Runtime.clock) { self.clock = clock }
 
   /// - Parameter kind: a text of this program, so that there are few.
   func take(_ kind: String) -> LineAllowance.Permit {

@@ -76,7 +76,7 @@ public final class Server: @unchecked Sendable {
   private let isStopping = Atomic(false)
   let limiter = LogLimiter()
   /// Confined to the accepting loop.
-  private var listener: Listener?
+  private var listener: (any NetworkListener)?
   /// The port in use. It differs from the configured one if that is 0.
   public private(set) var port: UInt16 = 0
 
@@ -120,10 +120,10 @@ public final class Server: @unchecked Sendable {
 
   /// Listens on the address and serves connections.
   public func start() throws(RPCError) {
-    precondition(tls != nil, "start() on a server without sockets")
-    let listener: Listener
+    guard let tls else { preconditionFailure("start() on a server without credentials") }
+    let listener: any NetworkListener
     do throws(TransportError) {
-      listener = try Listener(address: configuration.address, loop: acceptLoop)
+      listener = try group.network.listener(at: configuration.address, tls: tls, on: acceptLoop)
     } catch {
       throw RPCError(error)
     }

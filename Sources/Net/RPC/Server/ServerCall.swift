@@ -28,7 +28,7 @@ public struct CallContext: Sendable {
   ) {
     self.init(
       method: method, caller: caller, deadlineNanoseconds: deadlineNanoseconds,
-      arrivalNanoseconds: SystemClock().monotonicNanoseconds(), metadata: metadata,
+      arrivalNanoseconds: Runtime.clock.monotonicNanoseconds(), metadata: metadata,
       idempotency: idempotency, loop: nil)
   }
 
@@ -49,7 +49,7 @@ public struct CallContext: Sendable {
 
   /// The time that is left for calls on behalf of this one; zero if the deadline has passed.
   public var remaining: Duration {
-    let now = loop?.nowNanoseconds() ?? SystemClock().monotonicNanoseconds()
+    let now = loop?.nowNanoseconds() ?? Runtime.clock.monotonicNanoseconds()
     return .nanoseconds(deadlineNanoseconds > now ? Int64(deadlineNanoseconds - now) : 0)
   }
 

@@ -27,6 +27,8 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     var isOver = false
   }
 
+  /// The runtime of the code that made the loop. Handlers of calls inherit it.
+  let runtime = Runtime.current
   private let epoll: Int32
   private let wakeup: Int32
   private let simulation: SimulatedTime?
@@ -87,10 +89,11 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
       sfm_thread_name(name)
       threadID = pthread_self()
       hasStarted.withLockSignalling { $0 = true }
-      run()
+      runtime.run { run() }
     }
     precondition(failure == 0, "no thread for an event loop: \(failure)")
-    hasStarted.wait { $0 ? () : nil }
+    // The new thread answers at once.
+    withoutWaiting { hasStarted.wait { $0 ? () : nil } }
   }
 
   public var inLoop: Bool {

@@ -5,6 +5,8 @@ import Glibc
 /// Several loops that are used in turn.
 public final class EventLoopGroup: Sendable {
   public let loops: [EventLoop]
+  /// Connects the channels and servers that run on these loops.
+  package let network: any Network
   private let next = Locked(0)
 
   /// How long a busy loop polls before its thread sleeps, in microseconds.
@@ -15,18 +17,22 @@ public final class EventLoopGroup: Sendable {
   /// - Parameters:
   ///   - count: threads; by default one for each processor.
   ///   - busyPollMicroseconds: 0 lets a thread sleep as soon as it is idle.
-  public init(
+  public convenience init(
     count: Int = max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))),
     busyPollMicroseconds: UInt64 = EventLoopGroup.defaultBusyPollMicroseconds
   ) {
     sfm_keep_freed_memory()
-    loops = (0..<count).map {
+    let loops = (0..<count).map {
       EventLoop(name: "loop-\($0)", busyPollMicroseconds: busyPollMicroseconds)
     }
+    self.init(loops: loops)
   }
 
-  /// Uses the loops of a simulation.
-  init(loops: [EventLoop]) { self.loops = loops }
+  /// Uses the loops or the network of a simulation.
+  package init(loops: [EventLoop], network: any Network = SocketNetwork()) {
+    self.loops = loops
+    self.network = network
+  }
 
   deinit { for loop in loops { loop.stop() } }
 

@@ -65,6 +65,13 @@ public final class SimulatedTime: Clock, @unchecked Sendable {
     try Task.checkCancellation()
   }
 
+  public func sleep(for duration: Duration) async throws {
+    try await sleep(nanoseconds: duration.wholeNanoseconds)
+  }
+
+  /// The simulation has one thread, so the time passes without any other work.
+  public func block(for duration: Duration) { nowNanoseconds += duration.wholeNanoseconds }
+
   /// Confined to the simulation's thread.
   private final class Sleeper: @unchecked Sendable {
     var waiting: UnsafeContinuation<Void, Never>?
@@ -116,8 +123,10 @@ public final class SimulatedTime: Clock, @unchecked Sendable {
       if busy.count > 1 { busy.shuffle(using: &generator) }
       for loop in busy {
         current = loop
-        loop.runRound()
-        loop.runDueTimers()
+        loop.runtime.run {
+          loop.runRound()
+          loop.runDueTimers()
+        }
         current = nil
       }
       if busy.isEmpty && (timers.earliest ?? .max) > nowNanoseconds { return }

@@ -68,7 +68,7 @@ enum PictureRows {
       (query.embedding.map { [("embedding", "<=>", vector($0.values[...]))] } ?? [])
       + query.descriptor.distantViews.map { ("appearance", "<->", vector($0)) }
     var table = DescriptorTable()
-    let deadline = ContinuousClock.now + .seconds(10)
+    let deadline = Instant.now + .seconds(10)
     for (column, distance, value) in vectors {
       var units: Set<UInt64> = []
       for _ in 0..<maximumRounds {

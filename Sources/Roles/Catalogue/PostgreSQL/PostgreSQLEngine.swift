@@ -54,7 +54,7 @@ final class PostgreSQLEngine: IndexEngine {
   /// Commits the changes of `body` together with the progress that it returns. Returns nil if
   /// somebody else has changed the tables since they were loaded.
   func update(startsAgain: Bool, _ body: () throws -> IndexProgress) throws -> IndexProgress? {
-    let next = Int64.random(in: 1 ... .max)
+    let next = Int64.random(in: 1 ... .max, using: &Runtime.random)
     defer { changes = [:] }
     let progress: IndexProgress? = try translating {
       try connection.transaction {

@@ -68,7 +68,7 @@ package final class SharedTables: Sendable {
       }
       try connection.query(
         "INSERT INTO state VALUES ($1, 0, $2, '')",
-        [.bytes(SystemEntropy().bytes(32)), .integer(Int64(shards.count))])
+        [.bytes(Runtime.entropy.bytes(32)), .integer(Int64(shards.count))])
     }
   }
 
@@ -111,7 +111,7 @@ package final class SharedTables: Sendable {
 
   func candidates(for query: CandidateQuery) async throws -> DescriptorSet {
     try await searches.run(for: nil) {
-      try await offloadToOwnThread { [self] in
+      try await blocking { [self] in
         let connection = idle.withLock { $0.popLast() } ?? connect(timeout: .seconds(10))
         defer { idle.withLock { $0.append(connection) } }
         return try translating {
@@ -133,7 +133,7 @@ package final class SharedTables: Sendable {
   ) async throws -> Value? {
     let connection = connect(timeout: .seconds(6 * 3600))
     return try await withTaskCancellationHandler {
-      try await offloadToOwnThread { [schema] in
+      try await blocking { [schema] in
         try translating {
           let lock = "(hashtext('\(schema) maintenance'))"
           if waits { try connection.execute("SELECT pg_advisory_lock\(lock)") }

@@ -156,7 +156,7 @@ extension ImageOwner {
 
   private func recoded(_ record: ImageRecord) async throws -> RecodedImage {
     let recoder = try RecordRecoder(record, model: models.model, keys: keys.ring, entropy: entropy)
-    try await Task.sleep(for: .seconds(1) / limits.recodePerSecond)
+    try await Runtime.clock.sleep(for: .seconds(1) / limits.recodePerSecond)
     return try await recoder.recoded(by: readers, from: pictures(of: record))
   }
 
@@ -173,7 +173,7 @@ extension ImageOwner {
     -> PlainFile
   {
     let context = CallContext.background()
-    let (fetched, sealed) = try await Retry.briefly.run(within: context) { [master] in
+    let (fetched, sealed) = try await context.retrying(attempts: 4) { [master] in
       let call = try await master.open(MasterCloudMethods.fetchImage, CallOptions(within: context))
       try await call.sendLast(FetchImageRequest(imageIDs: [id]))
       let fetched = try await call.receiveMessage()?.records.first ?? ImageRecord()
@@ -201,7 +201,7 @@ extension CallContext {
   static func background() -> CallContext {
     CallContext(
       method: "background", caller: nil,
-      deadlineNanoseconds: SystemClock().monotonicNanoseconds()
+      deadlineNanoseconds: Runtime.clock.monotonicNanoseconds()
         + Duration.seconds(120).wholeNanoseconds)
   }
 }

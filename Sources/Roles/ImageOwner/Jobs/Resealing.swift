@@ -153,7 +153,7 @@ extension ImageOwner {
   {
     let target = record.withheld ? CollectionName.defaultName : collection
     let resealer = RecordResealer(keys: try await ring(with: target), entropy: entropy)
-    return try await offload {
+    return try await compute {
       try resealer.resealed(
         record, into: target, keyOf: stored, labels: labels, fileLabels: fileLabels)
     }

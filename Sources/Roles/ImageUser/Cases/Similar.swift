@@ -11,7 +11,7 @@ extension ImageUser {
     let header = try await call.receiveMessage()
     let (query, study, link) = try await receiveQuery(header.fileBytes, of: call) { [self] file in
       // A copy of the start, so that the attributes do not keep the whole file in memory.
-      let attributes = try await offload {
+      let attributes = try await compute {
         try Self.attributes(of: Array(file.prefix(4 << 20))).dataSet
       }
       guard !attributes.isAnswer else {
@@ -30,7 +30,7 @@ extension ImageUser {
     call.context.audit(detail: "summary picture for the PACS")
     let search = try await findCases(like: query, QueryImagesHeader(), call.context)
     let file = try await computing.run(for: nil) {
-      try await offload { [summaryLabels] in
+      try await compute { [summaryLabels] in
         search.answer(in: study, link: link, showing: summaryLabels)
       }
     }
@@ -64,7 +64,7 @@ extension CaseSearch {
       to: study, pixels: sheet.pixels, width: sheet.width, height: sheet.height,
       seriesUID: DicomUID.derived(from: series),
       instanceUID: DicomUID.derived(from: sha256(series + sha256(sheet.pixels))),
-      milliseconds: SystemClock().wallMilliseconds()
+      milliseconds: Runtime.clock.wallMilliseconds()
     ).file()
   }
 }

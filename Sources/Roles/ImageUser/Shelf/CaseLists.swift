@@ -13,12 +13,12 @@ actor CaseLists {
   /// A list fits into one message.
   private static let maximumBytes = 512 << 10
 
-  private let thread = SerialThread()
+  private let queue = BlockingQueue()
   private let folder: SealedFolder
   /// With the version of the key that has sealed the file.
   private var lists: [[UInt8]: (list: CaseList, version: UInt32)] = [:]
 
-  nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
+  nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
   /// Blocks on the disk. A file that cannot be opened stays as it is.
   init(_ folder: SealedFolder, logger: Logger) throws {
@@ -36,8 +36,6 @@ actor CaseLists {
     }
     lists = found
   }
-
-  deinit { thread.stop() }
 
   var all: [CaseList] { lists.values.map(\.list) }
 
@@ -77,7 +75,7 @@ actor CaseLists {
         list.entries.append(entry)
       }
     }
-    list.changedAtMilliseconds = SystemClock().wallMilliseconds()
+    list.changedAtMilliseconds = Runtime.clock.wallMilliseconds()
     try Self.check(list)
     try store(list)
     return list

@@ -21,16 +21,16 @@ actor KeptQueries {
   /// Small files count as this size, which bounds their number.
   private static let leastBytes = 128 << 10
 
-  private let thread = SerialThread()
+  private let queue = BlockingQueue()
   private let folder: SealedFolder
   private let clock: any Clock
   private let quotaBytes: Int
   private var entries: [String: Entry] = [:]
 
-  nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
+  nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
   /// Blocks on the disk.
-  init(_ folder: SealedFolder, quotaBytes: Int = 2 << 30, clock: any Clock = SystemClock()) throws {
+  init(_ folder: SealedFolder, quotaBytes: Int = 2 << 30, clock: any Clock = Runtime.clock) throws {
     (self.folder, self.quotaBytes, self.clock) = (folder, quotaBytes, clock)
     var found: [String: Entry] = [:]
     for name in try folder.names() {
@@ -44,8 +44,6 @@ actor KeptQueries {
     }
     entries = found
   }
-
-  deinit { thread.stop() }
 
   /// Returns the id of the file when it is on stable storage.
   func keep(_ file: [UInt8], for caller: Identity) throws -> [UInt8] {

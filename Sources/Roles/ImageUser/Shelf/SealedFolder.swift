@@ -13,19 +13,19 @@ struct SealedFolder: Sendable {
 
   init(_ path: String, keys: KeySource) throws {
     (self.path, self.keys) = (path, keys)
-    try PrivateFile.makeDirectory(path)
+    try Runtime.disk.createDirectories(path)
     try AtomicFile.removeTemporaryFiles(in: path)
   }
 
   var currentVersion: UInt32 { keys.ring.current(.index)?.version ?? 0 }
 
-  func names() throws -> [String] { try Files.names(in: path) }
-  func sizeBytes(of name: String) throws -> Int { try RegularFile("\(path)/\(name)").sizeBytes }
-  func remove(_ name: String) throws { try PrivateFile.remove("\(path)/\(name)") }
+  func names() throws -> [String] { try Runtime.disk.names(in: path) }
+  func sizeBytes(of name: String) throws -> Int { try FileReader("\(path)/\(name)").sizeBytes }
+  func remove(_ name: String) throws { try Runtime.disk.removeDurably("\(path)/\(name)") }
 
   /// Returns when the file is on stable storage.
   func write(_ bytes: [UInt8], as name: String) throws {
-    let (version, nonce) = (currentVersion, SystemEntropy().bytes(AES256GCM.nonceBytes))
+    let (version, nonce) = (currentVersion, Runtime.entropy.bytes(AES256GCM.nonceBytes))
     var (header, text) = ([UInt8](), bytes)
     header.append(bigEndian: version)
     let tag = try withKey(version, for: "seal") { key in
@@ -42,7 +42,7 @@ struct SealedFolder: Sendable {
 
   /// Also returns the version of the file's key.
   func read(_ name: String) throws -> (bytes: [UInt8], version: UInt32) {
-    let file = try PrivateFile.read("\(path)/\(name)", maximumBytes: 1 << 30)
+    let file = try Runtime.disk.readSecret("\(path)/\(name)", maximumBytes: 1 << 30)
     guard file.count >= Self.headerBytes, let version = UInt32(bigEndian: file, at: 0) else {
       throw AuthenticationFailure()
     }

@@ -57,7 +57,7 @@ extension KeyStoreContents {
     var decision =
       state.decisions.first { $0.statement == proposal.statement }
       ?? Decision(
-        id: SystemEntropy().bytes(4), statement: proposal.statement, requestedBy: requester.name,
+        id: Runtime.entropy.bytes(4), statement: proposal.statement, requestedBy: requester.name,
         expiresAtMilliseconds: now + TrustPolicy.day)
     state.decisions.removeAll { $0.statement == proposal.statement }
     let officers = officers

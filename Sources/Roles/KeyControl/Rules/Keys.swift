@@ -95,7 +95,7 @@ extension KeyStoreContents {
         "the site has \(Self.maximumLiveKeysOfSite) keys; rewrap and retire old ones first")
     }
     let id = KeyID(name, (versions.map(\.version).max() ?? 0) + 1)
-    let secret = SecretBytes(randomCount: KeyRing.keyBytes, entropy: SystemEntropy())
+    let secret = SecretBytes(randomCount: KeyRing.keyBytes, entropy: Runtime.entropy)
     var key = KnownKey(id, fingerprint: KeyRing.fingerprint(of: secret))
     key.createdAtMilliseconds = now
     state.keys.append(key)

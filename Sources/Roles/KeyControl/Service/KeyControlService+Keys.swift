@@ -74,7 +74,7 @@ extension KeyControlService {
   private func copyKeyStore(_ call: ServerCall<Empty, KeyStoreHeader>) async throws {
     _ = try await call.receiveMessage()
     try checkNoKeyIsLost()
-    let sealed = try await offload { [store] in try store.sealedCopy() }
+    let sealed = try await blocking { [store] in try store.sealedCopy() }
     try await call.send(KeyStoreHeader(sizeBytes: UInt64(sealed.count)))
     try await call.send(bulk: sealed)
   }

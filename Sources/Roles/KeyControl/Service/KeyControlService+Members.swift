@@ -70,7 +70,8 @@ extension KeyControlService {
 
   private func join(_ request: JoinRequest, _ context: CallContext) async throws -> JoinReply {
     try await issuing(context) {
-      let token = try await offload { [self] in try tokens.record(of: request.token, clock: clock) }
+      let token = try await blocking { [self] in try tokens.record(of: request.token, clock: clock)
+      }
       let identity = token.identity
       let key = try CertificateRequest(der: request.certificateRequest, allowing: identity)
         .publicKey
@@ -100,7 +101,7 @@ extension KeyControlService {
 
   private func renew(_ request: RenewRequest, _ context: CallContext) async throws -> JoinReply {
     try await issuing(context) {
-      let key = try await offload {
+      let key = try await compute {
         try CertificateRequest(der: request.certificateRequest).publicKey
       }
       let digest = key.digest
@@ -131,7 +132,7 @@ extension KeyControlService {
       try contents.checkIsFree(identity.node)
       return try contents.officer(caller)
     }
-    return try await offload { [self] in
+    return try await blocking { [self] in
       let created = try tokens.create(
         request, origin: .officer(keyDigest: officer.keyDigest), clock: clock)
       return CreateTokenReply(
@@ -184,7 +185,7 @@ extension KeyControlService {
   /// Deletes the unused tokens for a name, if they are of the officer's site or the officer's own.
   private func withdrawTokens(for name: String, by caller: Identity) async throws -> Identity? {
     let origin = JoinTokens.Origin.officer(keyDigest: try store.contents.officer(caller).keyDigest)
-    return try await offload { [tokens] in
+    return try await blocking { [tokens] in
       try tokens.remove { record in
         // Those of the seal key must work against a stolen officer.
         guard case .officer = record.origin, record.identity.node == name else { return false }

@@ -49,7 +49,7 @@ extension KeyControlService {
     let contents = store.contents
     let keys = contents.keys(for: identity)
     context.audit(detail: contents.state.keys.filter { keys[$0.id] != nil }.names)
-    return try await offload { [self] in
+    return try await compute { [self] in
       guard let sealed = try? KeyDelivery.seal(keys, to: request.recipientKey, identity: identity)
       else {
         throw RPCError(.invalidArgument, "the recipient key is not an X-Wing public key")
@@ -83,7 +83,7 @@ extension KeyControlService {
     // Only a person can decide which key is right. Continue to serve nodes without such keys.
     let contradictions = keys.filter { own[$0.id] != nil && own[$0.id] != $0.fingerprint }
     guard contradictions.isEmpty else {
-      try configuration.givenUp.record(missing: contradictions)
+      try await record(missing: contradictions)
       throw RPCError(
         .otherKey,
         "the key store's \(contradictions.names) differ from the keys that this node was given")
@@ -95,8 +95,12 @@ extension KeyControlService {
     logger.critical(
       "the key store is an older copy",
       metadata: ["missing": "\(missing.names)", "seen_by": "\(context.identity)"])
-    removeTokens()
-    try configuration.givenUp.record(missing: missing)
+    await blocking { self.removeTokens() }
+    try await record(missing: missing)
+  }
+
+  private func record(missing keys: [KnownKey]) async throws {
+    try await blocking { [configuration] in try configuration.givenUp.record(missing: keys) }
   }
 
   /// Removes all tokens, because the older copy may have restored used ones.
@@ -136,7 +140,7 @@ extension KeyControlService {
         action: "repaired the key store",
         detail: "\(identity.node) returned \(taken.names); the grants of these keys have ended",
         isAlarm: true))
-    try configuration.givenUp.record(missing: missingKeys)
+    try await record(missing: missingKeys)
     if missingKeys.isEmpty { logger.notice("the key store has all keys again") }
     return Empty()
   }

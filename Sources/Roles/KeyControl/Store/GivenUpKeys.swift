@@ -19,9 +19,9 @@ public struct GivenUpKeys: Sendable {
   }
 
   private static func read(_ path: String) throws(KeyStoreError) -> [KnownKey] {
-    guard PrivateFile.exists(path) else { return [] }
+    guard Runtime.disk.exists(path) else { return [] }
     do {
-      let bytes = try PrivateFile.read(path, maximumBytes: maximumBytes, secret: false)
+      let bytes = try Runtime.disk.read(path, maximumBytes: maximumBytes)
       return try KeyInventory(decoding: bytes).keys
     } catch let error as DiskError {
       throw .file(error)
@@ -32,7 +32,7 @@ public struct GivenUpKeys: Sendable {
 
   private static func write(_ keys: [KnownKey], to path: String) throws(KeyStoreError) {
     let inventory = KeyInventory(keys: keys)
-    do throws(DiskError) { try PrivateFile.write(inventory.encoded(), to: path) } catch {
+    do throws(DiskError) { try Runtime.disk.write(inventory.encoded(), to: path) } catch {
       throw .file(error)
     }
   }
@@ -51,7 +51,7 @@ public struct GivenUpKeys: Sendable {
     let missing = try Self.read(missingPath)
     guard !missing.isEmpty else { return "" }
     try Self.write(try load() + missing, to: givenUpPath)
-    do throws(DiskError) { try PrivateFile.remove(missingPath) } catch {
+    do throws(DiskError) { try Runtime.disk.removeDurably(missingPath) } catch {
       throw .file(error)
     }
     return missing.names

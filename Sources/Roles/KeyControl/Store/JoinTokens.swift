@@ -128,8 +128,8 @@ struct JoinTokens: Sendable {
   }
 
   func create(
-    _ request: CreateTokenRequest, origin: Origin, clock: any Clock = SystemClock(),
-    entropy: some Entropy = SystemEntropy()
+    _ request: CreateTokenRequest, origin: Origin, clock: any Clock = Runtime.clock,
+    entropy: any Entropy = Runtime.entropy
   ) throws -> Created {
     let identity = try check(request)
     let secret = SecretBytes(randomCount: JoinFile.tokenBytes, entropy: entropy)
@@ -145,14 +145,14 @@ struct JoinTokens: Sendable {
 
       """
     do {
-      try PrivateFile.makePrivateDirectory(directory)
+      try Runtime.disk.createSecretDirectory(directory)
       guard
         try sweep(clock: clock) < Self.maximumTokens
           || records().count(where: { $0.origin == origin }) < Self.maximumTokens
       else {
         throw JoinTokenError.tooMany(maximum: Self.maximumTokens)
       }
-      try PrivateFile.write(Array(text.utf8), to: path(digest), replacing: false)
+      try Runtime.disk.write(Array(text.utf8), to: path(digest), replacing: false)
     } catch let error as DiskError {
       throw JoinTokenError.file(error)
     }
@@ -161,7 +161,7 @@ struct JoinTokens: Sendable {
 
   /// Returns what the token is for. Does not use the token.
   func record(
-    of secret: [UInt8], clock: any Clock = SystemClock()
+    of secret: [UInt8], clock: any Clock = Runtime.clock
   ) throws(JoinTokenError) -> Record {
     guard secret.count == JoinFile.tokenBytes else { throw .wrongSize(bytes: secret.count) }
     let digest = sha256(secret)
@@ -175,21 +175,20 @@ struct JoinTokens: Sendable {
 
   /// Removes a token whose secret nobody got.
   func withdraw(_ created: Created) {
-    unlink(path(created.secret.withBytes { sha256($0) }))
+    try? Runtime.disk.remove(path(created.secret.withBytes { sha256($0) }))
   }
 
   /// Uses the token. Throws for all but one of several callers with the same token.
   func claim(_ secret: [UInt8]) throws(JoinTokenError) {
     let path = path(sha256(secret))
     let used = "\(path).used"
-    guard rename(path, used) == 0 else {
-      if errno == ENOENT { throw .used }
-      throw .file(DiskError(.rename, path))
+    do { try Runtime.disk.rename(path, to: used) } catch {
+      throw error.code == ENOENT ? .used : .file(error)
     }
     do {
       // Make this durable before a certificate is issued: a token must not return after a crash.
-      try PrivateFile.synchronizeDirectory(of: path)
-      try PrivateFile.remove(used)
+      try Runtime.disk.synchronizeDirectory(path.parentFolder)
+      try Runtime.disk.removeDurably(used)
     } catch {
       throw .file(error)
     }
@@ -202,7 +201,7 @@ struct JoinTokens: Sendable {
   /// Removes some tokens durably, and returns them.
   func remove(where isMeant: (Record) -> Bool) throws(DiskError) -> [Record] {
     let meant = try records().filter(isMeant)
-    for record in meant { try PrivateFile.remove(path(record.digest)) }
+    for record in meant { try Runtime.disk.removeDurably(path(record.digest)) }
     return meant
   }
 
@@ -212,10 +211,8 @@ struct JoinTokens: Sendable {
   func removeAll() throws(DiskError) -> Int {
     let paths = try names().filter { $0.hasSuffix(".token") }.map { "\(directory)/\($0)" }
     guard let last = paths.last else { return 0 }
-    for path in paths where unlink(path) != 0 && errno != ENOENT {
-      throw DiskError(.remove, path)
-    }
-    try PrivateFile.synchronizeDirectory(of: last)
+    for path in paths { try Runtime.disk.removeTree(path) }
+    try Runtime.disk.synchronizeDirectory(last.parentFolder)
     return paths.count
   }
 
@@ -223,7 +220,7 @@ struct JoinTokens: Sendable {
   ///
   /// - Returns: how many tokens are left.
   @discardableResult
-  func sweep(clock: any Clock = SystemClock()) throws(DiskError) -> Int {
+  func sweep(clock: any Clock = Runtime.clock) throws(DiskError) -> Int {
     var left = 0
     let now = clock.wallMilliseconds()
     for name in try names() where name.hasSuffix(".token") {
@@ -231,7 +228,7 @@ struct JoinTokens: Sendable {
       if let record = try? load(path),
         record.expiresAtMilliseconds <= now || record.endsTooLate(at: now)
       {
-        unlink(path)
+        try? Runtime.disk.remove(path)
       } else {
         left += 1
       }
@@ -241,7 +238,7 @@ struct JoinTokens: Sendable {
 
   private func names() throws(DiskError) -> [String] {
     do {
-      return try SystemDisk().listDirectory(directory)
+      return try Runtime.disk.listDirectory(directory)
     } catch {
       if error.code == ENOENT { return [] }
       throw error
@@ -267,7 +264,7 @@ struct JoinTokens: Sendable {
   private func load(_ path: String) throws(JoinTokenError) -> Record {
     let bytes: [UInt8]
     do {
-      bytes = try PrivateFile.read(path, maximumBytes: Self.maximumFileBytes)
+      bytes = try Runtime.disk.readSecret(path, maximumBytes: Self.maximumFileBytes)
     } catch  where error.code == ENOENT {
       throw .unknown
     } catch {

@@ -23,15 +23,17 @@ final class KeyStore: Sendable {
 
   /// Writes a key store for a new cluster. Throws if the file exists.
   static func create(
-    at path: String, cluster: String, sealKey: SealKey, clock: any Clock = SystemClock()
+    at path: String, cluster: String, sealKey: SealKey, clock: any Clock = Runtime.clock
   ) throws {
     let contents = try KeyStoreContents(cluster: cluster, at: clock.wallMilliseconds())
     try writeNewFile(
-      KeyStoreFormat.seal(contents, sealKey: sealKey, entropy: SystemEntropy()), to: path)
+      KeyStoreFormat.seal(contents, sealKey: sealKey, entropy: Runtime.entropy), to: path)
   }
 
   static func read(_ path: String) throws(KeyStoreError) -> [UInt8] {
-    do { return try PrivateFile.read(path, maximumBytes: KeyStoreFormat.maximumFileBytes) } catch {
+    do {
+      return try Runtime.disk.readSecret(path, maximumBytes: KeyStoreFormat.maximumFileBytes)
+    } catch {
       throw .file(error)
     }
   }
@@ -51,7 +53,7 @@ final class KeyStore: Sendable {
     for caller: Identity? = nil,
     _ body: @escaping @Sendable (inout KeyStoreContents) throws -> Value
   ) async throws -> Value {
-    try await changes.run(for: caller) { try await offload { [self] in try changeAlone(body) } }
+    try await changes.run(for: caller) { try await blocking { [self] in try changeAlone(body) } }
   }
 
   /// The same while no other change can run. Blocks.
@@ -78,15 +80,15 @@ final class KeyStore: Sendable {
   private func write(_ contents: KeyStoreContents, _ sealKey: SealKey, keepsPrevious: Bool)
     throws(KeyStoreError)
   {
-    let bytes = KeyStoreFormat.seal(contents, sealKey: sealKey, entropy: SystemEntropy())
+    let bytes = KeyStoreFormat.seal(contents, sealKey: sealKey, entropy: Runtime.entropy)
     // Leave room, because encoding has a limit of its own.
     guard bytes.count <= KeyStoreFormat.maximumFileBytes / 2 else {
       throw .file(.tooLarge(path: path, maximumBytes: KeyStoreFormat.maximumFileBytes / 2))
     }
     let previous = "\(path).previous"
     do {
-      if !keepsPrevious, PrivateFile.exists(previous) { try PrivateFile.remove(previous) }
-      try PrivateFile.write(bytes, to: path, keepingPrevious: keepsPrevious ? previous : nil)
+      if !keepsPrevious, Runtime.disk.exists(previous) { try Runtime.disk.removeDurably(previous) }
+      try Runtime.disk.write(bytes, to: path, keepingPrevious: keepsPrevious ? previous : nil)
     } catch { throw .file(error) }
   }
 }

@@ -7,7 +7,7 @@ struct SealKey: Sendable {
   static let byteCount = SealKeySource.keyBytes
   static let identifierBytes = 8
 
-  var secret = SecretBytes(randomCount: byteCount, entropy: SystemEntropy())
+  var secret = SecretBytes(randomCount: byteCount, entropy: Runtime.entropy)
   /// 0 if the key is not split.
   var neededShares = 0
 
@@ -26,7 +26,7 @@ struct SealKey: Sendable {
   /// Splits the key (Shamir). Any ``neededShares`` of the shares yield it.
   func shares(_ count: Int) -> [SealShare] {
     var values = secret.withBytes {
-      KeySharing.split($0, threshold: neededShares, shadowCount: count, entropy: SystemEntropy())
+      KeySharing.split($0, threshold: neededShares, shadowCount: count, entropy: Runtime.entropy)
     }
     defer { for place in values.indices { zero(&values[place]) } }
     return values.indices.map {
@@ -104,7 +104,7 @@ extension SealShare {
   init(path: String, of identifier: [UInt8]) throws(KeyStoreError) {
     var bytes: [UInt8]
     // The file system of a USB stick has no permissions.
-    do { bytes = try PrivateFile.read(path, maximumBytes: 4096, secret: false) } catch {
+    do { bytes = try Runtime.disk.read(path, maximumBytes: 4096) } catch {
       throw .file(error)
     }
     defer { zero(&bytes) }
@@ -115,5 +115,5 @@ extension SealShare {
 }
 
 func writeNewFile(_ bytes: [UInt8], to path: String) throws(KeyStoreError) {
-  do { try PrivateFile.write(bytes, to: path, replacing: false) } catch { throw .file(error) }
+  do { try Runtime.disk.write(bytes, to: path, replacing: false) } catch { throw .file(error) }
 }

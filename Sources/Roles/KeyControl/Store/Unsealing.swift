@@ -18,7 +18,7 @@ struct Unsealing: Sendable {
   /// Waits until enough shares have arrived, or until the task is cancelled.
   func wait(for identifier: [UInt8], needed: Int, logger: Logger) async throws -> SealKey {
     unlink(pipePath)
-    try PrivateFile.write(Array("0 0".utf8), to: statusPath)
+    try Runtime.disk.write(Array("0 0".utf8), to: statusPath)
     // As a writer too, so that the pipe has no end between two officers.
     let pipe = mkfifo(pipePath, 0o600) == 0 ? open(pipePath, O_RDWR | O_NONBLOCK | O_CLOEXEC) : -1
     guard pipe >= 0 else { throw KeyStoreError.file(DiskError(.open, pipePath)) }
@@ -32,7 +32,7 @@ struct Unsealing: Sendable {
     while true {
       ServiceManager().notify(
         "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=sealed: \(shares.count) of \(needed) shares")
-      try await Task.sleep(for: .milliseconds(200))
+      try await Runtime.clock.sleep(for: .milliseconds(200))
       var bytes = [UInt8](repeating: 0, count: SealShare.byteCount)
       defer { zero(&bytes) }
       guard read(pipe, &bytes, bytes.count) == bytes.count else { continue }
@@ -46,7 +46,7 @@ struct Unsealing: Sendable {
         ServiceManager().status("unsealed")
         return key
       }
-      try PrivateFile.write(Array("\(received) \(shares.count)".utf8), to: statusPath)
+      try Runtime.disk.write(Array("\(received) \(shares.count)".utf8), to: statusPath)
     }
   }
 
@@ -68,13 +68,13 @@ struct Unsealing: Sendable {
     for _ in 0..<1200 {
       let now = status
       if now != before { return now.last }
-      try await Task.sleep(for: .milliseconds(50))
+      try await Runtime.clock.sleep(for: .milliseconds(50))
     }
     throw KeyStoreError.notWaiting(path: directory)
   }
 
   private var status: [Int] {
-    let bytes = (try? PrivateFile.read(statusPath, maximumBytes: 64)) ?? []
+    let bytes = (try? Runtime.disk.readSecret(statusPath, maximumBytes: 64)) ?? []
     return String(decoding: bytes, as: UTF8.self).split(separator: " ").compactMap { Int($0) }
   }
 }

@@ -23,7 +23,7 @@ struct RecordCalls: Sendable {
       if reply.existed, configuration.undoDays == 0 {
         let erase = EraseImages(
           imageIDs: [request.imageID],
-          removedUntilMilliseconds: SystemClock().wallMilliseconds() + 60_000)
+          removedUntilMilliseconds: Runtime.clock.wallMilliseconds() + 60_000)
         try await log.propose(.eraseImages(erase)).check()
       }
       return reply

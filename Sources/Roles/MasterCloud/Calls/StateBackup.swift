@@ -1,6 +1,5 @@
 import Base
 import Consensus
-import Glibc
 import Keys
 import Logging
 import MasterState
@@ -31,30 +30,40 @@ struct StateBackup: Sendable {
     }
     defer { isCopying.withLock { $0 = false } }
     let path = "\(directory)/\(Self.backupFile)"
-    defer { for suffix in ["", "-wal", "-shm"] { unlink(path + suffix) } }
+    do { try await sendCopy(at: path, call) } catch {
+      await removeCopy(at: path)
+      throw error
+    }
+    await removeCopy(at: path)
+  }
+
+  private func removeCopy(at path: String) async {
+    await blocking {
+      for suffix in ["", "-wal", "-shm"] { try? Runtime.disk.remove(path + suffix) }
+    }
+  }
+
+  private func sendCopy(at path: String, _ call: ServerCall<Empty, StateCopyHeader>) async throws {
     let base = try await state.writeSnapshot(to: path)
-    let (images, usage, missing) = try await offload { [ring = keys.ring] in
+    let (images, usage, missing) = try await blocking { [ring = keys.ring] in
       let copy = try StateMachine(path: path)
       try copy.database.checkIntegrity()
       let table = copy.keyTable
       return try (copy.counts().images, table.usage(of: ring.closed), table.missing(in: ring))
     }
     // Opening the copy may have left a write-ahead log, which is not sent.
-    let (size, digest) = try await offload { try SnapshotFile.digest(of: path) }
+    let (digest, size) = try await blocking { try Runtime.disk.digest(of: path) }
     try await call.send(
       StateCopyHeader(
         sizeBytes: size, digest: digest, appliedIndex: base.position.index, images: images,
         unneededKeys: usage.filter { $0.records == 0 }.compactMap(\.key),
         missingKeys: Array(missing.prefix(100))))
-    let file = try SystemDisk().open(path, mode: .readOnly)
+    let file = try await blocking { try FileReader(path) }
     var offset: UInt64 = 0
     while offset < size {
-      let position = offset
-      let piece = try await offload {
-        try SnapshotFile.read(file, at: position, count: 512 << 10)
-      }
+      let piece = try await blocking { try file.next(512 << 10) }
       guard !piece.isEmpty else {
-        throw RPCError(.dataLoss, "the copy of the state ends at \(position) of \(size) bytes")
+        throw RPCError(.dataLoss, "the copy of the state ends at \(offset) of \(size) bytes")
       }
       try await call.send(bulk: piece)
       offset += UInt64(piece.count)

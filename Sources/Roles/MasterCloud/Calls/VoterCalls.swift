@@ -75,7 +75,7 @@ struct VoterCalls: Sendable {
     let last = await voter.driver.status().last.index
     while await voter.driver.status().commit < last {
       _ = try await membership()
-      try await Task.sleep(for: .milliseconds(5))
+      try await Runtime.clock.sleep(for: .milliseconds(5))
     }
   }
 

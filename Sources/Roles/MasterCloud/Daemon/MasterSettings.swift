@@ -102,7 +102,7 @@ package struct MasterSettings: Sendable {
   ) throws(ConfigurationError) -> RaftConfiguration {
     var consensus = RaftConfiguration()
     consensus.maximumAppendBytes = 256 << 10
-    consensus.seed = UInt64.random(in: .min ... .max)
+    consensus.seed = UInt64.random(in: .min ... .max, using: &Runtime.random)
     let election = try file.integer("election_milliseconds", default: 200, in: 50...60_000)
     consensus.electionTicks = UInt64(election)
     consensus.electionSpreadTicks = UInt64(election / 2)
@@ -168,10 +168,10 @@ package struct MasterSettings: Sendable {
     if !joins {
       try checkFirstVoters(advice: "a node of an existing cluster needs --initialize --join")
     }
-    _ = try SystemDisk().createDirectory(common.stateDirectory)
+    _ = try Runtime.disk.createDirectory(common.stateDirectory)
     // A state without a log means that the disk with the log was lost. The node's votes are lost
     // with it, so it must not vote again under this name.
-    if (try? SystemDisk().open("\(common.stateDirectory)/state.sqlite", mode: .readOnly)) != nil {
+    if (try? Runtime.disk.open("\(common.stateDirectory)/state.sqlite", mode: .readOnly)) != nil {
       throw ConfigurationError.invalid(
         path: common.stateDirectory, key: "state_directory", line: nil,
         reason:

@@ -78,7 +78,7 @@ struct RecordUpkeep: Sendable {
             sharing.encryptedThreshold, of: id, epoch: sharing.epoch, keys: keys)
           let new = EncryptedThreshold(
             threshold: threshold, tagKey: tagKey, key: key, keyVersion: version, imageID: id,
-            epoch: sharing.epoch, entropy: SystemEntropy())
+            epoch: sharing.epoch, entropy: Runtime.entropy)
           commands.append(
             .resealThreshold(
               ResealThreshold(

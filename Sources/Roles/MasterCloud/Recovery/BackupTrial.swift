@@ -20,7 +20,7 @@ package struct BackupTrial: Sendable {
     statePath: String, keys ring: KeyRing, known: [SlaveEntry], cluster: String, dialer: Dialer,
     logger: Logger
   ) async throws {
-    state = try await offload {
+    state = try await blocking {
       try StateMachine(path: statePath).database.checkIntegrity()
       return try ClusterState(path: statePath)
     }
@@ -48,12 +48,15 @@ package struct BackupTrial: Sendable {
   /// pack.
   package func sample(_ count: Int) async throws -> (total: UInt64, ids: [[UInt8]]) {
     let counts = try await state.counts()
-    let later = try await state.imageIDs(after: SystemEntropy().bytes(16), limit: count)
+    let later = try await state.imageIDs(after: Runtime.entropy.bytes(16), limit: count)
     let first = try await state.imageIDs(after: [], limit: count - later.count)
     let files = try await state.read { machine in
       try Set(later + first).flatMap { id in
         let kept = try machine.packTable.members(of: id).filter { !$0.isGone }.map(\.file.imageID)
-        return Array((kept.isEmpty ? [id] : kept.shuffled()).enumerated().map { ($0, $1) })
+        return Array(
+          (kept.isEmpty ? [id] : kept.shuffled(using: &Runtime.random)).enumerated().map {
+            ($0, $1)
+          })
       }
     }
     return (
@@ -98,7 +101,7 @@ package struct BackupTrial: Sendable {
     }
     let (found, fetches) = (image, FetchPipeline(reader: reader, state: state, keys: keys))
     @Sendable func context() -> CallContext {
-      let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
+      let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
       return CallContext(method: "", caller: nil, deadlineNanoseconds: deadline)
     }
     var start = 0

@@ -40,7 +40,7 @@ public final class MasterRecovery: Sendable {
   private let cluster: String
   private let node: String
   private let lock: any DiskLock
-  private let disk = SystemDisk()
+  private let disk = Runtime.disk
   private static let appliedAtOnce = 1000
 
   private var unfinished: String { RecoveryFolder.unfinished(in: directory) }
@@ -48,8 +48,8 @@ public final class MasterRecovery: Sendable {
 
   /// Throws UNAVAILABLE if the daemon uses the directory.
   public init(directory: String, cluster: String, node: String) throws {
-    _ = try SystemDisk().createDirectory(directory)
-    guard let lock = try SystemDisk().lock(directory + "/master.lock") else {
+    _ = try Runtime.disk.createDirectory(directory)
+    guard let lock = try Runtime.disk.lock(directory + "/master.lock") else {
       throw RPCError(.inUse, "the daemon is using \(directory): stop it first")
     }
     self.lock = lock
@@ -69,7 +69,7 @@ public final class MasterRecovery: Sendable {
   public func prepare(
     from source: String?, log: String?, members: [Member]
   ) async throws -> Plan {
-    try await offload { [self] in try makeFolder(copying: source) }
+    try await blocking { [self] in try makeFolder(copying: source) }
     let state = try ClusterState(path: newState)
     let copied = try await state.base().position
     let logs = try await readLogs(other: log)
@@ -102,7 +102,7 @@ public final class MasterRecovery: Sendable {
   }
 
   private static func newIdentity() -> UInt64 {
-    let random = SystemEntropy().bytes(8).reduce(0) { $0 << 8 | UInt64($1) }
+    let random = Runtime.entropy.bytes(8).reduce(0) { $0 << 8 | UInt64($1) }
     return max(random, Membership.firstLogIdentity + 1)
   }
 
@@ -110,9 +110,9 @@ public final class MasterRecovery: Sendable {
   private func makeFolder(copying source: String?) throws {
     _ = try disk.createDirectory(unfinished)
     let own = directory + "/state.sqlite"
-    guard let found = try source ?? (PrivateFile.isThere(own) ? own : nil) else { return }
+    guard let found = try source ?? (Runtime.disk.contains(own) ? own : nil) else { return }
     try copy(found, to: newState)
-    if try PrivateFile.isThere(found + "-wal") { try copy(found + "-wal", to: newState + "-wal") }
+    if try Runtime.disk.contains(found + "-wal") { try copy(found + "-wal", to: newState + "-wal") }
     try Database(path: newState).checkIntegrity()
   }
 
@@ -122,7 +122,7 @@ public final class MasterRecovery: Sendable {
     )
     var offset: UInt64 = 0
     while true {
-      let piece = try SnapshotFile.read(old, at: offset, count: 1 << 20)
+      let piece = try old.read(at: offset, count: 1 << 20)
       if piece.isEmpty { return }
       try new.write(piece, at: offset)
       offset += UInt64(piece.count)
@@ -144,7 +144,7 @@ public final class MasterRecovery: Sendable {
       guard (try? disk.listDirectory(path).isEmpty) == false else {
         throw JournalDamage("\(path) has no journal")
       }
-      let (journal, stored) = try await offload { [disk, cluster, node] in
+      let (journal, stored) = try await blocking { [disk, cluster, node] in
         let (journal, stored) = try Journal.open(
           directory: path, disk: disk, cluster: cluster, node: isOwn ? NodeID(node) : nil)
         return (JournalBox(journal), stored)
@@ -188,14 +188,14 @@ public final class MasterRecovery: Sendable {
   }
 
   private func writeLog(_ stored: StoredLog) async throws {
-    let made = try await offload { [disk, cluster, node, unfinished] in
+    let made = try await blocking { [disk, cluster, node, unfinished] in
       JournalBox(
         try Journal.create(
           stored, directory: "\(unfinished)/\(RecoveryFolder.newLog)", disk: disk, cluster: cluster,
           node: NodeID(node)))
     }
     await made.journal.close()
-    try await offload { [disk, unfinished] in try disk.synchronizeDirectory(unfinished) }
+    try await blocking { [disk, unfinished] in try disk.synchronizeDirectory(unfinished) }
   }
 
   // MARK: the decision
@@ -206,13 +206,13 @@ public final class MasterRecovery: Sendable {
   ///   in its place. Nil if that is unknown: slaves that know more can then still object.
   public func commit(insteadOf mark: MasterMark?) async throws {
     if let mark {
-      let state = try await offload { [newState] in try ClusterState(path: newState) }
+      let state = try await blocking { [newState] in try ClusterState(path: newState) }
       try await state.finish { (state) throws(DatabaseError) in
         let own = try state.mark().generation
         try state.apply(AcceptState(generation: max(own, mark.generation) + 1))
       }
     }
-    try await offload { [disk, directory, unfinished, newState] in
+    try await blocking { [disk, directory, unfinished, newState] in
       try disk.open(newState, mode: .readWrite).synchronize()
       // This rename decides. After a crash, the next start does the rest.
       try disk.rename(unfinished, to: RecoveryFolder.path(in: directory))
@@ -224,7 +224,7 @@ public final class MasterRecovery: Sendable {
 
   /// Removes what was prepared.
   public func discard() async throws {
-    try await offload { [unfinished] in try RecoveryFolder.remove(unfinished) }
+    try await blocking { [unfinished] in try Runtime.disk.removeTree(unfinished) }
     lock.release()
   }
 }

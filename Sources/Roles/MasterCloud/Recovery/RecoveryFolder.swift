@@ -1,5 +1,4 @@
 import Base
-import Glibc
 import MasterState
 
 /// The folder `recovery` in a master's state directory: a state and a log that replace the present
@@ -18,21 +17,21 @@ enum RecoveryFolder {
   /// Whether a decision is durable and not carried out yet. Until ``finish(in:)`` the present state
   /// may be incomplete.
   static func isPending(in directory: String) throws -> Bool {
-    try PrivateFile.isThere(path(in: directory))
+    try Runtime.disk.contains(path(in: directory))
   }
 
   /// Moves state and log into place if there is such a folder. Removes an abandoned preparation.
   ///
   /// The caller must hold the lock of the directory.
   static func finish(in directory: String) throws {
-    try remove(unfinished(in: directory))
+    try Runtime.disk.removeTree(unfinished(in: directory))
     guard try isPending(in: directory) else { return }
-    let (disk, folder) = (SystemDisk(), path(in: directory))
+    let (disk, folder) = (Runtime.disk, path(in: directory))
     // The write-ahead log belongs to the old state: SQLite would apply it to the new one.
     for (new, present) in [
       (newState, ["state.sqlite-wal", "state.sqlite-shm", "state.sqlite"]), (newLog, ["raft"]),
-    ] where try PrivateFile.isThere("\(folder)/\(new)") {
-      for name in present where try PrivateFile.isThere("\(directory)/\(name)") {
+    ] where try Runtime.disk.contains("\(folder)/\(new)") {
+      for name in present where try Runtime.disk.contains("\(directory)/\(name)") {
         try disk.rename("\(directory)/\(name)", to: "\(folder)/\(name)")
       }
       // Renames may reach the disk in any order, and the new state must not meet the old log.
@@ -42,24 +41,9 @@ enum RecoveryFolder {
       try disk.synchronizeDirectory(directory)
       try disk.synchronizeDirectory(folder)
     }
-    try remove(old(in: directory))
+    try disk.removeTree(old(in: directory))
     try disk.rename(folder, to: old(in: directory))
     try disk.synchronizeDirectory(directory)
   }
 
-  /// Removes a folder with files, and with folders of files. Does nothing if it does not exist.
-  static func remove(_ folder: String) throws {
-    guard try PrivateFile.isThere(folder) else { return }
-    let disk = SystemDisk()
-    for name in try disk.listDirectory(folder) {
-      let path = "\(folder)/\(name)"
-      if let files = try? disk.listDirectory(path) {
-        for file in files { try disk.remove("\(path)/\(file)") }
-        rmdir(path)
-      } else {
-        try disk.remove(path)
-      }
-    }
-    rmdir(folder)
-  }
 }

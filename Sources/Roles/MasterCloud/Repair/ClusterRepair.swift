@@ -302,7 +302,7 @@ actor ClusterRepair {
   private func chooseShadows(
     for step: PlacementPolicy.BalanceStep, _ snapshots: [SlaveSnapshot]
   ) async throws -> [BalancedShadow] {
-    let entropy = SystemEntropy()
+    let entropy = Runtime.entropy
     var chosen: [BalancedShadow] = []
     var bytes: UInt64 = 0
     var seen: Set<ImageID> = []

@@ -35,14 +35,14 @@ struct FollowerChecks: Sendable {
   func fetchRandomImage() async throws {
     let state = audit.state
     let ids =
-      try await state.imageIDs(after: SystemEntropy().bytes(16), limit: 1)
+      try await state.imageIDs(after: Runtime.entropy.bytes(16), limit: 1)
       + state.imageIDs(after: [], limit: 1)
     guard let id = ids.first, let image = try await state.image(id) else { return }
-    let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
+    let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
     do {
       // Of a large image, one window.
       let (count, window) = (Int(clamping: image.record.sealedBytes), StripeLayout.windowBytes)
-      let start = Int.random(in: 0...max(0, count - window))
+      let start = Int.random(in: 0...max(0, count - window), using: &Runtime.random)
       try await fetches.fetch(
         image, range: start..<min(count, start + window), mayBeOld: true,
         within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline)

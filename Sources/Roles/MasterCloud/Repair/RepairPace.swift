@@ -32,7 +32,7 @@ final class RepairPace: Sendable {
 
   init(
     _ configuration: RepairConfiguration, foreground: ForegroundGauge,
-    clock: any Clock = SystemClock()
+    clock: any Clock = Runtime.clock
   ) {
     self.configuration = configuration
     self.foreground = foreground
@@ -72,6 +72,6 @@ final class RepairPace: Sendable {
 
   private func sleep(until time: UInt64) async {
     let now = clock.monotonicNanoseconds()
-    if time > now { try? await Task.sleep(for: .nanoseconds(Int64(time - now))) }
+    if time > now { try? await Runtime.clock.sleep(for: .nanoseconds(Int64(time - now))) }
   }
 }

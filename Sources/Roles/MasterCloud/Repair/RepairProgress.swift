@@ -18,7 +18,7 @@ final class RepairProgress: Sendable {
   private static let window: UInt64 = 60_000_000_000
   private static let maximumProblems = 10_000
 
-  init(clock: any Clock = SystemClock()) { self.clock = clock }
+  init(clock: any Clock = Runtime.clock) { self.clock = clock }
 
   /// Starts a pass with the results of a survey.
   func begin(

@@ -57,7 +57,7 @@ struct ShadowAdoption: Sendable {
       else { continue }
       let health = ImageHealth(image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
       let missing = image.placements.filter { health.faults[$0.index] ?? .leaving != .leaving }
-      let began = ContinuousClock.now
+      let began = Instant.now
       guard let old = try await reader.identify(name, on: slave, among: missing, sharing)
       else {
         patience -= .now - began

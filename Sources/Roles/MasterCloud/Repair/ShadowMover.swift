@@ -23,8 +23,8 @@ struct ShadowMover: Sendable {
   let bad: BadShadows
   let active: ActiveSet<PendingMove>
   let progress: RepairProgress
-  private let entropy = SystemEntropy()
-  private let clock = SystemClock()
+  private let entropy = Runtime.entropy
+  private let clock = Runtime.clock
 
   init(
     placement: PlacementPolicy, state: ClusterState, log: any ReplicatedLog,
@@ -223,7 +223,7 @@ struct ShadowMover: Sendable {
       let shadows = try await reader.collect(
         stripes, sharing, of: image, excluding: isLong ? [] : Set(missing), within: context)
       for index in missing {
-        let shadow = try await offload {
+        let shadow = try await compute {
           try shadows.first { $0.index == index } ?? sharing.codec.repair(Int(index), from: shadows)
         }
         pieces[index] = (shadow.body, true)

@@ -171,7 +171,7 @@ private struct Listing {
   private var isAtEnd = false
   /// Those of the last page.
   var orders: [ErasureOrder] = []
-  private let clock = SystemClock()
+  private let clock = Runtime.clock
 
   init(
     method: Method<ListShadowsRequest, ListShadowsReply>, slave: String, slaves: SlaveDirectory,

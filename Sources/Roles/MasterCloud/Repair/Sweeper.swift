@@ -43,7 +43,7 @@ struct Sweeper: Sendable {
   }
 
   private func collect(on node: String) async throws {
-    let clock = SystemClock()
+    let clock = Runtime.clock
     let end = clock.monotonicNanoseconds() + Self.timeLimitNanoseconds
     // The next sweep continues.
     while clock.monotonicNanoseconds() < end {

@@ -1,6 +1,5 @@
 import Base
 import Consensus
-import Glibc
 import Logging
 import MasterState
 import Messages
@@ -28,11 +27,11 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
   ) async throws {
     self.directory = directory
     let id = NodeID(node)
-    let begin = SystemClock().monotonicNanoseconds()
-    let (journal, stored) = try await offload { () throws -> (JournalBox, StoredLog) in
+    let begin = Runtime.clock.monotonicNanoseconds()
+    let (journal, stored) = try await blocking { () throws -> (JournalBox, StoredLog) in
       try ConsensusFolder.finishSetTerm(in: directory)
       let (journal, stored) = try Journal.open(
-        directory: ConsensusFolder.path(in: directory), disk: SystemDisk(), cluster: cluster,
+        directory: ConsensusFolder.path(in: directory), disk: Runtime.disk, cluster: cluster,
         node: id)
       return (JournalBox(journal), try journal.reconcile(stored, with: state))
     }
@@ -40,11 +39,13 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
       "log opened",
       metadata: [
         "entries": "\(stored.entries.count)", "base": "\(stored.base.position.index)",
-        "after_milliseconds": "\((SystemClock().monotonicNanoseconds() - begin) / 1_000_000)",
+        "after_milliseconds": "\((Runtime.clock.monotonicNanoseconds() - begin) / 1_000_000)",
       ])
     // Delete the files of a snapshot transfer or backup that a crash interrupted.
     for name in ConsensusFolder.transferFiles {
-      for suffix in ["", "-wal", "-shm"] { unlink("\(directory)/\(name)\(suffix)") }
+      for suffix in ["", "-wal", "-shm"] {
+        try? Runtime.disk.remove("\(directory)/\(name)\(suffix)")
+      }
     }
     if let state = machine as? ClusterState { try await state.adopt(stored.base.membership) }
     var configuration = configuration
@@ -55,7 +56,7 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
       id: id, role: role, configuration: configuration, hardState: stored.hardState,
       base: stored.base, entries: stored.entries, acknowledged: stored.acknowledged,
       applied: state?.position.index ?? stored.base.position.index,
-      now: BootClock().monotonicNanoseconds() / 1_000_000)
+      now: Runtime.bootClock.monotonicNanoseconds() / 1_000_000)
     driver = ReplicaDriver(
       replica: Replica(raft), journal: journal.journal, machine: machine, directory: directory,
       logger: logger, onLeadership: onLeadership, onHalt: onHalt)
@@ -119,10 +120,10 @@ public enum ConsensusFolder {
       throw JournalDamage(
         "\(path(in: directory)) already has a journal, which must not be overwritten")
     }
-    let disk = SystemDisk()
+    let disk = Runtime.disk
     // Create the journal under a temporary name, so that a crash leaves no partial journal.
     let unfinished = path(in: directory) + ".new"
-    let made = try await offload {
+    let made = try await blocking {
       for name in (try? disk.listDirectory(unfinished)) ?? [] {
         try disk.remove("\(unfinished)/\(name)")
       }
@@ -134,7 +135,7 @@ public enum ConsensusFolder {
     }
     // Release the lock for the daemon, which opens the journal next.
     await made.journal.close()
-    try await offload {
+    try await blocking {
       try disk.rename(unfinished, to: path(in: directory))
       try disk.synchronizeDirectory(directory)
     }
@@ -151,16 +152,16 @@ public enum ConsensusFolder {
   public static func setTerm(
     _ term: Term, in directory: String, cluster: String, node: String
   ) async throws -> (before: Term, last: Term) {
-    let disk = SystemDisk()
+    let disk = Runtime.disk
     guard let lock = try disk.lock(directory + "/master.lock") else {
       throw RPCError(.inUse, "the daemon is using \(directory): stop it first")
     }
     defer { lock.release() }
-    try await offload { try RecoveryFolder.finish(in: directory) }
+    try await blocking { try RecoveryFolder.finish(in: directory) }
     let (path, old, new) = (
       path(in: directory), path(in: directory) + ".old", path(in: directory) + ".new"
     )
-    let (journal, stored) = try await offload {
+    let (journal, stored) = try await blocking {
       let (journal, stored) = try Journal.open(
         directory: path, disk: disk, cluster: cluster, node: NodeID(node))
       return (JournalBox(journal), stored)
@@ -176,15 +177,15 @@ public enum ConsensusFolder {
     changed.hardState = HardState(term: term)
     // The acknowledged positions may be from a state that was restored since.
     changed.acknowledged = [:]
-    let made = try await offload { [changed] in
-      try removeFolder(new, disk)
+    let made = try await blocking { [changed] in
+      try disk.removeTree(new)
       return JournalBox(
         try Journal.create(
           changed, directory: new, disk: disk, cluster: cluster, node: NodeID(node)))
     }
     await made.journal.close()
-    try await offload {
-      try removeFolder(old, disk)
+    try await blocking {
+      try disk.removeTree(old)
       try disk.rename(path, to: old)
       try disk.rename(new, to: path)
       try disk.synchronizeDirectory(directory)
@@ -195,7 +196,7 @@ public enum ConsensusFolder {
   /// Completes ``setTerm(_:in:cluster:node:)`` after a crash that left the new journal under its
   /// temporary name.
   static func finishSetTerm(in directory: String) throws(DiskError) {
-    let (path, disk) = (path(in: directory), SystemDisk())
+    let (path, disk) = (path(in: directory), Runtime.disk)
     func hasJournal(_ folder: String) -> Bool {
       (try? disk.listDirectory(folder).isEmpty) == false
     }
@@ -204,12 +205,7 @@ public enum ConsensusFolder {
     try disk.synchronizeDirectory(directory)
   }
 
-  private static func removeFolder(_ folder: String, _ disk: SystemDisk) throws {
-    for name in (try? disk.listDirectory(folder)) ?? [] { try disk.remove("\(folder)/\(name)") }
-    rmdir(folder)
-  }
-
   public static func exists(in directory: String) -> Bool {
-    (try? SystemDisk().listDirectory(path(in: directory)).isEmpty) == false
+    (try? Runtime.disk.listDirectory(path(in: directory)).isEmpty) == false
   }
 }

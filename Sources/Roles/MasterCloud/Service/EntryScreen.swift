@@ -23,7 +23,7 @@ final class EntryScreen: Sendable {
 
   init(
     keys: KeySource, bulletin: Locked<Bulletin?>, undoDays: Int, audit: (any AuditTrail)?,
-    clock: any Clock = SystemClock()
+    clock: any Clock = Runtime.clock
   ) {
     (self.keys, self.bulletin, self.undoDays) = (keys, bulletin, undoDays)
     (self.audit, self.clock) = (audit, clock)

@@ -74,7 +74,7 @@ public final class MasterService: Sendable {
     let (clock, logger) = (workers.clock, workers.logger)
     uploadsInMemory = Self.gate("uploads", configuration.maximumUploadBytesInMemory)
     fetchesInMemory = Self.gate("images being fetched", configuration.maximumFetchBytesInMemory)
-    guard let lock = try SystemDisk().lock(directory + "/master.lock") else {
+    guard let lock = try Runtime.disk.lock(directory + "/master.lock") else {
       throw RPCError(.inUse, "another master uses \(directory)")
     }
     self.lock = lock
@@ -160,14 +160,14 @@ public final class MasterService: Sendable {
     _ node: String, _ cluster: String, _ directory: String, _ configuration: MasterConfiguration,
     _ audit: (any AuditTrail)?
   ) async throws -> ClusterState {
-    try await offload { try RecoveryFolder.finish(in: directory) }
+    try await blocking { try RecoveryFolder.finish(in: directory) }
     if configuration.members.isEmpty && !ConsensusFolder.exists(in: directory)
       && !hasState(directory)
     {
       try await ConsensusFolder.create(
         in: directory, cluster: cluster, node: node, members: members(node, configuration))
     }
-    return try await offload {
+    return try await blocking {
       try ClusterState(
         path: directory + "/state.sqlite", keptChanges: configuration.keptChanges,
         highestLevel: configuration.highestLevel, audit: audit)
@@ -197,13 +197,13 @@ public final class MasterService: Sendable {
   /// sends it with its first request to the key control entity.
   public static func storedInventory(in directory: String) async throws -> SignedInventory? {
     guard hasState(directory), try !RecoveryFolder.isPending(in: directory) else { return nil }
-    return try await offload {
+    return try await blocking {
       try StateMachine(path: directory + "/state.sqlite").keyTable.inventory()
     }
   }
 
   private static func hasState(_ directory: String) -> Bool {
-    (try? SystemDisk().open(directory + "/state.sqlite", mode: .readOnly)) != nil
+    (try? Runtime.disk.open(directory + "/state.sqlite", mode: .readOnly)) != nil
   }
 
   // MARK: Start and stop
@@ -264,7 +264,7 @@ public final class MasterService: Sendable {
     guard await driver.status().leadership.role == .leader else { return }
     driver.transfer(to: nil)
     for _ in 0..<100 {
-      try? await Task.sleep(for: .milliseconds(10))
+      try? await Runtime.clock.sleep(for: .milliseconds(10))
       if await driver.status().leadership.role != .leader { return }
     }
     logger.warning("no other master took over the leadership")

@@ -47,7 +47,7 @@ extension ReplicatedLog {
   ) async throws(RPCError) -> LogOutcome {
     try await propose(
       LogCommand(
-        command: command, proposedAtMilliseconds: SystemClock().wallMilliseconds(), client: client,
+        command: command, proposedAtMilliseconds: Runtime.clock.wallMilliseconds(), client: client,
         sequence: sequence))
   }
 }

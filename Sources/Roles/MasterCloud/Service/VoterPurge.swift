@@ -54,10 +54,10 @@ extension ConsensusNode {
       driver.purge(through: index, checkpoint: checkpoint)
       return $0.purgedThrough >= index
     }
-    let names = try await offload { [directory] in
-      let names = try SystemDisk().listDirectory(directory)
+    let names = try await blocking { [directory] in
+      let names = try Runtime.disk.listDirectory(directory)
       // A power failure must not bring back the file of an earlier transfer.
-      try SystemDisk().synchronizeDirectory(directory)
+      try Runtime.disk.synchronizeDirectory(directory)
       return names
     }
     if let name = ConsensusFolder.transferFiles.first(where: names.contains) {
@@ -77,7 +77,7 @@ extension ConsensusNode {
       let status = await driver.status()
       if let reason = status.haltReason { throw ConsensusFailure.halted(reason).rpcError }
       if isDone(status) { return }
-      try await Task.sleep(for: .milliseconds(20))
+      try await Runtime.clock.sleep(for: .milliseconds(20))
     }
     throw notPurged(obstacle)
   }

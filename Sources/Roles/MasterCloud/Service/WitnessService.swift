@@ -23,7 +23,7 @@ public final class WitnessService: Sendable {
     configuration: RaftConfiguration, peers: Dialer, logger: Logger,
     onHalt: @escaping @Sendable (String) -> Void = { _ in }
   ) async throws {
-    guard let lock = try SystemDisk().lock(directory + "/master.lock") else {
+    guard let lock = try Runtime.disk.lock(directory + "/master.lock") else {
       throw RPCError(.inUse, "another witness uses \(directory)")
     }
     self.lock = lock

@@ -79,7 +79,7 @@ final class SlaveDirectory: Sendable {
   /// - Parameter repairAfter: A slave that is silent for longer counts as lost.
   init(
     _ configured: [SlaveAddress], cluster: String, dialer: Dialer, repairAfter: Duration,
-    bad: BadShadows, clock: any Clock = SystemClock(), logger: Logger
+    bad: BadShadows, clock: any Clock = Runtime.clock, logger: Logger
   ) {
     self.configured = configured
     self.cluster = cluster

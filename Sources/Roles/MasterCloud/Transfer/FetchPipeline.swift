@@ -130,14 +130,14 @@ struct FetchPipeline: Sendable {
       guard let sharing else { break }
       opened.append(sharing)
     }
-    let (sharings, seed) = (opened, Int.random(in: 0 ... .max))
+    let (sharings, seed) = (opened, Int.random(in: 0 ... .max, using: &Runtime.random))
     let collections = zip(pieces, sharings).map {
       ShadowCollection(
         $0.image, $1, stripes: $0.stripes($1.layout),
         order: reader.order($0.image.placements, seed: seed))
     }
     let shadows = try await reader.collect(collections, recordsFaults: !mayBeOld, within: context)
-    return try await offload(sizeBytes: shadows.joined().reduce(0) { $0 + $1.body.count }) {
+    return try await compute(sizeBytes: shadows.joined().reduce(0) { $0 + $1.body.count }) {
       var joined = [try Self.join(shadows[0], images[0], sharings[0])]
       for at in shadows.indices.dropFirst() {
         guard let sealed = try? Self.join(shadows[at], images[at], sharings[at]) else { break }

@@ -81,7 +81,7 @@ extension StripeLayout {
     -> ShadowContents?
   {
     if files.isEmpty { return nil }
-    let random = SystemEntropy()
+    let random = Runtime.entropy
     return ShadowContents(
       files: files.filter { !$0.erased }.map { file in
         ShadowFile(

@@ -81,8 +81,8 @@ actor ShadowFeed {
     let (stripes, count) = (codec.layout.first(Self.stepBytes, of: unsplit), waiting.count)
     do {
       let bytes = try await read(codec.layout.secretRange(of: stripes))
-      let shadows = try await offload(sizeBytes: bytes.count) { [codec] in
-        codec.split(bytes, stripes: stripes, shadowCount: count, entropy: SystemEntropy())
+      let shadows = try await compute(sizeBytes: bytes.count) { [codec] in
+        codec.split(bytes, stripes: stripes, shadowCount: count, entropy: Runtime.entropy)
       }
       for offset in waiting.indices { waiting[offset]?.append(shadows[offset].body) }
       unsplit = unsplit.dropFirst(stripes.count)
@@ -90,13 +90,13 @@ actor ShadowFeed {
   }
 
   private func waitForRoom() async {
-    let began = ContinuousClock.now
+    let began = Instant.now
     while let late = waiting.firstIndex(where: { $0?.count ?? 0 >= Self.backlogSteps }) {
       let lost = Set(waiting.indices.filter { waiting[$0] == nil } + [late])
       let limit = isDispensable(lost) ? patience.ifDispensable : patience.atMost
       let left = limit - (.now - began)
       if left > .zero {
-        await room.wait(atMost: left, on: SystemClock())
+        await room.wait(atMost: left, on: Runtime.clock)
       } else {
         close(late)
         drop.yield(late)

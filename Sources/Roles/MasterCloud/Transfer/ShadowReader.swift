@@ -79,7 +79,7 @@ struct ShadowReader: Sendable {
         if !isWatching, images[..<end].contains(where: \.canHedge) {
           isWatching = true
           group.addTask { [patience] in
-            try? await Task.sleep(for: patience)
+            try? await Runtime.clock.sleep(for: patience)
             return []
           }
         }
@@ -105,7 +105,9 @@ struct ShadowReader: Sendable {
   ///
   /// - Parameter seed: Orders equals at random, which spreads the load. Images with the same seed
   ///   prefer the same slaves, which saves calls.
-  func order(_ placements: [ShadowPlacement], seed: Int = .random(in: 0 ... .max))
+  func order(
+    _ placements: [ShadowPlacement], seed: Int = .random(in: 0 ... .max, using: &Runtime.random)
+  )
     -> [ShadowPlacement]
   {
     func rank(_ placement: ShadowPlacement) -> Int {
@@ -207,7 +209,7 @@ struct ShadowReader: Sendable {
         if [.unavailable, .deadlineExceeded].contains(error.code) { throw error }
         return nil
       }
-      candidates = try await offload { [candidates] in
+      candidates = try await compute { [candidates] in
         candidates.filter {
           sharing.codec.verify(body, index: Int($0.index), stripes: stripes) != nil
         }
@@ -217,7 +219,7 @@ struct ShadowReader: Sendable {
   }
 
   private func verify(_ body: [UInt8], _ read: Read) async -> Arrival {
-    let shadow = try? await offload(sizeBytes: body.count) {
+    let shadow = try? await compute(sizeBytes: body.count) {
       read.sharing.codec.verify(body, index: Int(read.placement.index), stripes: read.stripes)
     }
     return shadow.map(Arrival.shadow) ?? .corrupt

@@ -19,7 +19,7 @@ struct UploadPipeline: Sendable {
   let active: ActiveSet<PendingUpload>
   let logger: Logger
 
-  private let entropy = SystemEntropy()
+  private let entropy = Runtime.entropy
 
   /// Attempts of one upload. Each attempt avoids the slaves that failed before.
   private static let attempts = 4
@@ -73,7 +73,7 @@ struct UploadPipeline: Sendable {
     let placements = zip(nodes, UInt32(1)...).map { node, index in
       let name = ShadowName(imageID: id.bytes, owner: record.owner, slave: node)
       return ShadowPlacement(
-        index: index, slave: node, name: name.make(storedAt: SystemClock().wallMilliseconds()))
+        index: index, slave: node, name: name.make(storedAt: Runtime.clock.wallMilliseconds()))
     }
     let upload = PendingUpload(imageID: id.bytes, epoch: epoch)
     active.insert(upload)
@@ -139,7 +139,7 @@ struct UploadPipeline: Sendable {
     let options = CallOptions(
       within: context, atMost: sealed.isInMemory ? Self.writeTimeout : context.remaining)
     let writer = ShadowWriter(slaves: slaves, mark: try await state.mark())
-    let began = SystemClock().monotonicNanoseconds()
+    let began = Runtime.clock.monotonicNanoseconds()
     var (stored, failures): (Set<Int>, [Int: RPCError]) = ([], [:])
     var (isPatienceOver, isHopeless) = (false, false)
     await withTaskGroup(of: WriteEvent.self) { group in
@@ -219,13 +219,13 @@ struct UploadPipeline: Sendable {
 
   /// How long to wait for the slower half of the slaves.
   private static func patience(since began: UInt64) -> Duration {
-    let elapsed = Int64(SystemClock().monotonicNanoseconds() - began)
+    let elapsed = Int64(Runtime.clock.monotonicNanoseconds() - began)
     return min(
       max(patience.lowerBound, .nanoseconds(patienceFactor * elapsed)), patience.upperBound)
   }
 
   private static func event(_ event: WriteEvent, after time: Duration) async -> WriteEvent {
-    try? await Task.sleep(for: time)
+    try? await Runtime.clock.sleep(for: time)
     return event
   }
 
@@ -235,7 +235,7 @@ struct UploadPipeline: Sendable {
   ) async -> WriteEvent {
     let contents = codec.layout.contents(
       record.files, of: record.owner, on: placement.slave,
-      storedAt: SystemClock().wallMilliseconds())
+      storedAt: Runtime.clock.wallMilliseconds())
     do throws(RPCError) {
       try await writer.write(
         feed.body(offset), named: placement.name, contents: contents, to: placement.slave, options)

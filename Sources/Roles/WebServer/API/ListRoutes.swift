@@ -14,7 +14,7 @@ struct ListRoutes {
 
   func make() async throws -> HTTPResponse {
     let name = try await visit.body(keys: ["name"]).text("name", bytes: 1...200)
-    let request = ChangeListRequest(listID: SystemEntropy().bytes(16), create: true, name: name)
+    let request = ChangeListRequest(listID: Runtime.entropy.bytes(16), create: true, name: name)
     return HTTPResponse(
       status: 201, json: summary(try await visit.site.call(ImageUserMethods.changeList, request)))
   }

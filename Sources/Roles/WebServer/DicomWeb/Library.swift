@@ -119,7 +119,7 @@ struct Library: Sendable {
 /// other. An id is only a hint: the daemons check each use.
 struct RecentInstances {
   private var (newer, older) = ([[String]: [UInt8]](), [[String]: [UInt8]]())
-  private var turnsAt = ContinuousClock.now
+  private var turnsAt = Instant.now
 
   private static let maximumCount = 50_000
   private static let life = Duration.seconds(300)

@@ -214,12 +214,12 @@ private struct Part {
       bytes += piece
       return
     }
-    spool = try await offload { [spool, bytes, sizeBytes] in
-      let disk = SystemDisk()
+    spool = try await blocking { [spool, bytes, sizeBytes] in
+      let disk = Runtime.disk
       guard try disk.freeSpaceBytes(folder) > Self.reserveBytes else {
         throw Problem(413, "The web server has no room for this object.")
       }
-      let path = "\(folder)/upload-\(SystemEntropy().bytes(8).hex)"
+      let path = "\(folder)/upload-\(Runtime.entropy.bytes(8).hex)"
       let file = try spool ?? disk.open(path, mode: .createNew)
       if spool == nil {
         try disk.remove(path)
@@ -242,7 +242,7 @@ private struct Part {
   func piece(at offset: UInt64) async throws -> [UInt8]? {
     guard offset < sizeBytes else { return nil }
     guard let spool else { return bytes }
-    let piece = try await offload { try spool.read(at: offset, count: 512 << 10) }
+    let piece = try await blocking { try spool.read(at: offset, count: 512 << 10) }
     return piece.isEmpty ? nil : piece
   }
 }

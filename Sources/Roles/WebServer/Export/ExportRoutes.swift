@@ -25,7 +25,7 @@ struct ExportRoutes {
 
   static func download(_ request: HTTPRequest, at web: WebContext) async throws -> HTTPResponse {
     let cookie = LoginRoutes(web: web).sessionCookie(of: request)
-    guard let ticket = web.downloads.withLock({ $0.take(Files.lastComponent(of: request.path)) }),
+    guard let ticket = web.downloads.withLock({ $0.take(request.path.lastPathPart) }),
       constantTimeEqual(Array(ticket.cookie.utf8), Array(cookie.utf8)),
       web.logins.lasts(ticket.login)
     else { throw Problem(404, "This link has been used, or is too old.", advice: "Export again.") }
@@ -45,7 +45,7 @@ struct DownloadTickets {
     let login: WebLogin
     let cookie: String
     let query: [(name: String, value: String)]
-    fileprivate let expiry = ContinuousClock.now + .seconds(60)
+    fileprivate let expiry = Instant.now + .seconds(60)
   }
 
   /// By the digests of their secrets.
@@ -54,7 +54,7 @@ struct DownloadTickets {
   /// Replaces the earlier ticket of the login.
   mutating func add(_ ticket: Ticket) -> String {
     tickets = tickets.filter { .now < $1.expiry && $1.login.digest != ticket.login.digest }
-    let secret = SystemEntropy().bytes(32).hex
+    let secret = Runtime.entropy.bytes(32).hex
     tickets[sha256(Array(secret.utf8))] = ticket
     return secret
   }

@@ -1,3 +1,4 @@
+import Base
 import CArchive
 import Glibc
 import RPC
@@ -36,7 +37,7 @@ final class ZipWriter {
     archive_entry_set_pathname(entry, path)
     archive_entry_set_size(entry, Int64(clamping: sizeBytes))
     archive_entry_set_mode(entry, S_IFREG | 0o644)
-    archive_entry_set_mtime(entry, time(nil), 0)
+    archive_entry_set_mtime(entry, Int(Runtime.clock.wallMilliseconds() / 1000), 0)
     try check(archive_write_header(archive, entry))
     return taken()
   }

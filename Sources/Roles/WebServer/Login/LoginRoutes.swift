@@ -94,7 +94,7 @@ struct LoginRoutes {
 
   func goToProvider(_ request: HTTPRequest) async -> HTTPResponse {
     guard let provider = web.logins.provider else { return failure("provider") }
-    let attempt = SystemEntropy().bytes(32).hex
+    let attempt = Runtime.entropy.bytes(32).hex
     do {
       var response = Self.redirect(try await web.provider.loginURL(at: provider, attempt: attempt))
       response.fields["Set-Cookie"] = cookie("attempt", attempt, "Lax") + "; Max-Age=900"

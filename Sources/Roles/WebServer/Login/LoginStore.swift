@@ -15,7 +15,8 @@ final class LoginStore: Sendable {
   /// Blocks on the disk.
   init(path: String, idleMilliseconds: UInt64, clock: any Clock) throws {
     (self.path, self.clock) = (path, clock)
-    let bytes = try PrivateFile.isThere(path) ? PrivateFile.read(path, maximumBytes: 64 << 20) : []
+    let bytes =
+      try Runtime.disk.contains(path) ? Runtime.disk.readSecret(path, maximumBytes: 64 << 20) : []
     guard let state = try? WebState(decoding: bytes) else {
       throw RPCError(.dataLoss, "\(path) is damaged; delete it, and admit the provider again")
     }
@@ -58,7 +59,7 @@ final class LoginStore: Sendable {
       return logins.state
     }
     if written.withLock({ $0 == state }) { return }
-    try await offload { [path] in try PrivateFile.write(state.encoded(), to: path) }
+    try await blocking { [path] in try Runtime.disk.write(state.encoded(), to: path) }
     written.withLock { $0 = state }
   }
 }

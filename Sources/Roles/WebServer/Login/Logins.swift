@@ -43,7 +43,7 @@ struct Logins {
     guard entries.count < Self.maximumLogins else {
       throw Problem(429, "The server has too many logins.")
     }
-    let secret = (login.kind == .token ? Self.tokenPrefix : "") + SystemEntropy().bytes(32).hex
+    let secret = (login.kind == .token ? Self.tokenPrefix : "") + Runtime.entropy.bytes(32).hex
     var login = login
     (login.digest, login.createdAt, login.usedAt) = (sha256(Array(secret.utf8)), now, now)
     entries[login.digest] = login

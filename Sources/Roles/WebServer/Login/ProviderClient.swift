@@ -20,13 +20,13 @@ final class ProviderClient: Sendable {
     let authorization: String
     let token: String
     let keys: String
-    let expiry = ContinuousClock.now + .seconds(600)
+    let expiry = Instant.now + .seconds(600)
   }
 
   let callbackURL: String
   private let clock: any Clock
   private let fetch: Fetch
-  private let secret = SecretBytes(randomCount: 32, entropy: SystemEntropy())
+  private let secret = SecretBytes(randomCount: 32, entropy: Runtime.entropy)
   private let known = Locked<Endpoints?>(nil)
   private let warnings = Locked(TokenBucket(capacity: 10, perSecond: 0.1, at: 0))
   /// Anyone can make this server call the provider.
@@ -111,7 +111,7 @@ final class ProviderClient: Sendable {
   {
     let url = try Self.checked(url)
     let answer = try await gate.run(for: nil) {
-      try await offloadToOwnThread { [fetch] in try fetch(url, form, authorization) }
+      try await blocking { [fetch] in try fetch(url, form, authorization) }
     }
     let object = JSONObject(parsing: answer.body)
     guard answer.status == 200, let object else {

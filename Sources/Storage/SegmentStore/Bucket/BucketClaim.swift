@@ -86,7 +86,7 @@ struct BucketClaim {
   }
 
   private static func new(after revision: UInt64) -> Claim {
-    Claim(lineage: SystemEntropy().uniform(below: .max), revision: revision)
+    Claim(lineage: Runtime.entropy.uniform(below: .max), revision: revision)
   }
 
   private func write(_ claim: Claim, note: [UInt8]) throws(SegmentStoreError) {

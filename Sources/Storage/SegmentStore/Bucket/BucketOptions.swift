@@ -12,12 +12,12 @@ public struct BucketOptions: Sendable {
   public var leastFreeBytes: UInt64 = 0
   /// Why an empty folder must not take the bucket over; nil lets it.
   public var objectionToRebuild: String?
-  public var clock: any Clock = SystemClock()
+  public var clock: any Clock = Runtime.clock
 
   public init(_ bucket: any Bucket, owner: String) { (self.bucket, self.owner) = (bucket, owner) }
 
   /// Throws unless a store in this folder can use the bucket. Changes nothing. Blocks.
-  public func check(directory: String, disk: any Disk = SystemDisk()) throws(SegmentStoreError) {
+  public func check(directory: String, disk: any Disk = Runtime.disk) throws(SegmentStoreError) {
     let files = SegmentFiles(disk: disk, directory: directory, bucket: nil)
     let claim = BucketClaim(self, files)
     _ = try failing { try bucket.versions() }

@@ -65,8 +65,9 @@ struct BucketRebuild {
   private func fetch(_ names: [ObjectName]) throws -> [[UInt8]] {
     let results = Monitor<[ObjectName: Result<[UInt8], any Error>]>([:])
     let limit = HintBuilder.limitBytes + 1024
+    let requests = BlockingQueue(width: 32)
     for name in Set(names) {
-      try startThread { [bucket = options.bucket] in
+      requests.submit { [bucket = options.bucket] in
         let result = Result { try bucket.contents(of: name.markKey, maximumBytes: limit) ?? [] }
         results.withLockSignalling { $0[name] = result }
       }

@@ -1,6 +1,6 @@
 import Base
 
-/// Moves rolled segments to the bucket. Its steps run on one thread.
+/// Moves rolled segments to the bucket. Its steps never overlap.
 final class SegmentUploader: @unchecked Sendable {
   private struct Progress {
     var problem = ""
@@ -14,7 +14,7 @@ final class SegmentUploader: @unchecked Sendable {
   private static let checkInterval = Duration.seconds(60)
   private static let sweepInterval = Duration.seconds(86_400)
 
-  let thread: ThreadPool
+  let jobs = StoreJobs(width: 1, maximumWaiting: 4)
   private let shared: Monitor<StoreState>
   private let writer: SegmentWriter
   private let reader: BucketReader
@@ -35,9 +35,8 @@ final class SegmentUploader: @unchecked Sendable {
     progress.withLock { $0.isInterrupted } || writer.queue.withLock { $0.isClosing }
   }
 
-  init(_ reader: BucketReader, _ writer: SegmentWriter) throws(SegmentStoreError) {
+  init(_ reader: BucketReader, _ writer: SegmentWriter) {
     (self.reader, self.writer, shared) = (reader, writer, writer.shared)
-    thread = try ThreadPool(threads: 1, maximumWaitingJobs: 4)
     sweep = BucketSweep(reader.options, writer.files)
     start = reader.options.clock.monotonicNanoseconds()
   }
@@ -168,7 +167,7 @@ final class SegmentUploader: @unchecked Sendable {
     let outcome = Monitor<SegmentStoreError??>(nil)
     let roll = PendingWrite(
       action: .roll, completion: .rolled { error in outcome.withLockSignalling { $0 = error } })
-    let refusal = writer.queue.withLockSignalling { $0.accept([roll], writer.configuration) }
+    let refusal = writer.submit([roll])
     if let error = refusal ?? outcome.wait(for: { $0 }) { throw error }
     lastEmpty = now
   }
@@ -178,7 +177,7 @@ final class SegmentUploader: @unchecked Sendable {
     guard let header = segment.header else { return }
     let name = ObjectName(
       segment: segment.identifier, revision: try sweep.claim.advance(),
-      nonce: SystemEntropy().uniform(below: .max))
+      nonce: Runtime.entropy.uniform(below: .max))
     let record = UploadRecord(
       name: name, header: header, segmentSizeBytes: segment.sizeBytes,
       nextSequence: segment.nextSequence)
@@ -222,7 +221,7 @@ extension SegmentStore {
     guard let uploader else { return BucketSweep.Outcome() }
     try Task.checkCancellation()
     return try await withTaskCancellationHandler {
-      try await on(uploader.thread) { () throws(SegmentStoreError) in
+      try await uploader.jobs.run { () throws(SegmentStoreError) in
         try uploader.step(sweeps: sweeps)
       }
     } onCancel: {

@@ -64,7 +64,7 @@ public final class Workers: Sendable {
   private let board: Locked<[String: Worker.Status]>
   private let tasks = Locked<[Task<Void, Never>]>([])
 
-  public convenience init(clock: any Clock = SystemClock(), logger: Logger) {
+  public convenience init(clock: any Clock = Runtime.clock, logger: Logger) {
     self.init(clock, logger, Locked([:]))
   }
 

@@ -8,10 +8,8 @@ public protocol Clock: Sendable {
   func wallMilliseconds() -> UInt64
   /// Returns when this much of the clock's time has passed. Throws if the task is cancelled.
   func sleep(for duration: Duration) async throws
-}
-
-extension Clock {
-  public func sleep(for duration: Duration) async throws { try await Task.sleep(for: duration) }
+  /// Blocks the calling thread for this much of the clock's time. Only for blocking jobs.
+  func block(for duration: Duration)
 }
 
 /// The machine's clocks.
@@ -21,6 +19,13 @@ public struct SystemClock: Clock {
   public func monotonicNanoseconds() -> UInt64 { read(CLOCK_MONOTONIC) }
 
   public func wallMilliseconds() -> UInt64 { read(CLOCK_REALTIME) / 1_000_000 }
+
+  public func sleep(for duration: Duration) async throws { try await Task.sleep(for: duration) }
+
+  public func block(for duration: Duration) {
+    assertMayBlock("a sleep")
+    usleep(UInt32(clamping: duration.wholeNanoseconds / 1000))
+  }
 }
 
 private func read(_ clock: clockid_t) -> UInt64 {
@@ -31,12 +36,11 @@ private func read(_ clock: clockid_t) -> UInt64 {
 
 /// Like ``SystemClock``, but its monotonic clock continues while the machine is suspended. For
 /// promises that expire.
-public struct BootClock: Clock {
-  public init() {}
-
-  public func monotonicNanoseconds() -> UInt64 { read(CLOCK_BOOTTIME) }
-
-  public func wallMilliseconds() -> UInt64 { SystemClock().wallMilliseconds() }
+struct BootClock: Clock {
+  func monotonicNanoseconds() -> UInt64 { read(CLOCK_BOOTTIME) }
+  func wallMilliseconds() -> UInt64 { SystemClock().wallMilliseconds() }
+  func sleep(for duration: Duration) async throws { try await SystemClock().sleep(for: duration) }
+  func block(for duration: Duration) { SystemClock().block(for: duration) }
 }
 
 extension Duration {

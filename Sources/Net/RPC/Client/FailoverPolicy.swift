@@ -1,15 +1,11 @@
 import Base
 
-/// When a client repeats a call by itself, and how long it waits before that.
-public struct RetryPolicy: Sendable {
+/// How often a client tries another server, or the same one again, within one call.
+public struct FailoverPolicy: Sendable {
   /// The most attempts of one call. Moving away from an address that cannot be reached and looking
   /// for the leader are not counted.
   public var maximumAttempts = 4
-  /// The delay before the second attempt. Each later delay is `delayFactor` times as long, with a
-  /// jitter of one fifth.
-  public var firstDelayMilliseconds = 50.0
-  public var delayFactor = 2.0
-  public var maximumDelayMilliseconds = 2000.0
+  public var backoff = Backoff.ofCalls
   /// How often one call may be redirected to the leader.
   public var maximumRedirects = 3
   /// How often one call waits for the election of a leader.
@@ -22,14 +18,6 @@ public struct RetryPolicy: Sendable {
   public var budgetTokens = 20.0
   public var budgetRatio = 0.1
 
-  /// The delay before the retry with this number, which is 0 for the first; `unit` is uniform in
-  /// 0..<1.
-  func delayNanoseconds(beforeRetry number: Int, unit: Double) -> UInt64 {
-    var delay = firstDelayMilliseconds
-    for _ in 0..<min(number, 32) where delay < maximumDelayMilliseconds { delay *= delayFactor }
-    // Jitter, so that calls that failed together are not all repeated at the same time.
-    return UInt64(min(delay, maximumDelayMilliseconds) * (0.8 + 0.4 * unit) * 1_000_000)
-  }
 }
 
 /// When an address is out for a while.
@@ -37,18 +25,11 @@ public struct HealthPolicy: Sendable {
   /// Failed calls in a row after which an address is out. One that cannot be reached is out at
   /// once.
   public var maximumFailures = 5
-  /// How long an address is out the first time before it is probed. Each further time takes twice
-  /// as long.
-  public var firstEjectionMilliseconds = 200.0
-  public var maximumEjectionMilliseconds = 10_000.0
+  /// How long an address is out before it is probed.
+  public var ejection = Backoff(first: .milliseconds(200), longest: .seconds(10))
   /// How long a probe waits for a connection.
   public var probeTimeout = Duration.seconds(5)
 
-  func ejectionNanoseconds(number: Int, unit: Double) -> UInt64 {
-    var delay = firstEjectionMilliseconds
-    for _ in 1..<max(1, min(number, 32)) where delay < maximumEjectionMilliseconds { delay *= 2 }
-    return UInt64(min(delay, maximumEjectionMilliseconds) * (0.8 + 0.4 * unit) * 1_000_000)
-  }
 }
 
 /// A token bucket that the retries of one client share, like gRPC's retry throttling (gRFC A6).

@@ -35,3 +35,14 @@ public struct SystemEntropy: Entropy {
     sfm_random(buffer.baseAddress, buffer.count)
   }
 }
+
+/// An ``Entropy`` as a generator of the standard library.
+public struct EntropyGenerator: RandomNumberGenerator, Sendable {
+  let entropy: any Entropy
+
+  public func next() -> UInt64 {
+    var value: UInt64 = 0
+    withUnsafeMutableBytes(of: &value) { entropy.fill($0) }
+    return value
+  }
+}

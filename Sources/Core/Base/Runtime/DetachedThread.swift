@@ -1,9 +1,10 @@
 import Glibc
 
-/// Starts a thread for blocking work, which must not run on Swift's cooperative threads. The thread
-/// ends with `body`.
+/// Starts a thread that ends with `body`. Only the runtime, event loops and signals need one: other
+/// work takes a ``BlockingQueue``.
+///
 /// - Returns: 0, or an `errno` value if the thread could not be started.
-public func startDetachedThread(_ body: @escaping @Sendable () -> Void) -> Int32 {
+package func startDetachedThread(_ body: @escaping @Sendable () -> Void) -> Int32 {
   final class Start {
     let body: @Sendable () -> Void
     init(_ body: @escaping @Sendable () -> Void) { self.body = body }

@@ -14,6 +14,7 @@ func systemErrorText(_ code: Int32) -> String {
 private func systemCall<Result: SignedInteger>(
   _ operation: DiskError.Operation, _ path: String, _ body: () -> Result
 ) throws(DiskError) -> Result {
+  assertMayBlock("\(operation) of \(path)")
   while true {
     let result = body()
     if result != -1 { return result }
@@ -28,30 +29,61 @@ public struct SystemDisk: Disk {
   public init() {}
 
   public func open(_ path: String, mode: DiskOpenMode) throws(DiskError) -> any DiskFile {
-    let flags: Int32 =
+    let descriptor = try systemCall(.open, path) {
       switch mode {
-      case .readOnly: O_RDONLY
-      case .readWrite: O_RDWR
-      case .createNew: O_RDWR | O_CREAT | O_EXCL
+      // Nonblocking, because opening a named pipe would otherwise wait for a writer.
+      case .readOnly: Glibc.open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
+      case .readWrite: Glibc.open(path, O_RDWR | O_CLOEXEC)
+      case .create(let mode): Glibc.open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode)
       }
-    let descriptor = try systemCall(.open, path) { Glibc.open(path, flags | O_CLOEXEC, 0o600) }
-    return SystemFile(descriptor: descriptor, path: path)
+    }
+    let file = SystemFile(descriptor: descriptor, path: path)
+    if mode == .readOnly {
+      var information = stat()
+      _ = try systemCall(.examine, path) { fstat(descriptor, &information) }
+      guard information.st_mode & S_IFMT == S_IFREG else { throw .notAFile(path: path) }
+    }
+    return file
   }
 
-  /// Creates a file with these permissions, less those that the umask forbids.
-  ///
-  /// - Parameter name: the path in errors.
-  func create(
-    _ path: String, mode: mode_t, named name: String
-  ) throws(DiskError) -> any DiskFile {
-    let descriptor = try systemCall(.open, name) {
-      Glibc.open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode)
+  public func status(of path: String, followingLinks: Bool) throws(DiskError) -> FileStatus? {
+    var found = stat()
+    do {
+      _ = try systemCall(.examine, path) {
+        followingLinks ? stat(path, &found) : lstat(path, &found)
+      }
+    } catch {
+      guard error.code == ENOENT || error.code == ENOTDIR else { throw error }
+      return nil
     }
-    return SystemFile(descriptor: descriptor, path: name)
+    let kind: FileStatus.Kind =
+      switch found.st_mode & S_IFMT {
+      case S_IFREG: .file
+      case S_IFDIR: .directory
+      default: .other
+      }
+    return FileStatus(
+      kind: kind, permissions: found.st_mode & 0o777, isOwn: found.st_uid == geteuid(),
+      identity: (UInt64(found.st_dev), UInt64(found.st_ino)))
   }
 
   public func rename(_ source: String, to target: String) throws(DiskError) {
     _ = try systemCall(.rename, source) { Glibc.rename(source, target) }
+  }
+
+  public func renameExclusively(_ source: String, to target: String) throws(DiskError) {
+    assertMayBlock("rename of \(source)")
+    let code = ExclusiveRename.claim(target, for: source)
+    if code == EEXIST { throw .exists(path: target) }
+    if code != 0 { throw DiskError(.create, target, code: code) }
+  }
+
+  public func link(_ source: String, to target: String) throws(DiskError) {
+    _ = try systemCall(.create, target) { Glibc.link(source, target) }
+  }
+
+  public func removeDirectory(_ path: String) throws(DiskError) {
+    _ = try systemCall(.remove, path) { rmdir(path) }
   }
 
   public func remove(_ path: String) throws(DiskError) {
@@ -59,10 +91,18 @@ public struct SystemDisk: Disk {
   }
 
   public func listDirectory(_ path: String) throws(DiskError) -> [String] {
+    assertMayBlock("listing \(path)")
     guard let directory = opendir(path) else {
       throw DiskError(operation: .listDirectory, path: path, code: errno)
     }
     defer { closedir(directory) }
+    return try Self.names(in: path, from: directory)
+  }
+
+  /// - Parameter directory: the open folder.
+  package static func names(
+    in path: String, from directory: OpaquePointer
+  ) throws(DiskError) -> [String] {
     var names: [String] = []
     while true {
       errno = 0
@@ -70,9 +110,9 @@ public struct SystemDisk: Disk {
         if errno != 0 { throw DiskError(operation: .listDirectory, path: path, code: errno) }
         return names
       }
-      let name = withUnsafeBytes(of: &entry.pointee.d_name) { bytes in
-        String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
-      }
+      // The name may be longer than the declared array, so it is read in place.
+      let start = UnsafeRawPointer(entry) + MemoryLayout<dirent>.offset(of: \.d_name)!
+      let name = String(cString: start.assumingMemoryBound(to: CChar.self))
       if name != "." && name != ".." { names.append(name) }
     }
   }
@@ -85,15 +125,12 @@ public struct SystemDisk: Disk {
     _ = try systemCall(.synchronizeDirectory, path) { fsync(descriptor) }
   }
 
-  public func createDirectory(_ path: String) throws(DiskError) -> Bool {
+  public func createDirectory(_ path: String, mode: FilePermissions) throws(DiskError) -> Bool {
     do {
-      _ = try systemCall(.createDirectory, path) { mkdir(path, 0o700) }
+      _ = try systemCall(.createDirectory, path) { mkdir(path, mode) }
       return true
     } catch {
-      var information = stat()
-      guard error.code == EEXIST, stat(path, &information) == 0,
-        information.st_mode & S_IFMT == S_IFDIR
-      else { throw error }
+      guard isDirectory(path) else { throw error }
       return false
     }
   }
@@ -165,12 +202,14 @@ private final class SystemFile: DiskFile {
 
   // Does not repeat an interrupted synchronization. The store decides what a failure means.
   func synchronizeData() throws(DiskError) {
+    assertMayBlock("fdatasync of \(path)")
     if fdatasync(descriptor) != 0 {
       throw DiskError(operation: .synchronize, path: path, code: errno)
     }
   }
 
   func synchronize() throws(DiskError) {
+    assertMayBlock("fsync of \(path)")
     if fsync(descriptor) != 0 {
       throw DiskError(operation: .synchronize, path: path, code: errno)
     }

@@ -1,0 +1,128 @@
+import Glibc
+
+/// Work with whole files and folders, made of the operations of any disk. All calls block.
+extension Disk {
+  // MARK: Questions
+
+  /// Whether the name exists. False also if this process may not examine it.
+  public func exists(_ path: String) -> Bool { (try? contains(path)) == true }
+
+  /// Whether the name exists. Throws if this process may not examine it.
+  public func contains(_ path: String) throws(DiskError) -> Bool {
+    try status(of: path, followingLinks: false) != nil
+  }
+
+  public func isDirectory(_ path: String) -> Bool { target(path)?.kind == .directory }
+
+  /// Whether the file exists and no other user can have written it.
+  public func isOwn(_ path: String) -> Bool {
+    target(path).map { $0.isOwn && $0.permissions & 0o022 == 0 } ?? false
+  }
+
+  /// Whether both paths lead to the same file.
+  public func isSame(_ left: String, _ right: String) -> Bool {
+    guard let one = target(left), let other = target(right) else { return false }
+    return one.identity == other.identity
+  }
+
+  private func target(_ path: String) -> FileStatus? { try? status(of: path, followingLinks: true) }
+
+  // MARK: Files
+
+  /// Reads a regular file of at most `maximumBytes`.
+  public func read(_ path: String, maximumBytes: Int) throws(DiskError) -> [UInt8] {
+    try FileReader(path, on: self).contents(maximumBytes: maximumBytes)
+  }
+
+  /// Reads a regular file, but refuses one that other users may read or write.
+  public func readSecret(_ path: String, maximumBytes: Int) throws(DiskError) -> [UInt8] {
+    let file = try FileReader(path, on: self)
+    // systemd may grant access to a credential by an ACL, which looks like access for the group.
+    if target(path)?.isExposed == true, !ServiceCredentials().contain(path) {
+      throw .exposed(path: path)
+    }
+    return try file.contents(maximumBytes: maximumBytes)
+  }
+
+  /// The SHA-256 and the size of a file.
+  public func digest(of path: String) throws(DiskError) -> (digest: [UInt8], sizeBytes: UInt64) {
+    let reader = try FileReader(path, on: self)
+    let digest = RunningDigest()
+    var count: UInt64 = 0
+    while case let piece = try reader.next(1 << 20), !piece.isEmpty {
+      digest.update(piece)
+      count += UInt64(piece.count)
+    }
+    return (digest.finish(), count)
+  }
+
+  /// Writes a whole ``AtomicFile``, whose methods explain the parameters.
+  public func write(
+    _ bytes: [UInt8], to path: String, mode: FilePermissions = 0o600, replacing: Bool = true,
+    keepingPrevious: String? = nil
+  ) throws(DiskError) {
+    let file = try AtomicFile(path, mode: mode, on: self)
+    try file.write(bytes)
+    try file.commit(replacing: replacing, keepingPrevious: keepingPrevious)
+  }
+
+  /// Throws if the file could not be written. Call this before long work, not after it.
+  public func checkCanWrite(_ path: String) throws(DiskError) {
+    _ = try AtomicFile(path, on: self).hasFileToReplace()
+  }
+
+  /// Removes a file, so that a power failure does not bring it back.
+  public func removeDurably(_ path: String) throws(DiskError) {
+    try remove(path)
+    try synchronizeDirectory(path.parentFolder)
+  }
+
+  // MARK: Folders
+
+  /// The names in a folder, sorted by their bytes.
+  public func names(in directory: String) throws(DiskError) -> [String] {
+    try listDirectory(directory).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
+  }
+
+  /// Creates one private directory. Returns false if it exists.
+  public func createDirectory(_ path: String) throws(DiskError) -> Bool {
+    try createDirectory(path, mode: 0o700)
+  }
+
+  /// Creates a directory and those above it. Existing ones stay as they are.
+  public func createDirectories(_ path: String, mode: FilePermissions = 0o700) throws(DiskError) {
+    do throws(DiskError) { _ = try createDirectory(path, mode: mode) } catch {
+      let parent = path.parentFolder
+      guard error.code == ENOENT, parent != path else { throw error }
+      try createDirectories(parent, mode: mode)
+      _ = try createDirectory(path, mode: mode)
+    }
+  }
+
+  /// Creates the folder if it does not exist. Refuses one that other users may access.
+  public func createSecretDirectory(_ path: String) throws(DiskError) {
+    try createDirectories(path)
+    guard try status(of: path, followingLinks: true)?.isExposed == false else {
+      throw .exposed(path: path)
+    }
+  }
+
+  /// Creates a private folder in TMPDIR, or in /tmp, and returns its path.
+  public func makeTemporaryDirectory(prefix: String) throws(DiskError) -> String {
+    let base = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
+    let path = "\(base)/\(prefix)-\(Runtime.entropy.bytes(6).hex)"
+    guard try createDirectory(path) else { throw .exists(path: path) }
+    return path
+  }
+
+  /// Removes a file, or a folder with all its contents, if it exists. Follows no links.
+  public func removeTree(_ path: String) throws(DiskError) {
+    guard let found = try status(of: path, followingLinks: false) else { return }
+    guard found.kind == .directory else {
+      do { try remove(path) } catch { if error.code != ENOENT { throw error } }
+      return
+    }
+    for name in try listDirectory(path) { try removeTree("\(path)/\(name)") }
+    try removeDirectory(path)
+  }
+}

@@ -1,0 +1,56 @@
+/// Exponential backoff with jitter. Every retry takes its delays from this type.
+public struct Backoff: Sendable {
+  private let first: Duration
+  private let longest: Duration
+  private let factor: Double
+
+  /// - Parameter factor: how much longer each delay is than the one before.
+  public init(first: Duration, longest: Duration, factor: Double = 2) {
+    self.first = first
+    self.longest = longest
+    self.factor = factor
+  }
+
+  /// The pause after this number of failures in a row. It varies by a fifth in both directions, so
+  /// that nodes that failed together do not retry together.
+  ///
+  /// - Parameter jitter: from 0 for the shortest pause to 1 for the longest.
+  public func delay(
+    afterFailures failures: Int, jitter: Double = .random(in: 0...1, using: &Runtime.random)
+  ) -> Duration {
+    var delay = first
+    for _ in 1..<min(max(failures, 1), 64) where delay < longest { delay = delay * factor }
+    return min(delay, longest) * (0.8 + 0.4 * jitter)
+  }
+
+  /// Repeats `body` until it succeeds or the task is cancelled.
+  ///
+  /// - Parameter shouldRetry: sees each error. If it returns false, the error is thrown.
+  public func run<Value>(
+    isolation: isolated (any Actor)? = #isolation, _ body: () async throws -> Value,
+    shouldRetry: (any Error) -> Bool
+  ) async throws -> Value {
+    try await run(body) { error, delay in
+      try Task.checkCancellation()
+      return shouldRetry(error) ? delay : nil
+    }
+  }
+
+  /// Repeats `body` for a caller that bounds the pauses.
+  ///
+  /// - Parameter pause: sees each error with the next delay. It returns the pause to make, or nil
+  ///   to throw the error.
+  public func run<Value>(
+    isolation: isolated (any Actor)? = #isolation, _ body: () async throws -> Value,
+    pause: (any Error, _ delay: Duration) throws -> Duration?
+  ) async throws -> Value {
+    var failures = 0
+    while true {
+      do { return try await body() } catch {
+        failures += 1
+        guard let time = try pause(error, delay(afterFailures: failures)) else { throw error }
+        try await Runtime.clock.sleep(for: time)
+      }
+    }
+  }
+}

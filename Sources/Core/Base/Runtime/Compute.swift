@@ -1,0 +1,22 @@
+/// Runs arithmetic that would delay an event loop on Swift's pool, which has one thread for each
+/// processor. Work that waits, or that takes seconds, belongs in ``blocking(_:)``.
+public func compute<Value: Sendable>(
+  _ body: @escaping @Sendable () throws -> Value
+) async throws -> Value {
+  try await withTaskExecutorPreference(globalConcurrentExecutor) { try body() }
+}
+
+/// Runs arithmetic over this many bytes. Small work stays on the calling thread, because two
+/// changes of threads would take longer.
+public func compute<Value: Sendable>(
+  sizeBytes: Int, _ body: @escaping @Sendable () throws -> Value
+) async throws -> Value {
+  sizeBytes <= 128 << 10 ? try body() : try await compute(body)
+}
+
+/// Runs arithmetic that awaits its input piece by piece. Its child tasks run on the pool too.
+public func computeStream<Value: Sendable>(
+  _ body: @Sendable () async throws -> Value
+) async throws -> Value {
+  try await withTaskExecutorPreference(globalConcurrentExecutor, operation: body)
+}
