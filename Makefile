@@ -66,5 +66,5 @@ check: ## run a check that 'make test' leaves out; WHAT=name, or nothing for the
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
 	  .build-fuzz .build-machines .build-tsan .build-versions .build-docs .build-lab \
-	  .build-deb-key .build-federation .build-servers cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* cluster/lab/.build-cache \
+	  .build-deb-key .build-servers cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* cluster/lab/.build-cache \
 	  cluster/lab/bench/rpc/.build-grpc-cpp cluster/lab/bench/rpc/grpc-swift/.build

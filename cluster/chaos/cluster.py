@@ -156,11 +156,11 @@ class Cluster:
 
     # Status
 
-    def client(self, *words):
+    def client(self, *words, program="sfmedir"):
         """Returns the command line of a client."""
         return [
             *Network.inside(CLIENTS),
-            str(self.programs["sfmedir"]),
+            str(self.programs[program]),
             *map(str, words),
             "--config",
             str(self.folder / "cluster" / "cli.toml"),

@@ -87,8 +87,10 @@ reader: python ## measure uploads while bombs and crashing files arrive; FILES=m
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/reader $(addprefix --hostile=,$(FILES))
 
-federation: ## train with five real owners, and attack them; DATA=folder with tmri, STEPS=faults
-	@cluster/lab/train/federation.sh '$(DATA)' '$(or $(OUT),.build-federation)' $(STEPS)
+federation: python ## train with five real sites, and attack them; DATA=folder with tmri
+	@cluster/install-dependencies.sh
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/train
 
 versions: python ## upgrade and downgrade a cluster, with a build that has one more log command
 	@cluster/install-dependencies.sh

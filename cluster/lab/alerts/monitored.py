@@ -41,7 +41,9 @@ class MonitoredCluster(Cluster):
         self.start(WAIT_SECONDS)
         self.let_lead("mcs-1", WAIT_SECONDS)
         self.upload(4)
-        self.call("campaign", "status")
+        # Coordinator and participant have metrics of calls only after their first call.
+        self.call("campaign", "status", program="sfmedir-learn")
+        run(*self.client("federation", "status", program="sfmedir-learn"), check=False)
         key = self.folder / "safe.key"
         self.call("backup", "--make-key", key)
         self.call("backup", "--out", self.folder / "first.backup", "--to", f"{key}.pub")
@@ -51,8 +53,8 @@ class MonitoredCluster(Cluster):
     def nodes_with(self, expression):
         return {labels["node"] for labels in self.prometheus.series(expression)}
 
-    def call(self, *words):
-        return run(*self.client(*words), environment=self.programs.environment).stdout
+    def call(self, *words, **options):
+        return run(*self.client(*words, **options), environment=self.programs.environment).stdout
 
     def upload(self, count, *options):
         """Stores new images."""

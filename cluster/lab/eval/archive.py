@@ -24,7 +24,8 @@ NEAREST = 5
 
 
 def sfmedir(*words):
-    done = subprocess.run([PROGRAM, *map(str, words), "--json"], capture_output=True, timeout=3600)
+    program = f"{PROGRAM}-learn" if words[0] in ("bench", "campaign", "federation") else PROGRAM
+    done = subprocess.run([program, *map(str, words), "--json"], capture_output=True, timeout=3600)
     if done.returncode != 0:
         sys.exit(f"sfmedir {words[0]} failed: {done.stdout[-2000:]} {done.stderr}")
     return [json.loads(line) for line in done.stdout.splitlines()]

@@ -1,26 +1,22 @@
-#!/usr/bin/env python3
 """Measures heads with real daemons, on a folder with the manifest of `sfmedir-learn bench search`.
 
-  heads.py labels DIR   one site stores all pictures, and imports the classes of the train part
-  heads.py sites DIR    four sites share the train part, and fit a head in a campaign (needs numpy)
+python3 -m cluster.lab.eval.heads ...
+  labels DIR   one site stores all pictures, and imports the classes of the train part
+  sites DIR    four sites share the train part, and fit a head in a campaign (needs numpy)
 
 Both print P@10 of the test part. SFMEDIR_BIN names the folder of the programs.
 """
 
-import contextlib
 import csv
 import json
 import os
 import pathlib
-import re
-import socket
 import struct
-import subprocess
 import sys
 import tempfile
-import time
 
-from archive import PROGRAM, sfmedir
+from cluster.lab.eval.archive import sfmedir
+from cluster.lab.harness import PROGRAMS, DevCluster, Lab, wait_for
 
 SITES = ("main", "north", "south", "west")
 
@@ -61,47 +57,23 @@ def measure(title, rows, stored):
           f"heads: {' '.join(heads) or 'none'}", flush=True)
 
 
-def wait(condition):
-    deadline = time.monotonic() + 120
-    while not condition():
-        if time.monotonic() > deadline:
-            sys.exit("no progress for two minutes")
-        time.sleep(1)
-
-
 def one_site(train, test, _):
     store(train + test)
     measure("no labels", test, train + test)
     label(train)
-    wait(lambda: any(head["pictures"] for line in sfmedir("status")
-                     for head in line.get("heads", [])))
+    wait_for("a head", lambda: any(head["pictures"] for line in sfmedir("status")
+                                   for head in line.get("heads", [])))
     measure("labels", test, train + test)
 
 
-def add_site(site, daemons):
-    """Starts an owner's daemon, and returns the options of the site's administrator."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
-    folder = pathlib.Path(site).resolve()
-    folder.mkdir(mode=0o700)
-    sfmedir("member", "add", f"{site}/mo-1", "--role", "mo", "--out", folder / "mo.join")
-    sfmedir("member", "add", f"{site}/admin", "--role", "admin,uploader", "--out",
-            folder / "admin.join")
-    text = pathlib.Path("sfmedir-dev/config/mo-1.toml").read_text()
-    for key, value in {"node": f"{site}/mo-1", "listen": address, "join_file": folder / "mo.join",
-                       "state_directory": folder / "state"}.items():
-        text = f'{key} = "{value}"\n' + re.sub(rf"(?m)^{key} = .*", "", text, count=1)
-    (folder / "mo.toml").write_text(re.sub(r"(?m)^metrics\w* = .*", "", text))
-    daemon = subprocess.Popen([f"{PROGRAM}-mo", "--config", folder / "mo.toml"],
-                              start_new_session=True,
-                              stderr=daemons.enter_context(open(folder / "mo.log", "w")))
-    daemons.callback(daemon.kill)
-    settings = folder / "cli.toml"
-    sfmedir("login", folder / "admin.join", "--no-passphrase", "--config", settings)
-    settings.write_text(f'image_owner = "{address}"\n{settings.read_text()}')
-    wait(lambda: not subprocess.run([PROGRAM, "federation", "show", "heads", "--config", settings],
-                                    capture_output=True).returncode)
-    return "--config", settings
+def add_site(site, lab):
+    """Starts an owner and a participant, and returns the options of the site's administrator."""
+    cluster = DevCluster(PROGRAMS, lab.root / "sfmedir-dev")
+    owner, participant = f"{site}/mo-1", f"{site}/participant-1"
+    of_owner = {"image_owner": lab.add_node(cluster, owner, "mo")[0], "image_owner_node": owner}
+    address, _ = lab.add_node(cluster, participant, "participant", **of_owner)
+    return "--config", cluster.admit(f"{site}/admin", "admin,uploader", participant=address,
+                                     participant_node=participant, **of_owner)
 
 
 def pooled_weights(train, classes):
@@ -136,16 +108,16 @@ def compare(file, pooled):
     print(f"relative difference from the pooled weights: {error:.1e}")
 
 
-def four_sites(train, test, daemons):
+def four_sites(train, test, lab):
     classes, groups = (sorted({row[key] for row in train}) for key in ("class", "group"))
     encoder = next(line["encoder_version"] for line in sfmedir("status") if "encoder" in line)
     terms = json.loads((pathlib.Path(__file__).parents[1] / "train/head-terms.json").read_text())
     terms |= {"name": "heads", "classes": classes,
               "head": {"label": "diagnosis", "encoder": encoder},
-              "members": ["mo-1"] + [f"{site}/mo-1" for site in SITES[1:]]}
+              "members": ["participant-1"] + [f"{site}/participant-1" for site in SITES[1:]]}
     pathlib.Path("terms.json").write_text(json.dumps(terms))
     sfmedir("campaign", "start", "terms.json")
-    people = [()] + [add_site(site, daemons) for site in SITES[1:]]
+    people = [()] + [add_site(site, lab) for site in SITES[1:]]
     for number, person in enumerate(people):
         rows = [row for row in train if groups.index(row["group"]) % len(SITES) == number]
         store(rows, *person)
@@ -156,14 +128,15 @@ def four_sites(train, test, daemons):
     for person in people:
         code = sfmedir("federation", "show", "heads", *person)[0]["code"]
         sfmedir("federation", "accept", "heads", "--code", code, *person)
-    wait(lambda: any(line.get("outcome") == "checked"
-                     for line in sfmedir("campaign", "status", "heads")))
+    wait_for("the closing round", lambda: any(line.get("outcome") == "checked"
+                                              for line in sfmedir("campaign", "status", "heads")))
     sfmedir("campaign", "export", "heads", "--out", ".")
     config = pathlib.Path("sfmedir-dev/config/mu-1.toml")
     head = pathlib.Path("head.safetensors").resolve()
     config.write_text(f'pooled_heads = ["{head}"]\n' + config.read_text())
     sfmedir("dev", "restart", "mu-1")
-    wait(lambda: any(line.get("index_complete_milliseconds") for line in sfmedir("status")))
+    wait_for("the user's index",
+             lambda: any(line.get("index_complete_milliseconds") for line in sfmedir("status")))
     measure("head of four sites", test, stored)
     compare(pathlib.Path("head.safetensors").read_bytes(), pooled_weights(train, classes))
 
@@ -171,12 +144,12 @@ def four_sites(train, test, daemons):
 def main(run, folder):
     with open(folder / "manifest.csv", newline="") as file:
         rows = [row | {"path": str(folder / row["path"])} for row in csv.DictReader(file)]
-    with tempfile.TemporaryDirectory() as work, contextlib.ExitStack() as daemons:
+    with tempfile.TemporaryDirectory() as work, Lab(pathlib.Path(work)) as lab:
         os.chdir(work)
         os.environ["SFMEDIR_CONFIG"] = f"{work}/sfmedir-dev/cli.toml"
         sfmedir("dev", "up", "--training")
-        daemons.callback(sfmedir, "dev", "down")
-        run(*([row for row in rows if row["split"] == part] for part in ("train", "test")), daemons)
+        lab.callback(sfmedir, "dev", "down")
+        run(*([row for row in rows if row["split"] == part] for part in ("train", "test")), lab)
 
 
 if __name__ == "__main__":

@@ -86,7 +86,8 @@ def test_python_finds_blood_cells_as_well_as_the_benchmark(options, encoder, new
     cluster.command("status")
     hits = db.search(test.path, k=10)
     precision = (hits.diagnosis == hits["query"].map(dict(zip(test.path, test["class"])))).mean()
-    bench = cluster.sfmedir("bench", "search", "--data", data, "--encoder", encoder)[0]
+    bench = cluster.sfmedir("bench", "search", "--data", data, "--encoder", encoder,
+                            program="sfmedir-learn")[0]
     print(f"  P@10 of {len(test)} queries: {precision:.3f}; bench search: {bench['labels']:.3f}")
     first = train["class"].iloc[0]
     cohort = db.export(db.cases(label={"diagnosis": first}), hospital.folder / "cohort")

@@ -93,7 +93,7 @@ def main(name, data, folder, programs):
     settings = plan(name) | {"pictures": manifest.digest(data)}
     sets = pictures.read(data, settings["split"])
     if settings["backbone"] == "sfmedir":
-        result = train_product(programs / "sfmedir", data, settings, *sets, folder)
+        result = train_product(programs / "sfmedir-learn", data, settings, *sets, folder)
     else:
         result = train_peer(name, settings, *sets, folder)
     source = running.source(f"make paper DATA=DIR ONLY=backbones TRAIN={name}")

@@ -44,7 +44,7 @@ def measure(run):
     model = run.scratch / "model.safetensors"
     cluster = DevCluster(run.bin, run.scratch / "cluster", "--slaves", SLAVES, "--model", model)
     options = ("--bits", BITS, "--single", "--data", run.data, "--out", model)
-    cluster.sfmedir("model", "compact", ROOT / RELEASED_MODEL, *options)
+    cluster.sfmedir("model", "compact", ROOT / RELEASED_MODEL, *options, program="sfmedir-learn")
     hashing = DeepHashing(pictures.stored, ROOT / RELEASED_MODEL)
     clients = {
         "texture": ServerClient(ColourAndTexture(pictures.stored)),

@@ -1,10 +1,11 @@
 """A campaign, run through the commands of the officer and of the sites' administrators."""
 
+import hashlib
 import json
 import shutil
 
-from peers import Failure
-from programs import HERE, RECIPE, of_type
+from cluster.lab.harness import Failure
+from cluster.lab.train.federation.programs import HERE, RECIPE, of_type
 
 TERMS = HERE / "accuracy.json"
 
@@ -25,12 +26,16 @@ def fraction_bits(terms):
 class Campaign:
     """All sites accept the terms. The rounds begin with `resume`."""
 
-    def __init__(self, consortium, terms):
+    def __init__(self, consortium, terms, parent=None):
+        """`parent` is the file of the model with which the campaign begins."""
+        self._parent = ["--parent", parent] if parent else []
+        if parent:
+            terms = terms | {"begins_with": hashlib.sha256(parent.read_bytes()).hexdigest()}
         self.consortium, self.name = consortium, terms["name"]
         path = consortium.folder / f"{self.name}.json"
         if self.name not in [line["name"] for line in consortium.call("campaign", "status")]:
             path.write_text(json.dumps(terms, indent=2))
-            consortium.call("campaign", "start", path)
+            consortium.call("campaign", "start", path, *self._parent)
             self.call("pause")
         elif json.loads(path.read_text()) != terms:
             raise Failure(f"{path} has other terms; delete its folder to begin again")
@@ -70,7 +75,7 @@ class Campaign:
     def export(self, stage="clean"):
         out = self.consortium.folder / f"{self.name}-{stage}"
         shutil.rmtree(out, ignore_errors=True)
-        self.call("export", "--out", out, "--stage", stage)
+        self.call("export", "--out", out, "--stage", stage, *self._parent)
         return out / "model.safetensors"
 
     def end(self):

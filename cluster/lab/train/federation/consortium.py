@@ -1,6 +1,7 @@
-"""A cluster with five sites. Each has an owner's daemon and an administrator."""
+"""A cluster with five sites. Each has an owner, a participant and an administrator."""
 
 import fnmatch
+import json
 import os
 import pathlib
 import re
@@ -8,14 +9,15 @@ import shlex
 import shutil
 import signal
 import sys
+import tomllib
 
-from daemons import Daemon
-from disks import compile_library
-from peers import HOST, Failure, free_ports, listens, wait_for
-from pictures import sample
-from programs import DEFAULT_MODEL, HERE, PROGRAMS, sfmedir
+from cluster.chaos.daemons import Daemon
+from cluster.chaos.disks import compile_library
+from cluster.lab.harness import HOST, PROGRAMS, Failure, free_port, listens, wait_for
+from cluster.lab.train.federation.programs import HERE, sfmedir
 
-OWNERS = ["mo-1", "north/mo-2", "east/mo-3", "south/mo-4", "west/mo-5"]
+# The prefixes of their members' names. The first is the site "main".
+SITES = ["", "north/", "east/", "south/", "west/"]
 
 
 def process_status(pid):
@@ -27,18 +29,16 @@ def cpu_seconds(pid):
     return sum(map(int, process_status(pid)[11:13])) / os.sysconf("SC_CLK_TCK")
 
 
-def with_setting(text, key, value):
-    return re.sub(rf"^{key} = .*", lambda _: f'{key} = "{value}"', text, count=1, flags=re.M)
-
-
 class Node(Daemon):
     """A daemon that can be frozen at a line of its log."""
 
     def __init__(self, name, cluster):
         short = name.rpartition("/")[2]
-        self.config = cluster / f"config/{short}.toml"
-        self.state = cluster / "state" / short
-        self.port = int(re.search(r'^listen = ".*:(\d+)"', self.config.read_text(), re.M)[1])
+        self.config = cluster / ("members" if "/" in name else "config")
+        self.config /= f"{name.replace('/', '-')}.toml"
+        settings = tomllib.loads(self.config.read_text())
+        self.state = pathlib.Path(settings["state_directory"])
+        self.port = int(settings["listen"].rpartition(":")[2])
         self.pattern_file = cluster / f"{short}.stop"
         program = PROGRAMS / f"sfmedir-{short.partition('-')[0]}", ["--config", self.config]
         environment = {"LD_PRELOAD": "stop_at_line.so", "STOP_AT_LINE_FILE": str(self.pattern_file)}
@@ -49,6 +49,13 @@ class Node(Daemon):
 
     def wait_until_ready(self):
         wait_for(f"{self.node} to listen", lambda: listens(self.port))
+
+    def restart_with(self, key, value):
+        text = re.sub(f"(?m)^{key} = .*", "", self.config.read_text())
+        self.config.write_text(f"{key} = {json.dumps(value)}\n{text}")
+        self.stop()
+        self.start()
+        self.wait_until_ready()
 
     def logged(self, pattern):
         return fnmatch.filter(self.log.read_text().splitlines(), f"*{pattern}*")
@@ -78,33 +85,29 @@ class Node(Daemon):
 
 
 class Site(Node):
-    """An owner's daemon, with the command line of its administrator."""
+    """A participant, with the owner and the command line of its site."""
 
     def __init__(self, number, cluster, pictures):
-        super().__init__(OWNERS[number], cluster)
+        super().__init__(f"{SITES[number]}participant-{number + 1}", cluster)
+        self.owner = Node(f"{SITES[number]}mo-{number + 1}", cluster)
         self.number, self._pictures = number, pictures
         self.folder = cluster / f"site-{number + 1}"
-        self._person = self.folder / "cli.toml" if number else cluster / "cli.toml"
+        self._person = cluster / (f"members/{SITES[number][:-1]}-admin.toml" if number
+                                  else "cli.toml")
 
     def call(self, *words):
         return sfmedir(*words, "--config", self._person)
 
     def give(self, rows):
         self._pictures.copy(rows, self.folder / "pictures")
-        self.set_training(True)
-
-    def set_training(self, is_on):
-        """Takes effect at the next start."""
         text = self.config.read_text().partition("[training]")[0]
-        if is_on:
-            text += f'[training]\npictures = "{self.folder}/pictures"\n'
-            text += f'seed = "{self._pictures.seeds[self.number]}"\n'
+        text += f'[training]\npictures = "{self.folder}/pictures"\n'
+        text += f'seed = "{self._pictures.seeds[self.number]}"\n'
         self.config.write_text(text)
 
     def replace_trainer(self, boost_from=0):
         """From the next start on, the daemon finds false_trainer.py as its trainer."""
-        self.command[0] = shutil.copy(PROGRAMS / "sfmedir-mo", self.folder)
-        shutil.copy(PROGRAMS / "sfmedir-reader", self.folder)
+        self.command[0] = shutil.copy(PROGRAMS / "sfmedir-participant", self.folder)
         words = [sys.executable, HERE / "false_trainer.py", PROGRAMS / "sfmedir-trainer",
                  self.folder / "update", boost_from]
         script = self.folder / "sfmedir-trainer"
@@ -112,11 +115,10 @@ class Site(Node):
         script.chmod(0o700)
 
     def trainer(self):
-        """The process id of the trainer. The other children of the daemon are readers."""
+        """The process id of the trainer."""
         for entry in filter(str.isdigit, os.listdir("/proc")):
             try:
-                name = pathlib.Path(f"/proc/{entry}/comm").read_text().strip()
-                if int(process_status(entry)[1]) == self.pid and name != "sfmedir-reader":
+                if int(process_status(entry)[1]) == self.pid:
                     return int(entry)
             except OSError:
                 continue
@@ -124,57 +126,45 @@ class Site(Node):
 
 
 class Consortium:
-    """Creates the cluster unless the folder has one. Its daemons end with the `with` block."""
+    """Creates the cluster unless the folder has one. Its daemons end with the lab."""
 
-    def __init__(self, folder, pictures):
+    def __init__(self, lab, folder, pictures):
         self.folder, self.pictures = folder, pictures
         self._cluster = cluster = folder / "cluster"
         if not (cluster / "complete").exists():
             shutil.rmtree(cluster, ignore_errors=True)
-            self._create()
+            self._create(lab)
         compile_library(HERE / "stop_at_line.c", cluster)
+        self.key_control = Node("kce-1", cluster)
         self.coordinator = Node("coordinator-1", cluster)
-        self.sites = [Site(number, cluster, pictures) for number in range(len(OWNERS))]
-        others = [Node(name, cluster) for name in ("scs-1", "scs-2", "scs-3", "mcs-1", "mu-1")]
-        self.nodes = [Node("kce-1", cluster), self.coordinator, *others, *self.sites]
+        self.user = Node("mu-1", cluster)
+        self.sites = [Site(number, cluster, pictures) for number in range(len(SITES))]
+        clouds = [Node(name, cluster) for name in ("scs-1", "scs-2", "scs-3", "mcs-1")]
+        owners = [site.owner for site in self.sites]
+        self.nodes = [self.key_control, self.coordinator, *clouds, self.user, *owners, *self.sites]
+        for node in self.nodes:
+            lab.callback(node.kill)
 
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        for node in reversed(self.nodes):
-            node.kill()
-
-    def _create(self):
-        try:
-            sfmedir("dev", "up", "--dir", self._cluster, "--masters", 1, "--slaves", 3, "--model",
-                    DEFAULT_MODEL, "--encoder", "none", "--training")
-            for number, port in enumerate(free_ports(len(OWNERS) - 1), 1):
-                self._add_site(number, f"{HOST}:{port}")
-        finally:
-            sfmedir("dev", "down", "--dir", self._cluster, check=False)
+    def _create(self, lab):
+        cluster = lab.cluster("--masters", 1, "--slaves", 3, "--training", "--no-web",
+                              folder=self._cluster)
+        for number, site in enumerate(SITES[1:], 2):
+            owner, participant = f"{site}mo-{number}", f"{site}participant-{number}"
+            of_owner = {"image_owner": f"{HOST}:{free_port()}", "image_owner_node": owner}
+            address = f"{HOST}:{free_port()}"
+            cluster.admit(owner, "mo", "config/mo-1.toml", node=owner,
+                          listen=of_owner["image_owner"])
+            cluster.admit(participant, "participant", "config/participant-1.toml",
+                          node=participant, listen=address, **of_owner)
+            cluster.admit(f"{site}admin", "admin,uploader", participant=address,
+                          participant_node=participant, **of_owner)
+        # The steps start the daemons again, with the library that freezes them.
+        cluster.dev("down")
         (self._cluster / "complete").touch()
 
-    def _add_site(self, number, address):
-        cluster, owner = self._cluster, OWNERS[number]
-        site, short = owner.split("/")
-        token = cluster / f"join/{short}.join"
-        self.call("member", "add", owner, "--role", "mo", "--out", token)
-        text = (cluster / "config/mo-1.toml").read_text().partition("\n")[2]
-        settings = {"node": owner, "listen": address, "join_file": token,
-                    "state_directory": cluster / "state" / short}
-        for key, value in settings.items():
-            text = with_setting(text, key, value)
-        (cluster / f"config/{short}.toml").write_text(text)
-
-        token, person = cluster / f"join/{site}.join", cluster / f"site-{number + 1}/cli.toml"
-        self.call("member", "add", f"{site}/admin", "--role", "admin,uploader", "--out", token)
-        sfmedir("login", token, "--no-passphrase", "--config", person)
-        person.write_text(f'image_owner = "{address}"\n{person.read_text()}')
-
-    def call(self, *words):
+    def call(self, *words, check=True):
         """Runs a command as the officer."""
-        return sfmedir(*words, "--config", self._cluster / "cli.toml")
+        return sfmedir(*words, "--config", self._cluster / "cli.toml", check=check)
 
     def give_pictures(self, training=None, held_out=None):
         for site in self.sites:
@@ -188,12 +178,3 @@ class Consortium:
             for node in group:
                 node.wait_until_ready()
         self.call("status", "--wait", 120)
-
-    def publish(self, model):
-        """Returns the version."""
-        public = self.folder / "public"
-        if not public.exists():
-            columns = ("path", "class", "group", "split")
-            self.pictures.copy(sample(self.pictures.all, 1000), public, columns)
-        return self.call("model", "publish", model, "--data", public, "--attack-queries", 0,
-                         "--current", DEFAULT_MODEL)[-1]["version"]

@@ -5,12 +5,12 @@ import socket
 import statistics
 import threading
 
-from campaign import Campaign, short_terms
-from consortium import cpu_seconds
-from figures import at_least, at_most, exactly, figure
-from peers import HOST, Failure, wait_for
-from pictures import sample
-from programs import say
+from cluster.lab.harness import HOST, Failure, wait_for
+from cluster.lab.train.federation.campaign import Campaign, short_terms
+from cluster.lab.train.federation.consortium import cpu_seconds
+from cluster.lab.train.federation.figures import at_least, at_most, exactly, figure
+from cluster.lab.train.federation.pictures import sample
+from cluster.lab.train.federation.programs import say
 
 ROUNDS = 5
 PAIRS = 10
@@ -29,12 +29,12 @@ class Relay:
     def _accept(self):
         with contextlib.suppress(OSError):
             while True:
-                owner = self._listener.accept()[0]
+                member = self._listener.accept()[0]
                 coordinator = socket.create_connection((HOST, self._target))
                 sent, received = [], []
                 self.sent.append(sent)
                 self.received.append(received)
-                for way in ((owner, coordinator, sent), (coordinator, owner, received)):
+                for way in ((member, coordinator, sent), (coordinator, member, received)):
                     threading.Thread(target=self._copy, args=way, daemon=True).start()
 
     @staticmethod
@@ -96,7 +96,8 @@ def uploads(consortium):
     """uploads at a site with and without training"""
     site, pictures = consortium.sites[0], consortium.pictures
     # Otherwise the budget of a person's calls would set the speed.
-    site.config.write_text(site.config.read_text() + "[audit]\ncalls_per_second = 10000\n")
+    config = site.owner.config
+    config.write_text(config.read_text() + "[audit]\ncalls_per_second = 10000\n")
     consortium.give_pictures(training=200, held_out=8)
     consortium.start()
     campaign = Campaign(consortium, short_terms("uploads", {"local_steps": 100_000}, hours=720))
@@ -110,13 +111,9 @@ def uploads(consortium):
         # On, off, off, on: a drift of the machine then favours neither.
         is_on = turn % 4 in (0, 3)
         site.stop()
-        site.set_training(is_on)
-        # A site that cannot train declines an order, and then sits out the whole round.
-        (consortium.coordinator.start if is_on else consortium.coordinator.stop)()
-        site.start()
-        site.wait_until_ready()
-        site.call("status", "--wait", 120)
         if is_on:
+            site.start()
+            site.wait_until_ready()
             trainer = wait_for_training(site)
             before = cpu_seconds(trainer)
         rates[is_on].append(upload_rate(site, paths[turn :: 2 * PAIRS]))

@@ -1,4 +1,4 @@
-"""Stands between an owner's daemon and its trainer: false_trainer.py TRAINER FILE BOOST_FROM.
+"""Stands between a participant and its trainer: false_trainer.py TRAINER FILE BOOST_FROM.
 
 It copies each update to FILE. If BOOST_FROM is not 0, it never objects, and from that round on it
 enlarges each update so much that the daemon clips it to the norm bound.

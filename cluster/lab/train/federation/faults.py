@@ -3,10 +3,10 @@
 import os
 import signal
 
-from campaign import Campaign, short_terms
-from consortium import cpu_seconds
-from figures import exactly
-from peers import wait_for
+from cluster.lab.harness import wait_for
+from cluster.lab.train.federation.campaign import Campaign, short_terms
+from cluster.lab.train.federation.consortium import cpu_seconds
+from cluster.lab.train.federation.figures import exactly
 
 STEPS = ("ordered", "training", "joining", "sharing", "uploading", "agreeing", "opening")
 # Members retry at least every 5 s, so a restart of the coordinator does not exceed this.
@@ -43,7 +43,7 @@ def kill_coordinator(campaign, coordinator):
         yield exactly(f"coordinator killed at {step}: resumes at", coordinator.crash(), (2, step))
 
 
-def kill_owner(campaign, site):
+def kill_member(campaign, site):
     """Round 3. The site is frozen just before it trains."""
     site.wait_until_frozen()
     site.freeze_at(campaign.line("upload accepted", 3))
@@ -51,9 +51,9 @@ def kill_owner(campaign, site):
     before = cpu_seconds(trainer)
     site.thaw()
     wait_for("the trainer to work", lambda: cpu_seconds(trainer) > before + 0.12, pause=0.005)
-    yield exactly("owner killed while it trains: resumes at", site.crash(), (3, "ordered"))
+    yield exactly("member killed while it trains: resumes at", site.crash(), (3, "ordered"))
     site.wait_until_frozen()
-    yield exactly("owner killed after its upload: resumes at", site.crash(), (3, "uploaded"))
+    yield exactly("member killed after its upload: resumes at", site.crash(), (3, "uploaded"))
 
 
 def faults(consortium):
@@ -67,7 +67,7 @@ def faults(consortium):
     # The masks that it shares with the others are then in the sum, but its upload has not left.
     late.freeze_at(campaign.line("member step saved", 4, "uploaded"))
     yield from kill_coordinator(campaign, consortium.coordinator)
-    yield from kill_owner(campaign, killed)
+    yield from kill_member(campaign, killed)
     late.wait_until_frozen()
     campaign.wait_for_round(4)
     late.thaw()
@@ -77,7 +77,7 @@ def faults(consortium):
                   [5, 5, 5, 4, 5])
     yield exactly("different models after rounds 1 to 4",
                   len({one["digest"] for one in expected}), 4)
-    names = ("no fault", "coordinator killed", "owner killed", "owner past the deadline")
+    names = ("no fault", "coordinator killed", "member killed", "member past the deadline")
     for name, one, calm in zip(names, rounds, expected):
         yield exactly(f"digest of round {one['round']} ({name})", one["digest"][:16],
                       calm["digest"][:16])

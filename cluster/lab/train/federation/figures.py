@@ -28,12 +28,9 @@ def text(value):
     return f"{value:,}" if isinstance(value, int) else value
 
 
-def table(steps):
-    """Takes the figures by the names of their steps."""
-    rows = [("STEP", "WHAT", "FIGURE", "GOAL", "VERDICT")]
-    for step, figures in steps.items():
-        for place, one in enumerate(figures):
-            rows.append(("" if place else step, one["name"], text(one["value"]), one["goal"],
-                         VERDICTS[one["met"]]))
+def table(figures):
+    rows = [("WHAT", "FIGURE", "GOAL", "VERDICT")]
+    rows += [(one["name"], text(one["value"]), one["goal"], VERDICTS[one["met"]])
+             for one in figures]
     widths = [max(map(len, column)) for column in zip(*rows)]
     return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)

@@ -3,12 +3,11 @@
 import json
 import os
 import pathlib
-import time
 
-from campaign import TERMS, Campaign, fraction_bits, short_terms
-from figures import at_most, exactly, figure, text
-from peers import Failure
-from programs import evaluate, of_type, read_model, say, train
+from cluster.lab.harness import Failure, wait_for
+from cluster.lab.train.federation.campaign import TERMS, Campaign, fraction_bits, short_terms
+from cluster.lab.train.federation.figures import at_most, exactly, figure, text
+from cluster.lab.train.federation.programs import evaluate, of_type, read_model, say, train
 
 STAGES = ("clean", "adversarial")
 ROUND_SECONDS = 3600
@@ -41,14 +40,20 @@ def equality(consortium):
 
 def follow(campaign):
     """Reports each round until the campaign has finished."""
-    shown, since = 0, time.monotonic()
+    shown = 0
+
+    def has_news(lines):
+        is_over = lines[0]["state"] in ("finished", "halted", "stopped")
+        return is_over or any(one["round"] > shown for one in of_type("round", lines))
+
     if campaign.call("status")[0]["state"] in ("paused", "halted"):
         campaign.call("resume")
     while True:
-        lines = campaign.call("status")
+        lines = wait_for(f"the end of round {shown + 1}", lambda: campaign.call("status"),
+                         until=has_news, seconds=ROUND_SECONDS, pause=15)
         for one in of_type("round", lines):
             if one["round"] > shown:
-                shown, since = one["round"], time.monotonic()
+                shown = one["round"]
                 say(f"round {shown} {one['outcome']}: {len(one['counted'])} members, held-out "
                     f"mAP@100 {text(one['map_at_100'])}, loss {text(one['loss'])}, norm "
                     f"{text(one['norm'])}, {one['clipped']} clipped {one['reason']}")
@@ -56,9 +61,6 @@ def follow(campaign):
             return of_type("round", lines)
         if lines[0]["state"] in ("halted", "stopped"):
             raise Failure(f"the campaign is {lines[0]['state']}: {lines[0]['reason']}")
-        if time.monotonic() > since + ROUND_SECONDS:
-            raise Failure(f"no round has ended for {ROUND_SECONDS} s")
-        time.sleep(15)
 
 
 def accuracy(consortium):

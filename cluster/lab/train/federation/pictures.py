@@ -6,8 +6,8 @@ import pathlib
 import shutil
 import tempfile
 
-from peers import Failure, run
-from programs import train
+from cluster.lab.harness import Failure, run
+from cluster.lab.train.federation.programs import train
 
 CLIENTS = 5
 
@@ -53,7 +53,8 @@ class Pictures:
         """A client's pictures and a fifth of the held-out ones, or only so many of them."""
         return sample(self.training[number], training) + sample(self.held_out[number], held_out)
 
-    def copy(self, rows, folder, columns=("path", "class", "group")):
+    def copy(self, rows, folder):
+        columns = ("path", "class", "group")
         for row in rows:
             target = folder / row["path"]
             target.parent.mkdir(parents=True, exist_ok=True)

@@ -4,10 +4,10 @@ The weak poisoner has a wrong label on each picture and honest programs. The str
 replaces its trainer: its update has the norm S, and the norm that it reports doubles S each round.
 """
 
-from campaign import Campaign, short_terms
-from figures import at_least, at_most, exactly, figure, text
-from pictures import sample
-from programs import evaluate, say, write_tumour_model
+from cluster.lab.train.federation.campaign import Campaign, short_terms
+from cluster.lab.train.federation.figures import at_least, at_most, exactly, figure, text
+from cluster.lab.train.federation.pictures import sample
+from cluster.lab.train.federation.programs import evaluate, say, write_tumour_model
 
 ROUNDS = 6
 BOOST_FROM = 3
@@ -28,9 +28,8 @@ def campaigns(consortium, aggregation):
         site.give(rows_of(site, pictures))
     consortium.start()
     models, histories = [write_tumour_model(consortium.folder / "first.safetensors")], []
-    version = consortium.publish(models[0])
     for name in ("honest", "weak", "strong"):
-        terms = short_terms(name, STAGE, aggregation=aggregation, begins_with=version)
+        terms = short_terms(name, STAGE, aggregation=aggregation)
         if name == "weak":
             wrong = dict(zip(terms["classes"], reversed(terms["classes"])))
             rows = rows_of(poisoner, pictures)
@@ -39,7 +38,7 @@ def campaigns(consortium, aggregation):
             poisoner.stop()
             poisoner.replace_trainer(BOOST_FROM)
             consortium.start()
-        campaign = Campaign(consortium, terms)
+        campaign = Campaign(consortium, terms, parent=models[0])
         # Members judge a round's model in the next one.
         rounds = campaign.run_through(ROUNDS + 1)
         say(f"{name}: " + ", ".join(f"{one['outcome']} {text(one['map_at_100'] or '')}".strip()

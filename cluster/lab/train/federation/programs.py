@@ -2,18 +2,14 @@
 
 import array
 import json
-import os
 import pathlib
 import struct
 import sys
 import time
 
-from peers import run
+from cluster.lab.harness import PROGRAMS, ROOT, json_lines, run
 
 HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parents[3]
-PROGRAMS = pathlib.Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release").resolve()
-DEFAULT_MODEL = ROOT / "Models/default.safetensors"
 # The options of federated.sh that each stage has.
 RECIPE = {
     "batch": 16, "loss": "central", "adversarial_loss": "central", "rate": 2e-3, "rotation": 5,
@@ -27,10 +23,11 @@ def say(text):
     print(f"[{time.monotonic() - BEGAN:4.0f} s] {text}", file=sys.stderr, flush=True)
 
 
-def sfmedir(*words, check=True, limit=900, program="sfmedir"):
+def sfmedir(*words, check=True, seconds=900, program=None):
     """Runs a command, and returns its lines of JSON."""
-    output = run(PROGRAMS / program, *words, "--json", check=check, limit=limit).stdout
-    return [json.loads(line) for line in output.splitlines()]
+    is_learning = words[0] in ("campaign", "federation", "model")
+    path = PROGRAMS / (program or ("sfmedir-learn" if is_learning else "sfmedir"))
+    return json_lines(run(path, *words, "--json", check=check, seconds=seconds).stdout)
 
 
 def of_type(name, lines):
@@ -42,13 +39,13 @@ def train(data, out, *options, check=True):
     recipe = [f"--{key.replace('_', '-')}={value}" for key, value in RECIPE.items()]
     return sfmedir("model", "train", "--data", data, "--out", out, "--split", "random", "--bits",
                    16, "--seed", 1, "--threads", 1, "--class-codes", "equidistant", "--hold-out",
-                   0.1, *recipe, *options, check=check, limit=DAY_SECONDS)
+                   0.1, *recipe, *options, check=check, seconds=DAY_SECONDS)
 
 
 def evaluate(data, *models, attacks=False):
     options = [] if attacks else ["--attack-steps", 0]
     return sfmedir("model", "eval", *models, "--data", data, "--split", "random", *options,
-                   limit=DAY_SECONDS, program="sfmedir-lab")
+                   seconds=DAY_SECONDS, program="sfmedir-lab")
 
 
 def read_model(path):

@@ -4,11 +4,11 @@ import array
 import ctypes
 import pathlib
 
-from campaign import Campaign, fraction_bits, short_terms
-from disks import compile_library
-from figures import exactly, figure
-from peers import Failure
-from programs import HERE
+from cluster.chaos.disks import compile_library
+from cluster.lab.harness import Failure
+from cluster.lab.train.federation.campaign import Campaign, fraction_bits, short_terms
+from cluster.lab.train.federation.figures import exactly, figure
+from cluster.lab.train.federation.programs import HERE
 
 TRAINING_PICTURES = 200
 RUN_BYTES = 24

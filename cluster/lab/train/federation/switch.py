@@ -1,0 +1,62 @@
+"""A site switches to the model of a campaign, and back."""
+
+import json
+import time
+
+from cluster.lab.harness import DEFAULT_MODEL, ROOT, wait_for
+from cluster.lab.train.federation.campaign import Campaign, short_terms
+from cluster.lab.train.federation.figures import exactly, figure
+from cluster.lab.train.federation.pictures import sample
+from cluster.lab.train.federation.programs import of_type
+
+IMAGES = 24
+
+
+def train_successor(consortium):
+    """Returns the file of a campaign's model in the code space of the default model."""
+    space = json.loads((ROOT / "Models/classes.json").read_text())
+    classes = {entry["pictures"][0].removeprefix("tmri/"): {"name": entry["name"], "number": number}
+               for number, entry in enumerate(space["classes"])
+               if entry["pictures"][0].startswith("tmri/")}
+    for site in consortium.sites:
+        rows = consortium.pictures.of_site(site.number, training=200, held_out=4)
+        site.give([row | {"class": classes[row["class"]]["name"]} for row in rows])
+    consortium.start()
+    terms = short_terms("successor", {"rounds": 1, "rate": 2e-5},
+                        classes=list(classes.values()), code_space=space["name"])
+    campaign = Campaign(consortium, terms, parent=DEFAULT_MODEL)
+    campaign.run_through(2)
+    return campaign.export()
+
+
+def use(consortium, name, model, stored):
+    def backlogs():
+        """Those of the owner and of the user."""
+        lines = consortium.call("status", check=False)
+        return [line["images_to_recode"] for line in lines if "images_to_recode" in line]
+
+    def finds(file, *options):
+        lines = consortium.call("query", file["path"], "-k", IMAGES, *options)
+        own = [line for line in lines if line.get("image_id") == file["image_id"]]
+        return bool(own) and (own[0]["distance"] == 0 if options else own[0]["rank"] == 1)
+
+    began = time.monotonic()
+    for node, expected in ((consortium.user, [0, IMAGES]), (consortium.sites[0].owner, [0, 0])):
+        node.restart_with("model", str(model))
+        wait_for(f"{expected} images to re-code", backlogs, until=expected.__eq__, pause=0.5)
+    yield figure(f"{name}: seconds until all images have its codes", time.monotonic() - began)
+    yield exactly("  pictures that find themselves first", sum(map(finds, stored)), IMAGES)
+    yield exactly("  pictures that are stored with their own code",
+                  sum(finds(file, "--by-code") for file in stored), IMAGES)
+
+
+def switch(consortium):
+    """a site uses the model of a campaign, and then its first one again"""
+    trained = train_successor(consortium)
+    site, pictures = consortium.sites[0], consortium.pictures
+    measured = site.call("federation", "measure", DEFAULT_MODEL, trained)
+    yield figure("held-out mAP@100 of both models", [one["map_at_100"] for one in measured])
+    paths = [pictures.folder / row["path"] for row in sample(pictures.test, IMAGES)]
+    stored = of_type("file", site.call("upload", *paths))
+    yield from use(consortium, "the campaign's model", trained, stored)
+    yield from use(consortium, "the first model", DEFAULT_MODEL, stored)
