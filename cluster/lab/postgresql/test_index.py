@@ -11,7 +11,7 @@ from cluster.lab.harness import PROGRAMS, ROOT, DevCluster, certificate, noise_p
 from cluster.lab.postgresql.server import Server
 
 SMALL = ("--no-web", "--masters", 1)
-SHARDS = [pytest.param(0, marks=pytest.mark.short), 2]
+SHARDS = [pytest.param(0, marks=pytest.mark.short, id="alone"), pytest.param(2, id="with shards")]
 
 
 def add(lab, cluster, count, *options):
