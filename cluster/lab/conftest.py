@@ -60,6 +60,14 @@ def pytest_sessionfinish(session):
         session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED
 
 
+def print_ends_of_logs(root):
+    """CI keeps only the output."""
+    for pattern in ("*/*.log", "*/logs/*.log", "*/members/*.log"):
+        for log in sorted(root.glob(pattern)):
+            lines = log.read_text(errors="replace").splitlines()
+            print(f"\n{log.relative_to(root)}:", *lines[-8:], sep="\n  ")
+
+
 def open_lab(request):
     """The cluster fixture, a `Lab`. Its folder stays if a test fails."""
     # The folders of pytest are too long for the paths of sockets. /tmp may be in memory.
@@ -68,7 +76,10 @@ def open_lab(request):
     failures = request.session.testsfailed
     with Lab(root) as opened:
         yield opened
-    if request.session.testsfailed > failures or request.config.option.keep:
+        has_failed = request.session.testsfailed > failures
+        if has_failed:
+            print_ends_of_logs(root)
+    if has_failed or request.config.option.keep:
         print(f"\nthe logs and files are in {root}")
     else:
         shutil.rmtree(root)

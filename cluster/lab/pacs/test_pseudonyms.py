@@ -141,6 +141,7 @@ def test_another_site_gets_pseudonyms_and_the_own_site_the_original(lab, options
     assert any(line.get("labels") for line in listed), "the other site sees no diagnosis"
     assert_no_marker(json.dumps(listed).encode())
     restored = shared = compared = 0
+    staying = []
     for line in lines[:-1]:
         name, image = pathlib.Path(line["path"]).name, line.get("image_id")
         if not image:
@@ -152,7 +153,7 @@ def test_another_site_gets_pseudonyms_and_the_own_site_the_original(lab, options
         restored += 1
         if not any(entry.get("image_id") == image for entry in listed):
             assert TEXT not in name and not north("get", image, "-o", image, check=False), name
-            print(f"  {name}: stays at its site")
+            staying.append(name)
             continue
         fetch_north(sites, image)
         received = read(pathlib.Path(image).read_bytes())
@@ -167,5 +168,6 @@ def test_another_site_gets_pseudonyms_and_the_own_site_the_original(lab, options
     assert found, "the other site's query has found nothing"
     for path in found:
         assert_no_marker(path.name.encode() + path.read_bytes())
+    print(f"  files that stay at their site: {' '.join(staying) or 'none'}")
     print(f"  {len(TABLE)} attributes marked. Of {len(files)} files, {restored} are identical at "
           f"their site, {shared} pseudonymised at the other, {compared} with pictures compared.")
