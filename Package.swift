@@ -15,7 +15,7 @@ let house: [SwiftSetting] = warnings + [
   .swiftLanguageMode(.v6), .enableUpcomingFeature("ExistentialAny"),
   .define("FAULT_INJECTION", faults),
 ]
-/// Modules that compute over many bytes are optimized in debug builds too. They then take three
+/// Modules that compute over many bytes are optimized in debug builds too. They then take four
 /// times as long to compile.
 let fast = house + [.unsafeFlags(["-O"])]
 
@@ -165,12 +165,12 @@ package.targets += layer(
   .target(name: "PictureReading", dependencies: ["Base", "Dicom", "ImageEncoder", "Imaging",
     "Messages", "Monitoring", "Processes", "RPC", "Similarity", logging]),
   .testTarget(name: "DeepHashTests", dependencies: ["Base", "CAllocationCount", "CKernels",
-    "DeepHash", "HashTraining", "TestScheduling"], resources: [.copy("Resources")]),
+    "DeepHash", "HashTraining", "TestScheduling", "TrainingSteps"],
+    resources: [.copy("Resources")]),
   .testTarget(name: "DicomNetworkTests", dependencies: ["Base", "Dicom", "DicomNetwork",
     "TestScheduling", "Transport"]),
   .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom", "DicomWeb", "TestScheduling"]),
-  .testTarget(name: "ImagingTests", dependencies: ["Dicom", "Imaging", "TestScheduling"],
-    swiftSettings: fast),
+  .testTarget(name: "ImagingTests", dependencies: ["Dicom", "Imaging", "TestScheduling"]),
   .testTarget(name: "PictureReadingTests", dependencies: ["ImageTestSupport", "Imaging", "Messages",
     "PictureReading", "RPC", "Similarity", "TestScheduling", "TestSupport"]),
   .testTarget(name: "SimilarityTests", dependencies: ["Base", "CKernels", "DeepHash",
@@ -306,15 +306,18 @@ package.targets += layer(
   .target(name: "Campaigns", dependencies: ["Base"]),
   .target(name: "Federation", dependencies: ["Base", "LearningMessages", "Messages", "Secrets",
     "Shadows"], swiftSettings: fast),
-  .target(name: "HashTraining", dependencies: ["Base", "CKernels", "Campaigns", "DeepHash",
-    "Dicom", "ImageEncoder", "Imaging", "Messages", "Similarity"], swiftSettings: fast),
+  .target(name: "TrainingSteps", dependencies: ["Base", "CKernels", "DeepHash"],
+    swiftSettings: fast),
+  .target(name: "HashTraining", dependencies: ["Base", "CKernels", "Campaigns", "DeepHash", "Dicom",
+    "ImageEncoder", "Imaging", "Messages", "Similarity", "TrainingSteps"]),
   .target(name: "Coordinator", dependencies: ["Base", "Campaigns", "DaemonSupport", "Federation",
     "LearningMessages", "LearningPolicy", "Messages", "Monitoring", "RPC", logging]),
   .target(name: "Participant", dependencies: ["Base", "Campaigns", "DaemonSupport", "Enrollment",
     "Federation", "LearningMessages", "LearningPolicy", "Messages", "Monitoring", "Processes",
     "RPC", "Similarity", logging]),
   .target(name: "ModelCommands", dependencies: ["Base", "Campaigns", "DeepHash", "HashTraining",
-    "ImageEncoder", "Imaging", "Similarity", "Terminal", argumentParser], swiftSettings: cold),
+    "ImageEncoder", "Imaging", "Similarity", "Terminal", "TrainingSteps", argumentParser],
+    swiftSettings: cold),
   .target(name: "SearchBench", dependencies: ["Base", "DevCluster", "HashTraining", "ImageCipher",
     "ImageEncoder", "ModelCommands", "Processes", "Similarity", "Terminal", argumentParser]),
   .target(name: "LearnTool", dependencies: ["Base", "Campaigns", "ClusterClient", "Enrollment",
@@ -331,7 +334,7 @@ package.targets += layer(
   .testTarget(name: "FederationTests", dependencies: ["Base", "Federation", "Messages", "Shadows",
     "Simulator", "TestScheduling"], exclude: ["Reference"], resources: [.copy("Resources")]),
   .testTarget(name: "HashTrainingTests", dependencies: ["Base", "Campaigns", "DeepHash", "Dicom",
-    "HashTraining", "Imaging", "Messages", "TestScheduling"]),
+    "HashTraining", "Imaging", "Messages", "TestScheduling", "TrainingSteps"]),
   .testTarget(name: "CoordinatorTests", dependencies: ["Base", "Campaigns", "Coordinator",
     "Enrollment", "Federation", "ImageTestSupport", "LearningMessages", "LearningPolicy",
     "Messages", "Monitoring", "RPC", "Simulator", "TestScheduling", "TestSupport"]),
@@ -340,7 +343,8 @@ package.targets += layer(
     "LearningPolicy", "Messages", "Monitoring", "Participant", "RPC", "Similarity",
     "TestScheduling", "TestSupport"]),
   .testTarget(name: "LearnToolTests", dependencies: ["Base", "Campaigns", "DeepHash",
-    "HashTraining", "LearnTool", "ModelCommands", "Terminal", "TestScheduling", argumentParser]))
+    "HashTraining", "LearnTool", "ModelCommands", "Terminal", "TestScheduling", "TrainingSteps",
+    argumentParser]))
 
 // Benchmarks, simulations and tools. No package contains them.
 package.targets += layer(
@@ -349,9 +353,11 @@ package.targets += layer(
   .target(name: "Benchmarks", dependencies: ["Base", "CKernels", "Catalogue", "ClusterClient",
     "DeepHash", "DevCluster", "Enrollment", "Federation", "HashTraining", "ImageCipher",
     "ImagePipeline", "Imaging", "Keys", "MasterState", "Messages", "ModelCommands", "RPC", "SQLite",
-    "SearchBench", "SegmentStore", "Shadows", "Similarity", "Terminal", argumentParser, histogram]),
+    "SearchBench", "SegmentStore", "Shadows", "Similarity", "Terminal", "TrainingSteps",
+    argumentParser, histogram]),
   .target(name: "ModelStudies", dependencies: ["Base", "DeepHash", "HashTraining", "Imaging",
-    "ModelCommands", "Similarity", "Terminal", argumentParser], swiftSettings: cold),
+    "ModelCommands", "Similarity", "Terminal", "TrainingSteps", argumentParser],
+    swiftSettings: cold),
   .target(name: "Simulator", dependencies: ["Base", "Consensus", "Federation", "Raft",
     "SegmentStore"], swiftSettings: fast),
   .executableTarget(name: "sfmedir-lab", dependencies: ["Base", "Benchmarks", "ModelStudies",
@@ -360,7 +366,8 @@ package.targets += layer(
     "Messages", "RPC", argumentParser, logging], swiftSettings: onLoops),
   .executableTarget(name: "wiregen", dependencies: ["CLearningWire", "CWire"]),
   .testTarget(name: "LabTests", dependencies: ["Base", "Benchmarks", "DeepHash", "HashTraining",
-    "ModelCommands", "ModelStudies", "Terminal", "TestScheduling", "TestSupport", argumentParser]),
+    "ModelCommands", "ModelStudies", "Terminal", "TestScheduling", "TestSupport", "TrainingSteps",
+    argumentParser]),
   .testTarget(name: "RPCBenchTests", dependencies: ["Base", "RPC", "TestScheduling", "TestSupport",
     "sfmedir-rpc-bench"], resources: [.copy("Resources/allocations.json")]),
   .testTarget(name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator",

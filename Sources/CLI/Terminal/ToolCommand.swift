@@ -3,10 +3,15 @@ import Base
 
 /// Options for every command.
 package struct OutputOptions: ParsableArguments, Sendable {
-  @Flag(help: "Print one JSON object per line, with stable keys (docs/command-line.md).")
+  package static let jsonHelp =
+    "Print one JSON object per line, with stable keys (docs/command-line.md)."
+
+  @Flag(help: ArgumentHelp(jsonHelp))
   package var json = false
 
   package init() {}
+
+  package init(json: Bool) { self.json = json }
 }
 
 /// A command that reports errors in the common format and ends with an exit code.

@@ -61,7 +61,7 @@ public struct SealedImage: Sendable {
   public let effects: StudyEffects
 
   /// Empty if the file is spooled.
-  public var bytes: [UInt8] { Array(pieces.joined()) }
+  public var bytes: [UInt8] { pieces.flatMap { $0 } }
 
   /// Passes on the encrypted image.
   public func forEachPiece(_ take: ([UInt8]) async throws -> Void) async throws {

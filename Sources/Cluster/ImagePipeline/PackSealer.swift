@@ -95,7 +95,7 @@ public struct PackSealer: Sendable {
       files.append(StripeCipher(key: key, fileBytes: bytes.count).seal(bytes, entropy: entropy))
     }
     record.partBytes = (descriptions + files).map { UInt32($0.count) }
-    let pieces = [Array(descriptions.joined())] + files
+    let pieces = [descriptions.flatMap { $0 }] + files
     record.describe(pieces)
     return SealedImage(
       record: record, pieces: pieces, spooled: nil, tags: contents.tags, remarks: [],

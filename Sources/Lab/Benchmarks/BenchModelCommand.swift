@@ -1,9 +1,9 @@
 import ArgumentParser
 import Base
 import DeepHash
-import HashTraining
 import SearchBench
 import Terminal
+import TrainingSteps
 
 struct BenchModelCommand: ToolCommand {
   static let configuration = CommandConfiguration(

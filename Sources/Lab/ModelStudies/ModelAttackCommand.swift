@@ -5,6 +5,7 @@ import HashTraining
 import Imaging
 import ModelCommands
 import Terminal
+import TrainingSteps
 
 struct ModelAttackCommand: ToolCommand {
   static let configuration = CommandConfiguration(

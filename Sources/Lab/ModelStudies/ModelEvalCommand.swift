@@ -4,6 +4,7 @@ import DeepHash
 import HashTraining
 import ModelCommands
 import Terminal
+import TrainingSteps
 
 struct ModelEvalCommand: ToolCommand {
   static let configuration = CommandConfiguration(

@@ -1,4 +1,5 @@
 import DeepHash
+import TrainingSteps
 
 /// A model file, usually in half precision, and how the reduced precision changed the codes.
 public struct CompactModel: Sendable {

@@ -1,5 +1,6 @@
 import Base
 import DeepHash
+import TrainingSteps
 
 /// The retrieval quality of a model: how well its codes find pictures of the same class, and how
 /// much of that remains under attack.

@@ -2,6 +2,7 @@ import Base
 import DeepHash
 import Foundation
 import Imaging
+import TrainingSteps
 
 /// Why a model cannot be used.
 public enum ModelFileError: Error, Sendable, Equatable, CustomStringConvertible {
@@ -326,5 +327,18 @@ public struct ModelFile: Sendable {
       parameters[at] *= 0.25 / deviation
     }
     return parameters
+  }
+}
+
+extension TrainableNetwork {
+  /// Like ``outputs(of:images:isCancelled:)``. Throws if it was cancelled, or if an output is not
+  /// finite.
+  func checkedOutputs(
+    of set: TrainingSet, images: [Int], isCancelled: @Sendable () -> Bool
+  ) throws -> [Float] {
+    let outputs = outputs(of: set, images: images, isCancelled: isCancelled)
+    if isCancelled() { throw CancellationError() }
+    try ModelFile.checkAreNumbers(outputs)
+    return outputs
   }
 }

@@ -2,6 +2,7 @@ import Base
 import DeepHash
 import Foundation
 import Imaging
+import TrainingSteps
 
 /// How pictures are split into a training and a test set.
 public enum SplitProtocol: String, Sendable, CaseIterable, Codable {

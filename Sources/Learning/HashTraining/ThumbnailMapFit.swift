@@ -1,6 +1,7 @@
 import Base
 import DeepHash
 import Similarity
+import TrainingSteps
 
 extension ThumbnailMap {
   /// The changes of a picture that its descriptor should ignore.

@@ -1,6 +1,7 @@
 import Base
 import DeepHash
 import Glibc
+import TrainingSteps
 
 /// What is trained, on which clients' pictures, and in which stages: Algorithm 1 of the paper with
 /// all clients in one process.

@@ -1,6 +1,7 @@
 import Base
 import DeepHash
 import Foundation
+import TrainingSteps
 
 extension TrainingRun {
   /// The part of a checkpoint that is not a vector.

@@ -2,6 +2,7 @@ import Base
 import Campaigns
 import DeepHash
 import Glibc
+import TrainingSteps
 
 /// The results of an epoch.
 public struct EpochReport: Sendable, Codable, Equatable {

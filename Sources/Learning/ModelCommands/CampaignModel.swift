@@ -3,6 +3,7 @@ import Campaigns
 import DeepHash
 import HashTraining
 import Terminal
+import TrainingSteps
 
 /// The network of a campaign: its recipes, its first parameters and its model file.
 package struct CampaignModel: Sendable {

@@ -5,6 +5,7 @@ import Glibc
 import HashTraining
 import ImageEncoder
 import Terminal
+import TrainingSteps
 
 /// The commands that need no cluster.
 package struct LocalModelCommand: AsyncParsableCommand {

@@ -6,6 +6,7 @@ import HashTraining
 import Imaging
 import Similarity
 import Terminal
+import TrainingSteps
 
 extension SplitProtocol: ExpressibleByArgument {}
 

@@ -6,6 +6,7 @@ import HashTraining
 import TestScheduling
 import TestSupport
 import Testing
+import TrainingSteps
 
 @testable import ModelCommands
 @testable import ModelStudies

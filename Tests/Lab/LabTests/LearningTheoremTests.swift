@@ -4,6 +4,7 @@ import HashTraining
 import Terminal
 import TestScheduling
 import Testing
+import TrainingSteps
 
 @testable import Benchmarks
 

@@ -4,6 +4,7 @@ import HashTraining
 import Imaging
 import TestScheduling
 import Testing
+import TrainingSteps
 
 /// Evaluates a model on a folder of pictures.
 @Suite(.computes) struct ModelEvaluationTests {

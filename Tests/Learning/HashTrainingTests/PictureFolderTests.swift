@@ -4,6 +4,7 @@ import HashTraining
 import Imaging
 import TestScheduling
 import Testing
+import TrainingSteps
 
 @Suite(.computes) struct PictureFolderTests {
   private static func png(_ number: Int, side: Int = 40) -> [UInt8] {

@@ -5,6 +5,7 @@ import HashTraining
 import Imaging
 import Messages
 import Testing
+import TrainingSteps
 
 /// Small valid terms.
 /// - Parameter changes: JSON members that replace others. `null` removes a key.

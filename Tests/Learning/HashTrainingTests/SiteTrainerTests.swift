@@ -5,6 +5,7 @@ import HashTraining
 import Imaging
 import TestScheduling
 import Testing
+import TrainingSteps
 
 @Suite(.computes) struct SiteTrainerTests {
   private static let twoStages = """

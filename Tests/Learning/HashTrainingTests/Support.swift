@@ -1,6 +1,7 @@
 import DeepHash
 import Foundation
 import HashTraining
+import TrainingSteps
 
 /// A temporary folder that is removed with its owner.
 final class Scratch {

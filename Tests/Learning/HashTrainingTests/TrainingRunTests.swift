@@ -4,6 +4,7 @@ import Foundation
 import HashTraining
 import TestScheduling
 import Testing
+import TrainingSteps
 
 @Suite(.computes) struct TrainingRunTests {
   private static let configuration = try! NetworkConfiguration(

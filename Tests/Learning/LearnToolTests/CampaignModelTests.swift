@@ -6,6 +6,7 @@ import ModelCommands
 import Terminal
 import TestScheduling
 import Testing
+import TrainingSteps
 
 @Suite(.computes) struct CampaignModelTests {
   private func model(_ options: String = #""batch": 4"#, beginsWith: String = "3") throws

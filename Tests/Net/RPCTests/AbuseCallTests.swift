@@ -14,7 +14,7 @@ import Testing
   private static let ping = frame(FrameType.ping.rawValue, [UInt8](repeating: 5, count: 8))
 
   private static func repeated(_ bytes: [UInt8], _ count: Int) -> [UInt8] {
-    Array(repeatElement(bytes, count: count).joined())
+    repeatElement(bytes, count: count).flatMap { $0 }
   }
 
   @Test func aPingFloodIsAnsweredWithGoAway() async throws {

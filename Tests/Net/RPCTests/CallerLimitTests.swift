@@ -130,9 +130,8 @@ import Testing
   /// announce bytes use hardly any memory.
   @Test func bodiesArriveWhileOthersAreOnlyAnnounced() async throws {
     let gate = AdmissionGate(name: "bodies", places: 16, bytes: 8 << 20, queueLimit: 16)
-    let harness = try harness(gate) { bytes in
-      bytes.enumerated().allSatisfy { $1 == UInt8(truncatingIfNeeded: $0) }
-    }
+    let body = SeededEntropy(seed: 1).bytes(5_000_001)
+    let harness = try harness(gate) { $0 == Array(body.prefix($0.count)) }
     let channel = try harness.channel()
     func begin(_ count: Int) async throws -> ClientCall<PutShadowHeader, PutShadowReply> {
       let call = try await channel.open(SlaveCloudMethods.putShadow)
@@ -145,7 +144,7 @@ import Testing
     #expect(gate.load == (0, 0, 0))
     for count in [1, 65_535, 65_536, 65_537, 262_144, 262_145, 1 << 20, 5_000_001] {
       let call = try await begin(count)
-      try await call.send(bulk: (0..<count).map { UInt8(truncatingIfNeeded: $0) })
+      try await call.send(bulk: Array(body.prefix(count)))
       try await call.finishSending()
       #expect(try await call.receiveOnly().existed, "\(count)")
     }

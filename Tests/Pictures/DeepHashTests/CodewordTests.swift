@@ -1,7 +1,7 @@
 import DeepHash
-import HashTraining
 import TestScheduling
 import Testing
+import TrainingSteps
 
 /// Codewords are a constant of the format, because stored codes are compared with them.
 @Suite(.computes) struct CodewordTests {

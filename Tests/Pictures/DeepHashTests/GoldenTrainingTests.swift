@@ -5,6 +5,7 @@ import Foundation
 import HashTraining
 import TestScheduling
 import Testing
+import TrainingSteps
 
 /// Compares losses, gradients, attacks and optimizer steps with PyTorch in double precision.
 @Suite(.computes) struct GoldenTrainingTests {

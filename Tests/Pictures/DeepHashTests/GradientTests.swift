@@ -1,9 +1,9 @@
 import Base
 import DeepHash
 import Foundation
-import HashTraining
 import TestScheduling
 import Testing
+import TrainingSteps
 
 /// Compares the backward pass with finite differences of the forward pass, at sizes without
 /// reference vectors.

@@ -1,6 +1,6 @@
 import DeepHash
 
-@testable import HashTraining
+@testable import TrainingSteps
 
 /// Single gradients, to compare them with other implementations.
 extension TrainableNetwork {

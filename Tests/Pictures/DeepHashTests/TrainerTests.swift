@@ -5,6 +5,7 @@ import Glibc
 import HashTraining
 import TestScheduling
 import Testing
+import TrainingSteps
 
 /// Training as a whole: it learns, it is deterministic, and it can be interrupted.
 @Suite(.computes) struct TrainerTests {

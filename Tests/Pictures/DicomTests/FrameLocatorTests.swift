@@ -56,7 +56,7 @@ import Testing
       )
       #expect(count < 200 || table == .none || table == .wrong)
     }
-    for cut in 1...60 { _ = try? await pixels(of: file.dropLast(cut), frame: 49) }
+    for cut in 1...60 { _ = try? await pixels(of: Array(file.dropLast(cut)), frame: 49) }
     #expect(try await pixels(of: file.dropLast(40), frame: 49) == nil)
   }
 }

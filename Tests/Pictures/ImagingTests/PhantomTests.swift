@@ -45,6 +45,19 @@ import Testing
   }
 
   /// The nearest other slice has the same class, so a search by similarity finds something.
+  /// Without optimization, a loop over a range or `zip` takes many times as long.
+  private func squaredDistance(_ first: [Float], _ second: [Float]) -> Float {
+    let count = first.count
+    var sum: Float = 0
+    var index = 0
+    while index < count {
+      let difference = first[index] - second[index]
+      sum += difference * difference
+      index += 1
+    }
+    return sum
+  }
+
   @Test func slicesOfAClassAreSimilar() {
     let count = 80
     let inputs = (0..<count).map {
@@ -54,8 +67,7 @@ import Testing
     for query in 0..<count {
       var best = (distance: Float.infinity, index: -1)
       for other in 0..<count where other != query {
-        var distance: Float = 0
-        for (a, b) in zip(inputs[query], inputs[other]) { distance += (a - b) * (a - b) }
+        let distance = squaredDistance(inputs[query], inputs[other])
         if distance < best.distance { best = (distance, other) }
       }
       if query % 4 == best.index % 4 { right += 1 }

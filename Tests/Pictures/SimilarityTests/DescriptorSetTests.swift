@@ -126,8 +126,12 @@ struct RandomDescriptors {
   // MARK: - Table
 
   /// Every picture of a set as text, to compare sets without regard to order.
-  private static func contents(_ set: DescriptorSet) -> [String] {
-    (0..<set.count).map { "\(set[$0])" }.sorted()
+  private static func sorted(_ entries: [DescriptorSet.Entry]) -> [DescriptorSet.Entry] {
+    entries.sorted { $0.image == $1.image ? $0.frame < $1.frame : $0.image < $1.image }
+  }
+
+  private static func contents(_ set: DescriptorSet) -> [DescriptorSet.Entry] {
+    sorted((0..<set.count).map { set[$0] })
   }
 
   @Test func tableMatchesADictionary() {
@@ -148,7 +152,7 @@ struct RandomDescriptors {
         table.remove(RandomDescriptors.image(image))
       }
       if round % 1500 == 0 || round == 11_999 {
-        #expect(Self.contents(table.pictures) == model.values.joined().map { "\($0)" }.sorted())
+        #expect(Self.contents(table.pictures) == Self.sorted(model.values.flatMap { $0 }))
       }
     }
     for image in 0..<4000 {

@@ -22,7 +22,7 @@ import Testing
       let volume = try cluster.directory.write(
         "volume.dcm", TestFiles.ct(frames: frames, side: side, number: 1))
       let cut = try cluster.directory.write(
-        "cut.dcm", TestFiles.ct(frames: frames, side: side, number: 2).dropLast(9 << 20))
+        "cut.dcm", Array(TestFiles.ct(frames: frames, side: side, number: 2).dropLast(9 << 20)))
       let lines = try await cluster.lines(of: ["upload", volume, cut])
       let ids = try [volume, cut].map { path in
         try #require(lines.first { $0["path"]?.text == path }?["image_id"]?.text)

@@ -32,7 +32,7 @@ import Testing
     let (id, count) = (image.record.imageID, image.sealed.count)
     for range in [0..<count, 0..<1, Self.window - 3..<2 * Self.window + 9, count - 7..<count] {
       let isEqual =
-        try await fetch(id, on: harness.user, range: range).bytes[...] == image.sealed[range]
+        try await fetch(id, on: harness.user, range: range).bytes == Array(image.sealed[range])
       #expect(isEqual, "\(range)")
     }
     for range in [0..<0, 0..<count + 1, Int.max - 1..<Int.max] {

@@ -93,6 +93,8 @@ struct Node {
   var checkpointsAtOnce = true
   /// A snapshot that was received and not installed yet.
   var arrived: State?
+
+  var completingWrites: [Persist] { isDiskHeld ? [] : writes }
 }
 
 struct Link: Hashable {
@@ -113,7 +115,8 @@ struct TestCluster {
   var watch: ((NodeID, Action, Node) -> Void)?
   private var queue: [(Event, NodeID)] = []
 
-  var names: [NodeID] { nodes.keys.sorted() }
+  /// The keys of `nodes`, sorted.
+  private(set) var names: [NodeID] = []
 
   /// Adds a node. A node that will replace another starts without a membership and learns it from
   /// the leader.
@@ -126,6 +129,7 @@ struct TestCluster {
     nodes[member.id] = Node(
       isWitness: member.role == .witness, configuration: configuration, disk: Disk(base: base),
       state: state, checkpoint: state)
+    names = nodes.keys.sorted()
     start(member.id)
   }
 
@@ -179,8 +183,8 @@ struct TestCluster {
       trace?.record(id, action)
       perform(action, at: id)
     }
-    guard !nodes[id]!.isDiskHeld else { return }
-    for write in nodes[id]!.writes {
+    guard let writes = nodes[id]?.completingWrites, !writes.isEmpty else { return }
+    for write in writes {
       nodes[id]!.disk.write(write)
       submit(.persisted(number: write.number), to: id)
     }

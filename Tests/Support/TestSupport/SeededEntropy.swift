@@ -28,12 +28,15 @@ public final class SeededEntropy: Entropy {
   public func next() -> UInt64 { state.withLock { $0.next() } }
 
   public func fill(_ buffer: UnsafeMutableRawBufferPointer) {
-    var offset = 0
-    while offset < buffer.count {
-      withUnsafeBytes(of: next().littleEndian) { word in
-        let count = min(word.count, buffer.count - offset)
-        buffer[offset..<offset + count].copyBytes(from: word.prefix(count))
-        offset += count
+    guard let start = buffer.baseAddress else { return }
+    let count = buffer.count
+    // Tests take megabytes. Without optimization, ranges and slices would cost most of the time.
+    state.withLock { random in
+      var offset = 0
+      while offset < count {
+        var word = random.next().littleEndian
+        memcpy(start + offset, &word, count - offset < 8 ? count - offset : 8)
+        offset += 8
       }
     }
   }

@@ -22,7 +22,9 @@ package struct ConnectionOptions: ParsableArguments, Sendable {
   @Option(help: ArgumentHelp("The reason for this command, for the audit.", valueName: "text"))
   package var purpose: String?
 
-  @OptionGroup package var output: OutputOptions
+  // Not a nested group: in debug builds, each level multiplies the parser's checks by four.
+  @Flag(help: ArgumentHelp(OutputOptions.jsonHelp))
+  package var json = false
 
   package init() {}
 
@@ -56,5 +58,5 @@ package protocol ClusterCommand: ToolCommand {
 }
 
 extension ClusterCommand {
-  package var outputOptions: OutputOptions { connection.output }
+  package var outputOptions: OutputOptions { OutputOptions(json: connection.json) }
 }

@@ -2,6 +2,7 @@ import Base
 import HashTraining
 import ModelCommands
 import Terminal
+import TrainingSteps
 
 /// Theorem 5: the Hamming distances of queries with and without an attack.
 struct AttackDistances: Sendable {

@@ -3,6 +3,7 @@ import DeepHash
 import Glibc
 import HashTraining
 import Terminal
+import TrainingSteps
 
 /// Lets clients train on secret pictures, attacks their updates and scores the results.
 struct LeakExperiment: Sendable {

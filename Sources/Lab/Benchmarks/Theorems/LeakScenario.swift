@@ -1,4 +1,4 @@
-import HashTraining
+import TrainingSteps
 
 /// What clients compute in a round, and what the attacker sees of it.
 struct LeakScenario: Sendable, Equatable {

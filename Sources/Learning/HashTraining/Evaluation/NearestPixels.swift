@@ -1,5 +1,6 @@
 import CKernels
 import DeepHash
+import TrainingSteps
 
 /// Retrieval by pixels alone, without learning: the baseline for every result of a network.
 ///

@@ -2,6 +2,7 @@ import Glibc
 import ImageEncoder
 import Imaging
 import Similarity
+import TrainingSteps
 
 /// The gradients, with respect to a query's pixels, that bring pictures of other classes nearer and
 /// push those of its own class away. For one thread.

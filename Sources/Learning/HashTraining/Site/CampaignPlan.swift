@@ -1,6 +1,7 @@
 import Campaigns
 import DeepHash
 import Glibc
+import TrainingSteps
 
 /// The network and the recipes that the terms of a campaign describe.
 public struct CampaignPlan: Sendable {

@@ -1,6 +1,7 @@
 import Base
 import Campaigns
 import Messages
+import TrainingSteps
 
 /// A site's pictures of some classes, decoded and split by ``HoldOut``.
 struct SitePictures {

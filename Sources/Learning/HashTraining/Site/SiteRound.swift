@@ -1,6 +1,7 @@
 import Base
 import Campaigns
 import Messages
+import TrainingSteps
 
 /// A member's work on one order.
 ///

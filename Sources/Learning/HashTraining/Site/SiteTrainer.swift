@@ -3,6 +3,7 @@ import Campaigns
 import DeepHash
 import Imaging
 import Messages
+import TrainingSteps
 
 /// Does the jobs of `sfmedir-trainer`, one at a time. Pictures and network stay in memory between
 /// them.
@@ -59,11 +60,10 @@ public final class SiteTrainer {
   private func pictures(classes: [String]?, side: Int, parameters: Int) throws -> SitePictures {
     let folder = try scanned ?? scan()
     let allowed = folder.pictures.filter { !excluded.contains($0.identity.file) }
-    let classes =
-      classes
-      ?? Dictionary(allowed.compactMap(\.name).map { ($0, 1) }, uniquingKeysWith: +)
-      .sorted { ($1.value, $0.key) < ($0.value, $1.key) }
-      .prefix(Terms.maximumClasses).map(\.key).sorted()
+    var counts: [String: Int] = [:]
+    for name in allowed.compactMap(\.name) { counts[name, default: 0] += 1 }
+    let ranked = counts.sorted { ($1.value, $0.key) < ($0.value, $1.key) }
+    let classes = classes ?? ranked.prefix(Terms.maximumClasses).map(\.key).sorted()
     let wanted = Set(classes)
     let files = allowed.filter { $0.name.map(wanted.contains) ?? false }
     // A lower bound, for a clear error. The limit of the process catches the rest.

@@ -2,7 +2,7 @@ import DeepHash
 
 /// What one thread of a training step owns: memory for its share of the batch, and its share of the
 /// gradient.
-final class Lane: @unchecked Sendable {
+package final class Lane: @unchecked Sendable {
   let gradient: FloatBuffer
   let trained = PassWorkspace()
   let attacked = PassWorkspace()

@@ -1,3 +1,5 @@
+import TrainingSteps
+
 /// The settings of a training that a person chooses: as options of `sfmedir-learn model train`, or
 /// as keys of a stage in the terms of a campaign.
 public struct RecipeSettings: Sendable {

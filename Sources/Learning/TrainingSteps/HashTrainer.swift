@@ -21,9 +21,9 @@ public final class HashTrainer {
   /// See ``TrainingRecipe/headOutputs``.
   let headOutputs: [Range<Int>]
   /// One for each head.
-  var buffers: [CodeBuffer]
+  package internal(set) var buffers: [CodeBuffer]
   /// M of each head: [head][class][l]. A federation sets the codes that its clients agreed on.
-  public internal(set) var codes: [[[Float]]]
+  public package(set) var codes: [[[Float]]]
 
   /// [batch][2][outputs]: clean, then adversarial. The gradients have the same layout.
   let outputs: FloatBuffer

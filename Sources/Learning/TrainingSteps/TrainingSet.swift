@@ -31,7 +31,7 @@ public final class TrainingSet: @unchecked Sendable {
     }
   }
 
-  func labels(of images: [Int]) -> [Int] { images.map { labels[$0] } }
+  package func labels(of images: [Int]) -> [Int] { images.map { labels[$0] } }
 
   /// SHA-256 of some pictures and their labels.
   public func digest(of numbers: [Int]) -> [UInt8] {
@@ -43,7 +43,7 @@ public final class TrainingSet: @unchecked Sendable {
     return sha256(bytes)
   }
 
-  func image(_ number: Int) -> UnsafePointer<Float> {
+  package func image(_ number: Int) -> UnsafePointer<Float> {
     precondition(labels.indices.contains(number), "picture \(number) of \(count)")
     return UnsafePointer(images.pointer + number * imageElements)
   }

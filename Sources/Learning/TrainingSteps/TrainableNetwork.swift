@@ -10,7 +10,7 @@ public final class TrainableNetwork: @unchecked Sendable {
   public let height: Int
   public let width: Int
   let network: any NetworkArchitecture
-  let lanes: [Lane]
+  package let lanes: [Lane]
 
   public var layout: ParameterLayout { network.layout }
   public var laneCount: Int { lanes.count }
@@ -72,7 +72,7 @@ public final class TrainableNetwork: @unchecked Sendable {
   /// Computes the gradient of an objective with respect to the images.
   /// - Parameter objective: receives the outputs, [count][l], and replaces them by the gradient
   ///   with respect to them.
-  func imageGradient(
+  package func imageGradient(
     lane: Lane, images: UnsafePointer<Float>, count: Int,
     into gradient: UnsafeMutablePointer<Float>,
     objective: (UnsafeMutablePointer<Float>) -> Void
@@ -104,17 +104,6 @@ public final class TrainableNetwork: @unchecked Sendable {
     return outputs(count: images.count, isCancelled: isCancelled) { number, out in
       out.update(from: set.image(images[number]), count: imageElements)
     }
-  }
-
-  /// Like ``outputs(of:images:isCancelled:)``. Throws if it was cancelled, or if an output is not
-  /// finite.
-  func checkedOutputs(
-    of set: TrainingSet, images: [Int], isCancelled: @Sendable () -> Bool
-  ) throws -> [Float] {
-    let outputs = outputs(of: set, images: images, isCancelled: isCancelled)
-    if isCancelled() { throw CancellationError() }
-    try ModelFile.checkAreNumbers(outputs)
-    return outputs
   }
 
   func checkFits(_ set: TrainingSet) {
