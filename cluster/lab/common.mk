@@ -8,7 +8,7 @@ BUILD_OPTIONS ?= -debug-info-format none $(addprefix -Xswiftc ,-wmo -num-threads
   $(addprefix -Xcxx ,$(PRECOMPILED_HEADERS))
 # Clang keeps the module up to date. With the system's module maps it would make more modules.
 PRECOMPILED_HEADERS = -fmodules -fno-implicit-module-maps -fmodules-cache-path=.build/precompiled \
-  -fmodule-map-file=cluster/precompiled/standard.modulemap -include cluster/precompiled/standard.hpp
+  -fmodule-map-file=cluster/precompiled/headers.modulemap -include cluster/precompiled/prefix.hpp
 
 # Runs with real daemons use the programs of SFMEDIR_BIN, or build them.
 PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || $(MAKE) build
