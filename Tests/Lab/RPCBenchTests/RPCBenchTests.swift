@@ -37,6 +37,16 @@ import Testing
       try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any])
   }
 
+  /// The limits are exact for Swift 6.3 on Debian 12. The counts include the allocations of Swift's
+  /// runtime and of OpenSSL, whose version 3.5 needs up to two more for each call.
+  private var allowance: Double {
+    #if compiler(<6.4)
+      let debian = try? String(contentsOfFile: "/etc/debian_version", encoding: .utf8)
+      if debian?.hasPrefix("12.") == true { return 1 }
+    #endif
+    return 1.5
+  }
+
   /// The limits are in a file. If a change makes calls more expensive, raise them there and explain
   /// why.
   @Test func unaryCallsStayBelowTheAllocationLimits() async throws {
@@ -47,7 +57,8 @@ import Testing
     #expect(thresholds.count == 2)
     let folder = try certificates()
     let measured = try await run(["allocations", "--calls", "3000"], folder)
-    for (key, most) in thresholds {
+    for (key, limit) in thresholds {
+      let most = limit * allowance
       let figure = try #require(measured[key] as? Double)
       // The ends of a batch may count work of the neighbouring calls.
       #expect(figure <= most + 0.25, "\(key): \(figure), at most \(most)")

@@ -225,11 +225,12 @@ import TrainingSteps
       #expect(parts.joined().sorted() == Array(0..<300))
       #expect(plan.parts(of: Array(0..<300), labels: labels) == parts)
       // The deviation of a client's fraction of the first class from a third.
-      let largest =
-        parts.map { part in
-          part.isEmpty
-            ? 0 : abs(Double(part.count { labels[$0] == 0 }) / Double(part.count) - 1.0 / 3)
-        }.max() ?? 0
+      var largest = 0.0
+      for part in parts where !part.isEmpty {
+        let ofFirstClass: Int = part.count { labels[$0] == 0 }
+        let fraction = Double(ofFirstClass) / Double(part.count)
+        largest = max(largest, abs(fraction - 1.0 / 3))
+      }
       if skew == 0.1 { #expect(largest > 0.3) }
       if skew == nil { #expect(largest < 0.15) }
       // With the smallest concentration, one client gets all pictures of a class.

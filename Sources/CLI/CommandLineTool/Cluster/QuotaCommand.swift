@@ -70,8 +70,10 @@ struct QuotaListCommand: ClusterCommand {
 
   /// The used share of the tighter limit; nil if there is none.
   private static func used(_ owner: OwnerUsage) -> Double? {
-    [(owner.images, owner.maximumImages), (owner.bytes, owner.maximumBytes)]
-      .filter { $0.1 > 0 }.map { Double($0.0) / Double($0.1) }.max()
+    var shares: [Double] = []
+    if owner.maximumImages > 0 { shares.append(Double(owner.images) / Double(owner.maximumImages)) }
+    if owner.maximumBytes > 0 { shares.append(Double(owner.bytes) / Double(owner.maximumBytes)) }
+    return shares.max()
   }
 }
 
