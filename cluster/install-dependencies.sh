@@ -11,7 +11,7 @@ packages=(
   libsqlite3-dev libpq-dev libpng-dev libjpeg-dev libdcmtk-dev zlib1g-dev
   libcharls-dev libopenjp2-7-dev libtiff-dev libnifti2-dev libpoppler-cpp-dev
   libmicrohttpd-dev libcurl4-openssl-dev libcjose-dev libarchive-dev libexpat1-dev
-  curl ca-certificates # to fetch the encoder
+  curl ca-certificates # the demo calls the page, and downloads the encoder
   python3 python3-protobuf protobuf-compiler # for Tests/Interop
   openssl # for tests of certificates
   "$@"

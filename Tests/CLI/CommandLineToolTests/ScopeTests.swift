@@ -15,7 +15,7 @@ import Testing
   }
 
   @Test func theArchiveHasFewCommands() {
-    expect(commands(below: SFMedIR.self).count, "commands", atMost: 72)
+    expect(commandCount(of: SFMedIR.self), "commands", atMost: 72)
   }
 
   @Test func theArchiveHasFewSettings() throws {
@@ -36,10 +36,10 @@ import Testing
     #expect(count <= limit, "remove or merge other \(things) first")
   }
 
-  /// A group is no command, and a command that two groups offer counts once.
-  private func commands(below command: any ParsableCommand.Type) -> Set<ObjectIdentifier> {
+  /// A group is no command, and a command that two groups offer counts twice.
+  private func commandCount(of command: any ParsableCommand.Type) -> Int {
     let children = command.configuration.subcommands
-    return children.isEmpty ? [ObjectIdentifier(command)] : Set(children.flatMap(commands))
+    return children.isEmpty ? 1 : children.map(commandCount).reduce(0, +)
   }
 
   /// Keys with their tables, such as "audit.enabled". A key of several daemons counts once.
