@@ -21,7 +21,6 @@ extension ImageUser {
     var preview: ShownImage?
     /// Of the picture as it is displayed.
     var size: (width: Int, height: Int)
-
   }
 
   func queryImages(_ call: QueryCall) async throws {

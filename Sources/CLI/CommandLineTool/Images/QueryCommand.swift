@@ -48,9 +48,8 @@ struct QueryCommand: ClusterCommand {
       modality, plane, patient, labels, file_name, format, width, height, frames, file_bytes, \
       dicom, with --out path, and error if the original is missing; then one {"type":"summary"} \
       with results, problems, remarks, own_kind, encoder, head, by_descriptors, ranked_images, \
-      stored_images, images_to_recode, \
-      images_to_embed, unreadable_pictures, index_problem, montage, seconds. With \
-      --open only one line {"type":"page"} with link, valid_seconds.
+      stored_images, images_to_recode, images_to_embed, unreadable_pictures, index_problem, \
+      montage, seconds. With --open only one line {"type":"page"} with link, valid_seconds.
 
       Exit codes: 0; 1 some originals are missing; 65 the query is not an image.
       """)

@@ -203,8 +203,7 @@ def _single_queries(result):
     header = ["median", "95 %", "without pictures", "round 1", "precision", "different results"]
     return [
         _table_of_systems(result, "Milliseconds for one query; its results", header, cells),
-        "The cluster caches no pictures, but it checks each one against its record only once. "
-        "Round 1 includes these checks. "
+        "The cluster caches no pictures. "
         "Without pictures, the cluster still fetches and decrypts the records. Precision is the "
         "share of results in the query's class. Equal codes give equal results, so a search by "
         "code returns few different pictures, and its precision depends on the order of ties.",
