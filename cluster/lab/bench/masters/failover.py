@@ -16,7 +16,7 @@ import time
 
 from cluster.lab.bench.masters import etcd, measuring
 from cluster.lab.bench.masters.measuring import median, rounded, shown
-from cluster.lab.harness import Failure
+from cluster.lab.harness import Failure, join
 
 TIMERS = {"default": (100, 1000), "fast": (20, 200)}
 GOALS = {
@@ -72,7 +72,7 @@ class Writer(threading.Thread):
 
     def stop(self):
         self._stopped.set()
-        self.join()
+        join("the writer", self)
 
 
 def first_put_after_kill(cluster):

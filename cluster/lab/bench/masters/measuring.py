@@ -86,7 +86,7 @@ def _end(process):
             process.wait(_END_SECONDS)
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
-    process.wait()
+    process.wait(_END_SECONDS)
 
 
 def last_object(text, name):

@@ -45,7 +45,8 @@ def make(folder):
     ]
 
     def openssl(*arguments):
-        done = subprocess.run(["openssl", *arguments], cwd=folder, capture_output=True, text=True)
+        done = subprocess.run(
+            ["openssl", *arguments], cwd=folder, capture_output=True, text=True, timeout=60)
         if done.returncode != 0:
             raise RuntimeError(f"openssl {arguments[0]} failed: {done.stderr.strip()}")
 

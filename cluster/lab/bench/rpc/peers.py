@@ -102,7 +102,7 @@ def _running(command, word, log):
     finally:
         process.kill()
         process.stdin.close()
-        process.wait()
+        process.wait(timeout=60)
         process.stdout.close()
 
 

@@ -26,7 +26,7 @@ def certificate(folder, address):
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
          "-nodes", "-subj", "/CN=peer", "-addext", f"subjectAltName=IP:{address}",
          "-out", "public.crt", "-keyout", "private.key"],
-        cwd=folder, check=True, capture_output=True)
+        cwd=folder, check=True, capture_output=True, timeout=60)
 
 
 class ObjectStore:

@@ -12,7 +12,7 @@ from cluster.lab.bench.series.meter import Meter, compare, nodes
 from cluster.lab.bench.series.object_store import certificate
 from cluster.lab.eval.paper.calls import connect
 from cluster.lab.eval.peers import manifest
-from cluster.lab.harness import ROOT, Failure
+from cluster.lab.harness import ROOT, Failure, join
 
 STORED, QUERIES, REPEATS = 500, 40, 5
 HOST = "127.0.0.1"
@@ -55,7 +55,7 @@ def _one_server(folder, stored):
             yield server.pid, tls.wrap_socket(plain, server_hostname=HOST).makefile("rwb")
         finally:
             server.kill()
-            server.join()
+            join("the single server", server)
 
 
 def query(connection, picture, count, **options):
