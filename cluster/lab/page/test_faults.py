@@ -18,8 +18,10 @@ from cluster.lab.page.hospital import drop, press, search_with, write_ct
 
 
 @pytest.mark.timeout(1800)
-def test_a_dropped_folder_is_stored_although_the_owner_restarts(hospital):
+def test_a_dropped_folder_is_stored_although_the_owner_restarts(new_hospital):
     """2,000 files are dropped. The owner's daemon is killed meanwhile."""
+    # As results of searches, these tiny slices would flatter the figures of other tests.
+    hospital = new_hospital()
     top = hospital.folder / "dropped"
     for number in range(2000):
         path = write_ct(top / f"{number // 200}/{number}.dcm", 100 + number // 200, number, side=32)
