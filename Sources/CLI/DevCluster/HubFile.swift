@@ -42,6 +42,9 @@ struct HubFile: Sendable {
   ) throws(HTTPClient.Failure) {
     var request = HTTPClient.Request("GET", url)
     request.followsRedirects = true
+    // A proxy that inspects TLS has its own authority. libcurl does not read these variables.
+    request.authorityFile =
+      EncoderSource.variable("CURL_CA_BUNDLE") ?? EncoderSource.variable("SSL_CERT_FILE")
     request.silenceSeconds = 30
     request.timeoutSeconds = 3 * 3600
     request.fields = ["User-Agent: sfmedir/\(Build.version)"]

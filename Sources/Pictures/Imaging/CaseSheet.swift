@@ -108,7 +108,8 @@ public struct CaseSheet: Sendable {
     var area = cell
     area.height = Self.bandHeight
     canvas.fill(area, color)
-    canvas.draw(card.band ?? label, centredIn: area, style: Self.band)
+    let band = card.band.map { Self.band.shortened($0, to: Double(cell.width - 24)) }
+    canvas.draw(band ?? label, centredIn: area, style: Self.band)
     (area.y, area.height) = (area.y + area.height, Self.pictureSide)
     canvas.fill(area, Color(0x000000))
     if let image = card.image {

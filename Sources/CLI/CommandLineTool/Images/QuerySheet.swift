@@ -39,10 +39,10 @@ extension CaseSheet {
       image: ShownImage(answer.result.preview),
       title: caption(answer.labels.isEmpty ? [description] : diagnoses + [otherLabels]),
       note: answer.comparison,
-      detail: caption([ImageLine.kind(answer.tags), ImageLine.patient(answer.tags)]))
+      detail: caption([ImageLine.patient(answer.tags)]))
     // Unlike the cases for a PACS, a result may belong to the query's patient.
-    card.band =
-      "RESULT \(answer.result.rank)" + (answer.slice.isEmpty ? "" : ", SLICE \(answer.slice)")
+    let slice = answer.slice.isEmpty ? "" : "slice \(answer.slice)"
+    card.band = "\(answer.result.rank).  " + caption([ImageLine.kind(answer.tags), slice])
     card.placeholder = "Not available"
     return card
   }
