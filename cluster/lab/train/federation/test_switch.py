@@ -5,7 +5,7 @@ import time
 
 from cluster.lab.harness import DEFAULT_MODEL, ROOT, wait_for
 from cluster.lab.train.federation.campaign import Campaign, short_terms
-from cluster.lab.train.federation.figures import exactly, figure
+from cluster.lab.train.federation.figures import figure
 from cluster.lab.train.federation.pictures import sample
 from cluster.lab.train.federation.programs import of_type
 
@@ -44,19 +44,18 @@ def use(consortium, name, model, stored):
     for node, expected in ((consortium.user, [0, IMAGES]), (consortium.sites[0].owner, [0, 0])):
         node.restart_with("model", str(model))
         wait_for(f"{expected} images to re-code", backlogs, until=expected.__eq__, pause=0.5)
-    yield figure(f"{name}: seconds until all images have its codes", time.monotonic() - began)
-    yield exactly("  pictures that find themselves first", sum(map(finds, stored)), IMAGES)
-    yield exactly("  pictures that are stored with their own code",
-                  sum(finds(file, "--by-code") for file in stored), IMAGES)
+    figure(f"{name}: seconds until all images have its codes", time.monotonic() - began)
+    assert figure("  pictures that find themselves first", sum(map(finds, stored))) == IMAGES
+    assert figure("  pictures that are stored with their own code",
+                  sum(finds(file, "--by-code") for file in stored)) == IMAGES
 
 
-def switch(consortium):
-    """a site uses the model of a campaign, and then its first one again"""
+def test_a_site_can_switch_to_the_model_of_a_campaign_and_back(consortium):
     trained = train_successor(consortium)
     site, pictures = consortium.sites[0], consortium.pictures
     measured = site.call("federation", "measure", DEFAULT_MODEL, trained)
-    yield figure("held-out mAP@100 of both models", [one["map_at_100"] for one in measured])
+    figure("held-out mAP@100 of both models", [one["map_at_100"] for one in measured])
     paths = [pictures.folder / row["path"] for row in sample(pictures.test, IMAGES)]
     stored = of_type("file", site.call("upload", *paths))
-    yield from use(consortium, "the campaign's model", trained, stored)
-    yield from use(consortium, "the first model", DEFAULT_MODEL, stored)
+    use(consortium, "the campaign's model", trained, stored)
+    use(consortium, "the first model", DEFAULT_MODEL, stored)

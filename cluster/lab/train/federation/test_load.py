@@ -8,7 +8,7 @@ import threading
 from cluster.lab.harness import HOST, Failure, wait_for
 from cluster.lab.train.federation.campaign import Campaign, short_terms
 from cluster.lab.train.federation.consortium import cpu_seconds
-from cluster.lab.train.federation.figures import at_least, at_most, exactly, figure
+from cluster.lab.train.federation.figures import figure
 from cluster.lab.train.federation.pictures import sample
 from cluster.lab.train.federation.programs import say
 
@@ -47,8 +47,7 @@ class Relay:
             target.shutdown(socket.SHUT_WR)
 
 
-def cost(consortium):
-    """bytes and seconds of a round"""
+def test_the_cost_of_a_round_is_one_model_each_way(consortium):
     consortium.give_pictures(training=200, held_out=8)
     relay, config = Relay(consortium.coordinator.port), consortium.coordinator.config
     original = config.read_text()
@@ -60,17 +59,17 @@ def cost(consortium):
         lengths.clear()
     rounds = campaign.run_through(ROUNDS)
     model_bytes = 4 * campaign.call("status")[0]["parameter_count"]
-    yield exactly("rounds with five members", sum(len(one["counted"]) == 5 for one in rounds),
-                  ROUNDS)
+    assert figure("rounds with five members",
+                  sum(len(one["counted"]) == 5 for one in rounds)) == ROUNDS
     for way in ("sent", "received"):
         # The officer's connections carry little.
         counts = sorted(sum(one) // ROUNDS for one in getattr(relay, way))[-len(consortium.sites):]
         if min(counts) < model_bytes:
             raise Failure(f"a relay has counted only {min(counts)} bytes")
-        yield at_most(f"bytes {way} by a member in a round", max(counts), int(1.01 * model_bytes))
+        assert figure(f"bytes {way} by a member in a round", max(counts)) <= int(1.01 * model_bytes)
     seconds = [one["session_seconds"] for one in rounds]
-    yield figure("seconds of the secure sum, median", statistics.median(seconds))
-    yield at_most("seconds of the secure sum, longest", max(seconds), 3)
+    figure("seconds of the secure sum, median", statistics.median(seconds))
+    assert figure("seconds of the secure sum, longest", max(seconds)) <= 3
 
 
 def wait_for_training(site):
@@ -92,8 +91,7 @@ def upload_rate(site, paths):
     return len(paths) / summary["seconds"]
 
 
-def uploads(consortium):
-    """uploads at a site with and without training"""
+def test_training_does_not_slow_uploads(consortium):
     site, pictures = consortium.sites[0], consortium.pictures
     # Otherwise the budget of a person's calls would set the speed.
     config = site.owner.config
@@ -121,10 +119,10 @@ def uploads(consortium):
             used.append(cpu_seconds(trainer) - before)
     ratios = [on / off for on, off in zip(rates[True], rates[False])]
     say(f"ratios of the pairs: {' '.join(f'{ratio:.2f}' for ratio in ratios)}")
-    yield figure("uploads per second without and with training",
-                 [statistics.median(rates[is_on]) for is_on in (False, True)])
-    yield at_least(f"ratio, median of {PAIRS} pairs", statistics.median(ratios), 0.95)
-    yield figure("  lowest, highest", [min(ratios), max(ratios)])
-    yield figure(f"trainer's CPU seconds during {FILES} uploads", statistics.median(used))
-    yield exactly("the same trainer continues after the uploads",
-                  "yes" if wait_for_training(site) == trainer else "no", "yes")
+    figure("uploads per second without and with training",
+           [statistics.median(rates[is_on]) for is_on in (False, True)])
+    assert figure(f"ratio, median of {PAIRS} pairs", statistics.median(ratios)) >= 0.95
+    figure("  lowest, highest", [min(ratios), max(ratios)])
+    figure(f"trainer's CPU seconds during {FILES} uploads", statistics.median(used))
+    assert figure("the same trainer continues after the uploads",
+                  "yes" if wait_for_training(site) == trainer else "no") == "yes"

@@ -4,17 +4,21 @@ import json
 import os
 import pathlib
 
+import pytest
+
 from cluster.lab.harness import Failure, wait_for
 from cluster.lab.train.federation.campaign import TERMS, Campaign, fraction_bits, short_terms
-from cluster.lab.train.federation.figures import at_most, exactly, figure, text
-from cluster.lab.train.federation.programs import evaluate, of_type, read_model, say, train
+from cluster.lab.train.federation.consortium import Consortium
+from cluster.lab.train.federation.figures import figure, text
+from cluster.lab.train.federation.programs import (
+    DAY_SECONDS, evaluate, of_type, read_model, say, train,
+)
 
 STAGES = ("clean", "adversarial")
 ROUND_SECONDS = 3600
 
 
-def equality(consortium):
-    """one round against 'model train --clients 5 --hold-out 0.1'"""
+def test_equality_of_a_round_with_training_in_one_process(consortium):
     # The closing order attacks each held-out picture, which takes longer than the round.
     consortium.give_pictures(held_out=8)
     consortium.start()
@@ -28,14 +32,14 @@ def equality(consortium):
                      for one, other in zip(real[name][1], simulated[name][1], strict=True))
     weight = sum(map(len, pictures.training))
     error = 5 * terms["weight_cap"] / (2 ** (fraction_bits(terms) + 1) * weight)
-    yield exactly("pictures in the sum", first["weight"], weight)
-    yield exactly("clipped updates", first["clipped"], 0)
-    yield figure("mean norm of an update", first["norm"])
+    assert figure("pictures in the sum", first["weight"]) == weight
+    assert figure("clipped updates", first["clipped"]) == 0
+    figure("mean norm of an update", first["norm"])
     # Both sides also round to float32. That matters: if only weight decay moves a parameter, all
     # members have the same error, and it reaches the bound.
     spacing = 2**-23 * max(max(map(abs, values)) for _, values in simulated.values())
-    yield figure("error of the encoding, and of float32", [error, spacing])
-    yield at_most("largest difference of a parameter", difference, error + spacing)
+    figure("error of the encoding, and of float32", [error, spacing])
+    assert figure("largest difference of a parameter", difference) <= error + spacing
 
 
 def follow(campaign):
@@ -63,8 +67,10 @@ def follow(campaign):
             raise Failure(f"the campaign is {lines[0]['state']}: {lines[0]['reason']}")
 
 
-def accuracy(consortium):
-    """the schedule of federated.sh against pooled training"""
+@pytest.mark.timeout(DAY_SECONDS)
+def test_five_sites_reach_the_accuracy_of_pooled_training(lab, pictures, lasting):
+    # The campaign continues after an interruption.
+    consortium = Consortium(lab, lasting / "accuracy", pictures)
     terms = json.loads(pathlib.Path(os.environ.get("SFMEDIR_TERMS") or TERMS).read_text())
     consortium.give_pictures()
     consortium.start()
@@ -72,11 +78,11 @@ def accuracy(consortium):
     rounds = follow(campaign)
     exported = {stage: campaign.export(stage) for stage in STAGES}
     lost = sum(one["outcome"] in ("failed", "rolled back") for one in rounds)
-    yield figure("rounds applied", sum(one["outcome"] == "applied" for one in rounds))
-    yield figure("rounds failed or rolled back", lost)
-    yield figure("objections", sum(len(one["objectors"]) for one in rounds))
+    figure("rounds applied", sum(one["outcome"] == "applied" for one in rounds))
+    figure("rounds failed or rolled back", lost)
+    figure("objections", sum(len(one["objectors"]) for one in rounds))
 
-    data, out = consortium.pictures.folder, consortium.folder.parent / "pooled"
+    data, out = pictures.folder, lasting / "pooled"
     pooled = {stage: out / f"{stage}-16.safetensors" for stage in STAGES}
     if not all(path.exists() for path in pooled.values()):
         say(f"training on pooled pictures; {out}/log.jsonl shows the progress")
@@ -90,5 +96,5 @@ def accuracy(consortium):
         if stage == "adversarial":
             goals.append(("under attack", "adversarial_map_at_100", 0.03))
         for name, key, limit in goals:
-            yield figure(f"{stage} stage, {name}: pooled, five sites", [one[key] for one in pair])
-            yield at_most("  loss", pair[0][key] - pair[1][key], limit)
+            figure(f"{stage} stage, {name}: pooled, five sites", [one[key] for one in pair])
+            assert figure("  loss", pair[0][key] - pair[1][key]) <= limit

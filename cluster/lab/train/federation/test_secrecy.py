@@ -7,7 +7,7 @@ import pathlib
 from cluster.chaos.disks import compile_library
 from cluster.lab.harness import Failure
 from cluster.lab.train.federation.campaign import Campaign, fraction_bits, short_terms
-from cluster.lab.train.federation.figures import exactly, figure
+from cluster.lab.train.federation.figures import figure
 from cluster.lab.train.federation.programs import HERE
 
 TRAINING_PICTURES = 200
@@ -81,8 +81,7 @@ def begin_session(consortium, library, aggregation, step):
     return campaign, Search(library, consortium.sites, terms)
 
 
-def secrecy(consortium):
-    """any 24 varied bytes of an update at the coordinator"""
+def test_the_secure_sum_keeps_the_secrecy_of_updates(consortium):
     coordinator, sites = consortium.coordinator, consortium.sites
     library = ctypes.CDLL(compile_library(HERE / "find_runs.c", consortium.folder))
     consortium.give_pictures(training=TRAINING_PICTURES, held_out=8)
@@ -92,20 +91,20 @@ def secrecy(consortium):
 
     campaign, search = begin_session(consortium, library, "secure", "sharing")
     own = (path.read_bytes() for site in sites for path in site.state.glob("federation/*/sum"))
-    yield exactly("control: updates as words in the members' folders",
-                  search.members_in(own, CONTROL_SHARE)[1], 5)
+    assert figure("control: updates as words in the members' folders",
+                  search.members_in(own, CONTROL_SHARE)[1]) == 5
     sites[-1].freeze_at(campaign.line("member step saved", 1, "uploaded"))
     coordinator.thaw()
     hold_while_uploading(campaign)
     search.searched_bytes = 0
-    yield from search_coordinator(search, coordinator, "secure, 4 uploads")
-    yield figure("  bytes searched", search.searched_bytes)
+    search_coordinator(search, coordinator, "secure, 4 uploads")
+    figure("  bytes searched", search.searched_bytes)
     coordinator.freeze_at(campaign.line("campaign step saved", 1, "done"))
     coordinator.resume()
     sites[-1].wait_until_frozen()
     sites[-1].thaw()
     coordinator.wait_until_frozen()
-    yield from search_coordinator(search, coordinator, "secure, unmasked")
+    search_coordinator(search, coordinator, "secure, unmasked")
     coordinator.thaw()
     campaign.end()
 
@@ -113,14 +112,14 @@ def secrecy(consortium):
     sites[-1].pause()
     coordinator.thaw()
     hold_while_uploading(campaign)
-    yield exactly("median, 4 uploads: in the folder as float32, words",
-                  search.members_in(files(coordinator)), [0, 0])
-    yield exactly("control: median, 4 uploads: in memory as float32",
-                  search.members_in(memory(coordinator), CONTROL_SHARE)[0], 4)
+    assert figure("median, 4 uploads: in the folder as float32, words",
+                  search.members_in(files(coordinator))) == [0, 0]
+    assert figure("control: median, 4 uploads: in memory as float32",
+                  search.members_in(memory(coordinator), CONTROL_SHARE)[0]) == 4
 
 
 def search_coordinator(search, coordinator, moment):
-    yield exactly(f"{moment}: in the folder as float32, words",
-                  search.members_in(files(coordinator)), [0, 0])
-    yield exactly(f"{moment}: in memory as float32, words",
-                  search.members_in(memory(coordinator)), [0, 0])
+    assert figure(f"{moment}: in the folder as float32, words",
+                  search.members_in(files(coordinator))) == [0, 0]
+    assert figure(f"{moment}: in memory as float32, words",
+                  search.members_in(memory(coordinator))) == [0, 0]

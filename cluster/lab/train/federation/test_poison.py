@@ -5,7 +5,7 @@ replaces its trainer: its update has the norm S, and the norm that it reports do
 """
 
 from cluster.lab.train.federation.campaign import Campaign, short_terms
-from cluster.lab.train.federation.figures import at_least, at_most, exactly, figure, text
+from cluster.lab.train.federation.figures import figure, text
 from cluster.lab.train.federation.pictures import sample
 from cluster.lab.train.federation.programs import evaluate, say, write_tumour_model
 
@@ -54,31 +54,29 @@ def count(outcome, rounds):
     return sum(one["outcome"] == outcome for one in rounds[:ROUNDS])
 
 
-def veto(consortium):
-    """a poisoned member in the secure sum"""
+def test_a_veto_undoes_a_poisoned_round(consortium):
     first, (honest, weak, strong), results = campaigns(consortium, "secure")
-    yield figure("mAP@100 at the start, and after honest rounds", [first, results[0]])
-    yield exactly("honest: rounds applied", count("applied", honest), ROUNDS)
-    yield figure("wrong labels: rounds that pass the veto", count("applied", weak))
-    yield figure("wrong labels: loss of mAP@100", results[0] - results[1])
+    figure("mAP@100 at the start, and after honest rounds", [first, results[0]])
+    assert figure("honest: rounds applied", count("applied", honest)) == ROUNDS
+    figure("wrong labels: rounds that pass the veto", count("applied", weak))
+    figure("wrong labels: loss of mAP@100", results[0] - results[1])
     rolled_back = count("rolled back", strong)
-    yield at_least("norm S: rounds rolled back", rolled_back, 1)
+    assert figure("norm S: rounds rolled back", rolled_back) >= 1
     restored = sum(one["outcome"] == "rolled back" and before["digest"] == after["digest"]
                    for before, one, after in zip(strong, strong[1:], strong[2:]))
-    yield exactly("norm S: earlier model restored bit for bit", restored, rolled_back)
+    assert figure("norm S: earlier model restored bit for bit", restored) == rolled_back
     passed = sum(one["outcome"] == "applied" for one in strong[BOOST_FROM - 1 : ROUNDS])
-    yield figure("norm S: rounds that pass the veto", passed)
-    yield figure("norm S: loss of mAP@100", results[0] - results[2])
+    figure("norm S: rounds that pass the veto", passed)
+    figure("norm S: loss of mAP@100", results[0] - results[2])
 
 
-def median(consortium):
-    """a poisoned member in the median"""
+def test_the_median_outvotes_a_poisoner(consortium):
     first, histories, results = campaigns(consortium, "median")
-    yield figure("mAP@100 at the start, and after honest rounds", [first, results[0]])
+    figure("mAP@100 at the start, and after honest rounds", [first, results[0]])
     full = [[one for one in rounds if len(one["counted"]) == 5] for rounds in histories]
-    yield exactly("rounds applied with all five, in each campaign",
-                  [count("applied", rounds) for rounds in full], [ROUNDS] * 3)
-    yield at_most("wrong labels: loss of mAP@100", results[0] - results[1], 0.03)
-    yield at_least("norm S: clipped updates", sum(one["clipped"] for one in full[2][:ROUNDS]),
-                   ROUNDS - BOOST_FROM + 1)
-    yield at_most("norm S: loss of mAP@100", results[0] - results[2], 0.03)
+    assert figure("rounds applied with all five, in each campaign",
+                  [count("applied", rounds) for rounds in full]) == [ROUNDS] * 3
+    assert figure("wrong labels: loss of mAP@100", results[0] - results[1]) <= 0.03
+    assert figure("norm S: clipped updates",
+                  sum(one["clipped"] for one in full[2][:ROUNDS])) >= ROUNDS - BOOST_FROM + 1
+    assert figure("norm S: loss of mAP@100", results[0] - results[2]) <= 0.03

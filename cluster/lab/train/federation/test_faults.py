@@ -6,7 +6,7 @@ import signal
 from cluster.lab.harness import wait_for
 from cluster.lab.train.federation.campaign import Campaign, short_terms
 from cluster.lab.train.federation.consortium import cpu_seconds
-from cluster.lab.train.federation.figures import exactly
+from cluster.lab.train.federation.figures import figure
 
 STEPS = ("ordered", "training", "joining", "sharing", "uploading", "agreeing", "opening")
 # Members retry at least every 5 s, so a restart of the coordinator does not exceed this.
@@ -40,7 +40,7 @@ def kill_coordinator(campaign, coordinator):
         coordinator.wait_until_frozen()
         if step != STEPS[-1]:
             coordinator.freeze_at(lines[place + 1])
-        yield exactly(f"coordinator killed at {step}: resumes at", coordinator.crash(), (2, step))
+        assert figure(f"coordinator killed at {step}: resumes at", coordinator.crash()) == (2, step)
 
 
 def kill_member(campaign, site):
@@ -51,13 +51,12 @@ def kill_member(campaign, site):
     before = cpu_seconds(trainer)
     site.thaw()
     wait_for("the trainer to work", lambda: cpu_seconds(trainer) > before + 0.12, pause=0.005)
-    yield exactly("member killed while it trains: resumes at", site.crash(), (3, "ordered"))
+    assert figure("member killed while it trains: resumes at", site.crash()) == (3, "ordered")
     site.wait_until_frozen()
-    yield exactly("member killed after its upload: resumes at", site.crash(), (3, "uploaded"))
+    assert figure("member killed after its upload: resumes at", site.crash()) == (3, "uploaded")
 
 
-def faults(consortium):
-    """killed and stopped daemons"""
+def test_faults_do_not_change_the_models_of_a_campaign(consortium):
     consortium.give_pictures(training=200, held_out=8)
     consortium.start()
     expected = reference(consortium)
@@ -66,18 +65,18 @@ def faults(consortium):
     killed.freeze_at(campaign.line("training begins", 3))
     # The masks that it shares with the others are then in the sum, but its upload has not left.
     late.freeze_at(campaign.line("member step saved", 4, "uploaded"))
-    yield from kill_coordinator(campaign, consortium.coordinator)
-    yield from kill_member(campaign, killed)
+    kill_coordinator(campaign, consortium.coordinator)
+    kill_member(campaign, killed)
     late.wait_until_frozen()
     campaign.wait_for_round(4)
     late.thaw()
     campaign.wait_for_round(5)
     rounds = campaign.rounds()
-    yield exactly("members counted in rounds 1 to 5", [len(one["counted"]) for one in rounds[:5]],
-                  [5, 5, 5, 4, 5])
-    yield exactly("different models after rounds 1 to 4",
-                  len({one["digest"] for one in expected}), 4)
+    assert figure("members counted in rounds 1 to 5",
+                  [len(one["counted"]) for one in rounds[:5]]) == [5, 5, 5, 4, 5]
+    assert figure("different models after rounds 1 to 4",
+                  len({one["digest"] for one in expected})) == 4
     names = ("no fault", "coordinator killed", "member killed", "member past the deadline")
     for name, one, calm in zip(names, rounds, expected):
-        yield exactly(f"digest of round {one['round']} ({name})", one["digest"][:16],
-                      calm["digest"][:16])
+        assert figure(f"digest of round {one['round']} ({name})",
+                      one["digest"][:16]) == calm["digest"][:16]
