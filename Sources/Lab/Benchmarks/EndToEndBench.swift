@@ -98,7 +98,7 @@ struct EndToEndBench: Sendable {
     output.remark("uploading \(Units.count(items.count, "image"))")
     let uploader = Uploader(
       target: ImageOwnerTarget(try connection.remote(.imageOwner)),
-      concurrency: Self.concurrency, retryPauses: [])
+      concurrency: Self.concurrency, attempts: 1)
     let before = processorSeconds()
     let start = SystemClock().monotonicNanoseconds()
     let outcomes = await uploader.run(items)

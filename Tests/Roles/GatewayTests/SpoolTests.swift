@@ -52,16 +52,17 @@ import Testing
     }
   }
 
-  @Test(arguments: 0..<6) func aFailedWriteLeavesNothing(operation: Int) throws {
+  @Test(arguments: 0..<6) func aFailedWriteLeavesNothing(operation: Int) async throws {
     let disk = SimulatedDisk()
     let spool = try open(disk)
     disk.fail(operation: disk.operations + operation, code: 5)
     #expect(throws: DiskError.self) { try add("1", to: spool) }
+    await spool.removals.run {}
     #expect(disk.paths.isEmpty && spool.usedBytes == 0)
   }
 
   @Test func aSeriesWaitsUntilItEndsOrFillsAPack() {
-    var (backlog, now, number) = (Backlog(), ContinuousClock.now, UInt64(0))
+    var (backlog, now, number) = (Backlog(), Instant.now, UInt64(0))
     func add(_ instance: String, of series: String?, megabytes: UInt64 = 1) {
       number += 1
       let entry = SpoolEntry(

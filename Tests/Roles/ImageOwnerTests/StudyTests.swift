@@ -231,7 +231,7 @@ import Testing
       #expect(await forward(set)?.reason == .tooManyRemovals)
     }
     #expect(fixture.network.audit.alarms.count == 1)
-    let tomorrow = ContinuousClock.now + .seconds(86_400)
+    let tomorrow = Instant.now + .seconds(86_400)
     #expect(fixture.owner.gatewayRemovals.withLock { $0.admit([1], limit: 1, at: tomorrow) })
     await fixture.stop()
   }

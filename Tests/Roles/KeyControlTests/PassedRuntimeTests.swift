@@ -33,7 +33,7 @@ import Transport
     let shadow = Runtime.entropy.bytes(64)
     let call = try await channel.open(
       SlaveCloudMethods.putShadow, CallOptions(timeout: Wait.standardLimit))
-    try await call.send(PutShadowHeader(name: Runtime.entropy.bytes(32), bodyBytes: 64))
+    try await call.send(PutShadowHeader(name: Runtime.entropy.bytes(16), bodyBytes: 64))
     try await call.send(bulk: shadow)
     try await call.finishSending()
     _ = try await call.receiveOnly()

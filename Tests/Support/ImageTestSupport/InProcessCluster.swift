@@ -8,6 +8,7 @@ import RPCTesting
 import SegmentStore
 import SlaveCloud
 import TestSupport
+import Testing
 
 /// A real master with slaves in this process.
 final class InProcessCluster: Sendable {
