@@ -78,8 +78,8 @@ package struct DevFolder: Sendable, Equatable {
     }
     // Remove this file last, so that an interrupted wipe can be repeated.
     try Runtime.disk.removeTree(planFile)
-    guard rmdir(path) == 0 || errno == ENOTEMPTY || errno == EEXIST else {
-      throw DiskError(.remove, path)
+    do { try Runtime.disk.removeDirectory(path) } catch {
+      guard error.code == ENOTEMPTY || error.code == EEXIST else { throw error }
     }
   }
 

@@ -3,7 +3,7 @@ import Logging
 import Raft
 import SegmentStore
 
-/// Runs one node of the consensus in steps that never overlap, and that own the replica and the journal.
+/// Runs one node of the consensus in serial steps, which own the replica and the journal.
 ///
 /// ``Replica`` makes the decisions. The driver performs its effects: disk, network and state
 /// machine work elsewhere and report to its inbox.

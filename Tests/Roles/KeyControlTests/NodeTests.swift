@@ -22,7 +22,9 @@ private struct IdleService: NodeService {}
     let settings = CommonConfiguration(
       cluster: Fixture.cluster, node: "scs-1", listen: Address(host: "127.0.0.1", port: 0),
       stateDirectory: folder.path("state"), keyControl: address, joinFile: file)
-    let joining = Task { try await Node.join(as: .slave, settings, fixture.context) }
+    let joining = Task { [settings] in
+      try await BlockingQueue().host { try await Node.join(as: .slave, settings, fixture.context) }
+    }
     await eventually {
       fixture.log.contains("cannot join: the key control entity cannot be reached")
     }

@@ -1,6 +1,6 @@
 import CSystem
 
-/// The threads that ``BlockingQueue`` borrows: the machine's in daemons, a scheduler in simulations.
+/// The threads of each ``BlockingQueue``: the machine's in daemons, a scheduler in simulations.
 public protocol Threads: Sendable {
   /// Starts a job that may block, without waiting for other jobs.
   func run(_ job: @escaping @Sendable () -> Void)
