@@ -32,7 +32,7 @@ public struct Address: Hashable, Sendable, CustomStringConvertible {
 
   /// Looks up the host. This blocks, so it must not run on an event loop.
   func resolve(passive: Bool) throws(TransportError) -> [sfm_address] {
-    let found = lookUp(passive: passive, numericOnly: false)
+    let found = numeric() ?? lookUp(passive: passive, numericOnly: false)
     guard !found.isEmpty else {
       throw TransportError(.unreachable, "the address of \(host) was not found")
     }
