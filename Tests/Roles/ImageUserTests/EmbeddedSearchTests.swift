@@ -42,7 +42,7 @@ import Testing
     }
     for (own, waiting) in [(encoder, 2), (other, 3), (nil, 0)] as [(EncoderModel?, UInt64)] {
       let fixture = try UserFixture(
-        network: fixture.network, models: ModelSet(TestImages.model(), encoder: own))
+        network: fixture.network, node: "mu-2", models: ModelSet(TestImages.model(), encoder: own))
       for (index, id) in ids.enumerated() {
         let (summary, results) = try await fixture.search(TestImages.png(index))
         #expect(results.count == 4 && results[0].imageID == id.bytes)

@@ -46,9 +46,16 @@ private func runProgramBlocking(
     next += 1
   }
   variables += environment.map { "\($0.key)=\($0.value)" }
+  // This thread may have inherited the blocked signals of Swift's pool, and programs need them.
+  var attributes = posix_spawnattr_t()
+  posix_spawnattr_init(&attributes)
+  defer { posix_spawnattr_destroy(&attributes) }
+  var noSignals = sigset_t()
+  posix_spawnattr_setsigmask(&attributes, &noSignals)
+  posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
   var process: pid_t = 0
   let failure = withCStrings([path] + arguments) { arguments in
-    withCStrings(variables) { posix_spawn(&process, path, &actions, nil, arguments, $0) }
+    withCStrings(variables) { posix_spawn(&process, path, &actions, &attributes, arguments, $0) }
   }
   func error(_ code: Int32) -> ProgramFailure {
     ProgramFailure(description: "\(path) cannot be run: error \(code)")
