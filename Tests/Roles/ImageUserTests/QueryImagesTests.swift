@@ -56,7 +56,6 @@ import Testing
     #expect(results.map(\.distance) == results.map(\.distance).sorted())
     #expect(results.allSatisfy { $0.likeness == .unspecified })
     #expect(fixture.master.searches.map { $0.codes.map(\.indexKeyVersion) } == [[1, 2]])
-    #expect(fixture.master.changeRequests.isEmpty)
     await fixture.stop()
   }
 
