@@ -326,7 +326,10 @@ var isSanitized: Bool {
 /// The number of event loop threads in this process. They end shortly after their group is
 /// released.
 func loopThreads() throws -> Int {
-  try SystemDisk().listDirectory("/proc/self/task").count {
-    !processFacts("loop-", in: "task/\($0)/comm").isEmpty
+  // The kernel answers for /proc from memory.
+  try withoutWaiting {
+    try SystemDisk().listDirectory("/proc/self/task").count {
+      !processFacts("loop-", in: "task/\($0)/comm").isEmpty
+    }
   }
 }
