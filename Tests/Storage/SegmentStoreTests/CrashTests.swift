@@ -85,7 +85,7 @@ private func isCompacted(_ path: String, _ disk: SimulatedDisk) -> Bool {
   path.hasSuffix(".segment") && (disk.content(path) ?? []).dropFirst(56).prefix(4).max() != 0
 }
 
-@Suite(.computes, OneThread()) struct CrashTests {
+@Suite(.computes) struct CrashTests {
   /// Cuts the power at every operation of a workload.
   ///
   /// After each cut and each way to lose unsynchronized bytes, the store must open and return every

@@ -5,7 +5,7 @@ import TestScheduling
 import Testing
 
 /// Changes every byte of a small store, one at a time.
-@Suite(.computes, OneThread()) struct FlipTests {
+@Suite(.computes) struct FlipTests {
   private struct Sample {
     let disk: SimulatedDisk
     /// All values that a key had, the latest last. Nil is a deletion.
