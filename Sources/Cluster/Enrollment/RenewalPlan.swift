@@ -36,6 +36,7 @@ struct RenewalPlan: Sendable {
     var delay = Self.backoff.delay(afterFailures: failures, jitter: random) / .milliseconds(1)
     let left = expires - min(expires, now)
     if left > 0 { delay = min(delay, max(1000, Double(left) / 4)) }
-    (start, next) = (now, now + UInt64(delay.rounded()))
+    start = now
+    next = now + UInt64(delay.rounded())
   }
 }

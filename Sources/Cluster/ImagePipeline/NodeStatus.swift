@@ -31,7 +31,8 @@ public struct NodeStatus: Sendable {
 
   /// Metadata for the log message at the start of the daemon.
   public var facts: Logger.Metadata {
-    let (ring, model) = (keys.ring, models.model)
+    let ring = keys.ring
+    let model = models.model
     return [
       "masters": "\(master.addresses)", "model": "\(model.version.prefix(12))",
       "code_bits": "\(model.codeBits)", "code_space": "\(model.codeSpace)",
@@ -43,7 +44,8 @@ public struct NodeStatus: Sendable {
 
   /// Never fails. If no master answers, the status reports that as a problem.
   public func reply(_ context: CallContext) async -> NodeStatusReply {
-    let (ring, model) = (keys.ring, models.model)
+    let ring = keys.ring
+    let model = models.model
     var reply = NodeStatusReply(
       node: identity.node, role: identity.role.rawValue, modelVersion: model.version,
       imageKeyVersion: ring.highestVersion(.image),

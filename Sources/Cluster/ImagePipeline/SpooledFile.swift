@@ -23,7 +23,8 @@ public struct SpooledFile: Sendable {
   /// Reads all bytes of the reader. Throws ``PipelineError`` and NoRoomForUpload.
   public init(from reader: BulkReader, in folder: String, entropy: any Entropy) async throws {
     dataKey = SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
-    let (cipher, disk) = (StripeCipher(key: dataKey, fileBytes: reader.remaining), Runtime.disk)
+    let cipher = StripeCipher(key: dataKey, fileBytes: reader.remaining)
+    let disk = Runtime.disk
     @Sendable func checkRoom(for count: Int) throws {
       let free = try disk.freeSpaceBytes(folder)
       guard free < UInt64(count) + Self.reserveBytes else { return }

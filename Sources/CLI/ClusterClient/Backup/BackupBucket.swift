@@ -15,7 +15,8 @@ package struct BackupBucket: Sendable {
 
   /// Returns the backup's address.
   package func add(_ path: String, at now: UInt64) throws -> String {
-    let (file, name) = (try Runtime.disk.open(path, mode: .readOnly), BackupFolder.name(at: now))
+    let file = try Runtime.disk.open(path, mode: .readOnly)
+    let name = BackupFolder.name(at: now)
     let size = try file.sizeBytes()
     for part in (0...size / partBytes).reversed() {
       try bucket.putVerified(

@@ -134,7 +134,8 @@ package struct TrustCalls: Sendable {
   package func wait(advice: String, _ step: () async throws -> String?) async throws {
     let (line, patience) = (ProgressLine(output), remote.timeouts.chosenSeconds ?? 600)
     defer { line.end() }
-    var (last, since) = ("", Instant.now)
+    var last = ""
+    var since = Instant.now
     while let state = try await step().map(printable) {
       if state != last { (last, since) = (state, .now) }
       guard .now < since + .seconds(patience) else {

@@ -69,7 +69,8 @@ struct BackupCommand: ClusterCommand {
       output.print("\(makeKey) opens backups for \(makeKey).pub; keep it outside of the cluster")
       return .success
     }
-    let (shelf, now) = (folder.map(BackupFolder.init), Runtime.clock.wallMilliseconds())
+    let shelf = folder.map(BackupFolder.init)
+    let now = Runtime.clock.wallMilliseconds()
     guard let out = try out ?? shelf?.newPath(at: now) else { preconditionFailure("validated") }
     let keys = try to.map { try BackupKey(publicKeyAt: $0) }
     guard !Runtime.disk.exists(out) else { throw CommandFailure.taken(out) }

@@ -231,7 +231,8 @@ struct MemberRevokeCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
-    let (name, began) = (name.resolved(calls), Instant.now)
+    let name = name.resolved(calls)
+    let began = Instant.now
     let member = try await calls.call(
       TrustMethods.revokeMember, MemberRequest(name: name), during: "revoking \(name)")
     output.emit(member.line)
