@@ -19,7 +19,15 @@ int sfmedir_solve_positive(int size, int count, double *a, double *b) {
   return info;
 }
 
-void sfmedir_blas_set_thread_count(int count) { openblas_set_num_threads(count); }
+// OpenBLAS calls it before a fork. Its build without threads does not have it.
+__attribute__((weak)) int blas_thread_shutdown_(void);
+
+// Pictures are processed in parallel, so each product stays on its caller's thread. OpenBLAS has
+// already started a thread for each processor, which would spin for longer than most commands run.
+__attribute__((constructor)) static void use_one_thread(void) {
+  openblas_set_num_threads(1);
+  if (blas_thread_shutdown_) blas_thread_shutdown_();
+}
 
 int sfmedir_symmetric_eigenvectors(int size, double *a, double *b, double *eigenvalues) {
   const int type = 1, work_count = 1 + 6 * size + 2 * size * size, integer_count = 3 + 5 * size;

@@ -6,7 +6,6 @@ package struct TransformerGradient: Sendable {
   private let network: VisionTransformer
 
   package init(_ model: EncoderModel, side: Int = EncoderConfiguration.side) {
-    sfmedir_blas_set_thread_count(1)
     network = VisionTransformer(model, side: side, hasGradient: true)
   }
 

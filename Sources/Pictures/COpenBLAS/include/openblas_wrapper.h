@@ -4,13 +4,6 @@
 
 #include <cblas.h>
 
-// Sets the number of threads that OpenBLAS uses inside one call, for the whole process.
-//
-// Use one. The threads of a product wait for each other in a spinning barrier, which makes the
-// product several times slower if another process uses a core. So run several products in parallel
-// instead.
-void sfmedir_blas_set_thread_count(int count);
-
 // Computes all eigenvalues, ascending, and eigenvectors of a x = lambda b x, with x^T b x = 1. a is
 // symmetric and b positive definite, both with size x size values. a is replaced by the
 // eigenvectors, one after the other; b is overwritten. Returns LAPACK's info: 0 for success, and a

@@ -5,7 +5,6 @@ public enum MatrixPeak {
   public static func operations(
     threads: Int, side: Int = 1024, products: Int, seconds: (() -> Void) -> Double
   ) -> Double {
-    _ = MatrixProduct.useOneThread
     let buffers = (0..<3 * threads).map { _ in
       FloatBuffer([Float](repeating: 0.5, count: side * side))
     }

@@ -4,11 +4,6 @@ internal import COpenBLAS
 /// Matrix products through OpenBLAS, for factors that are not known in advance. All matrices are
 /// row-major and must not overlap.
 package enum MatrixProduct {
-  /// Makes OpenBLAS compute every product on the calling thread, for the whole process. Images are
-  /// processed in parallel already; threads inside a product would only wait for each other on a
-  /// busy machine.
-  static let useOneThread: Void = sfmedir_blas_set_thread_count(1)
-
   /// A linear layer: out[r][o] = sum over i of in[r][i] * weight[o][i]. If `adds` is true, the
   /// result is added to `output`.
   package static func apply(

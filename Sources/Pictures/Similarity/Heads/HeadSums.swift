@@ -37,7 +37,6 @@ public struct HeadSums: Sendable {
     counts = [Double](repeating: 0, count: classes)
     sums = [Double](repeating: 0, count: classes * size)
     products = [Double](repeating: 0, count: size * size)
-    _ = Matrix.usesOneThread
     for first in stride(from: 0, to: pictures.count, by: 1024) {
       var rows: [Double] = []
       for picture in pictures[first...].prefix(1024) {
@@ -156,16 +155,12 @@ public struct HeadWeights: Sendable, Equatable {
 }
 
 package enum Matrix {
-  /// Threads inside a product would only wait for each other on a busy machine.
-  static let usesOneThread: Void = sfmedir_blas_set_thread_count(1)
-
   static func squaredDistance(_ left: ArraySlice<Float>, _ right: ArraySlice<Float>) -> Float {
     zip(left, right).reduce(0) { $0 + ($1.0 - $1.1) * ($1.0 - $1.1) }
   }
 
   /// The product of each row of `left` with each row of `right`: [left][right].
   package static func products(_ left: [Float], _ right: [Float], inner: Int) -> [Float] {
-    _ = usesOneThread
     let (rows, columns, k) = (
       blasint(left.count / inner), blasint(right.count / inner), blasint(inner)
     )

@@ -48,7 +48,6 @@ final class ConvNeXt: @unchecked Sendable {
     precondition(
       values.count == layout.parameterCount,
       "\(values.count) parameters, but the layout has \(layout.parameterCount)")
-    _ = MatrixProduct.useOneThread
     self.configuration = configuration
     self.layout = layout
     self.values = values
