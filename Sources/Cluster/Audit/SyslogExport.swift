@@ -1,21 +1,26 @@
 import Base
+import Glibc
 import Logging
 import RPC
 
 /// Sends each flushed entry of a journal to this machine's syslog daemon at least once.
 final class SyslogExport: Sendable {
   private static let windowBytes = 2 << 20
-  private static let batchBytes = 1 << 20
-  private static let timeoutSeconds = 30
+  /// A batch should fit into the socket's buffer, so that a slow receiver gets no half message.
+  private static let batchBytes = 64 << 10
 
   private let journal: AuditJournal
   private let socketPath: String
+  private let timeoutSeconds: Int
   private let logger: Logger
   private let failing = Locked(false)
   /// Nil until the file of the cursor has been read.
   private let position = Locked<JournalPosition?>(nil)
+  /// A batch that a slow receiver can still read. Sending it again would duplicate it.
+  private let unconfirmed = Locked<(socket: LocalSocket, end: JournalPosition)?>(nil)
 
-  init(_ journal: AuditJournal, to socketPath: String, logger: Logger) {
+  init(_ journal: AuditJournal, to socketPath: String, timeoutSeconds: Int = 30, logger: Logger) {
+    self.timeoutSeconds = timeoutSeconds
     self.journal = journal
     self.socketPath = socketPath
     self.logger = logger
@@ -43,6 +48,9 @@ final class SyslogExport: Sendable {
   }
 
   private func sendBatch(before end: JournalPosition) throws {
+    if let batch = unconfirmed.withLock({ $0.take() }) {
+      return try confirm(batch.socket, upTo: batch.end)
+    }
     let known = position.withLock { $0 } ?? storedCursor(before: end)
     let number = try journal.folder.numbers().first { $0 >= known.segment } ?? end.segment
     var next = max(known, JournalPosition(segment: number))
@@ -52,7 +60,6 @@ final class SyslogExport: Sendable {
       if let entry = record.entry { batch += DicomMessage(entry, hash: record.head.hash).frames }
       used = record.range.upperBound
     }
-    if !batch.isEmpty { try deliver(batch) }
     if used > 0 {
       next.offset += UInt64(used)
     } else if window.bytes.count == Self.windowBytes {
@@ -61,6 +68,17 @@ final class SyslogExport: Sendable {
     } else {
       next = min(end, JournalPosition(segment: number + 1))
     }
+    guard !batch.isEmpty else { return try advance(to: next) }
+    let socket = try connect()
+    try socket.send(batch)
+    try confirm(socket, upTo: next)
+  }
+
+  private func connect() throws(DiskError) -> LocalSocket {
+    try LocalSocket(.stream, at: socketPath, timeoutSeconds: timeoutSeconds)
+  }
+
+  private func advance(to next: JournalPosition) throws {
     position.withLock { $0 = next }
     var bytes: [UInt8] = []
     bytes.append(bigEndian: next.segment)
@@ -71,12 +89,15 @@ final class SyslogExport: Sendable {
 
   /// Syslog has no acknowledgements, but rsyslog closes a stream only after it has queued all its
   /// messages. A crash closes it too, so an empty second stream shows that rsyslog still runs.
-  private func deliver(_ batch: [UInt8]) throws {
-    for bytes in [batch, []] {
-      let socket = try LocalSocket(.stream, at: socketPath, timeoutSeconds: Self.timeoutSeconds)
-      try socket.send(bytes)
+  private func confirm(_ socket: LocalSocket, upTo end: JournalPosition) throws {
+    do throws(DiskError) {
       try socket.finish()
+      try connect().finish()
+    } catch {
+      if error.code == ETIMEDOUT { unconfirmed.withLock { $0 = (socket, end) } }
+      throw error
     }
+    try advance(to: end)
   }
 
   /// The start of the journal if the file is missing or invalid.

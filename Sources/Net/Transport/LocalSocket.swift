@@ -2,7 +2,7 @@ import Base
 import Glibc
 
 /// A blocking connection to a Unix socket of a system service.
-public struct LocalSocket: ~Copyable {
+public final class LocalSocket: Sendable {
   public enum Kind: Sendable { case stream, datagram }
 
   private let descriptor: Int32
@@ -55,8 +55,9 @@ public struct LocalSocket: ~Copyable {
   }
 
   /// Ends a stream, and waits until the service closes it too. Throws if the service has left
-  /// bytes unread, or if it answers.
+  /// bytes unread, or if it answers. After ETIMEDOUT, another call continues the wait.
   public func finish() throws(DiskError) {
+    assertMayBlock("waiting for \(path)")
     shutdown(descriptor, Int32(SHUT_WR))
     var byte: UInt8 = 0
     var count: Int

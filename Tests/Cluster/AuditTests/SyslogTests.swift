@@ -86,6 +86,38 @@ import Testing
     (try? directory.text(name)).flatMap { Int32($0.filter(\.isNumber)) }
   }
 
+  @Test func aStalledRsyslogGetsEachEntryOnce() async throws {
+    try await startRsyslog(
+      "slow",
+      """
+      module(load="imptcp")
+      input(type="imptcp" path="\(directory.path("socket"))" ruleset="audit")
+      ruleset(name="audit" queue.type="Direct") {
+        action(type="omfile" file="\(directory.path("messages"))")
+      }
+      """)
+    let journal = AuditJournal(
+      AuditFolder(directory.path("audit")), node: identity(.imageUser, "mu-1").uri,
+      clock: SystemClock(), segmentBytes: 1 << 20)
+    await journal.append(AuditEntry(action: "once", outcome: "OK"), .flushed)
+    let export = SyslogExport(
+      journal, to: directory.path("socket"), timeoutSeconds: 1, logger: CapturedLog().logger)
+    let process = try #require(number(in: "slow"))
+    kill(process, SIGSTOP)
+    await eventually("rsyslog to stop") {
+      (try? String(contentsOfFile: "/proc/\(process)/stat", encoding: .utf8))?.contains(") T")
+        == true
+    }
+    await export.catchUp()
+    #expect(export.isFailing)
+    kill(process, SIGCONT)
+    await eventually("the confirmation") {
+      await export.catchUp()
+      return !export.isFailing
+    }
+    #expect(try directory.read("messages").count { $0 == 10 } == 1)
+  }
+
   @Test func rsyslogReceivesEveryEntryAfterAnOutage() async throws {
     let port = try await startLogServer()
     let log = CapturedLog()
