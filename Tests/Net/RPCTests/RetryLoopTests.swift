@@ -57,6 +57,12 @@ import Testing
     #expect(await attempts(impatient, seconds: 3600, failingWith: [halted]) == (1, halted))
   }
 
+  @Test func anElectionDoesNotLengthenLaterPauses() async {
+    let steep = Backoff(first: .milliseconds(1), longest: .seconds(9000), factor: 1e7)
+    let errors = [RPCError.notLeader(term: 1), RPCError(.overloaded, "busy")]
+    #expect(await attempts(steep, seconds: 3600, failingWith: errors) == (3, nil))
+  }
+
   @Test func attemptsAndDeadlineLimitTheRetries() async {
     let away = RPCError(.unavailable, "away")
     let always = Array(repeating: away, count: 1000)

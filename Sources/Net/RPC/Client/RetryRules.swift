@@ -42,6 +42,8 @@ public enum RetryRules {
 extension Backoff {
   /// The delays between the attempts of a call.
   public static let ofCalls = Backoff(first: .milliseconds(50), longest: .seconds(2))
+  /// Elections are short, so the wait for a leader does not grow.
+  static let ofElections = Backoff(first: .milliseconds(30), longest: .milliseconds(30))
 }
 
 extension CallContext {
@@ -55,15 +57,17 @@ extension CallContext {
     attempts: Int = .max, backoff: Backoff = .ofCalls, _ body: @Sendable () async throws -> Value
   ) async throws -> Value {
     var failures = 0
+    var failuresSinceElection = 0
     var lasting: (reason: Reason?, since: Instant) = (nil, .now)
-    return try await backoff.run(body) { error, delay in
+    return try await backoff.run(body) { error, _ in
       guard let error = error as? RPCError, RetryRules.isTransient(error) else { return nil }
       failures += 1
       if failures >= attempts, error.notLeader == nil { return nil }
       if error.reason != lasting.reason { lasting = (error.reason, .now) }
       if let patience = error.reason?.patience, lasting.since + patience <= .now { return nil }
-      // Elections are short, so do not wait long for a leader.
-      let pause = error.notLeader == nil ? delay : min(delay, .milliseconds(30))
+      failuresSinceElection = error.notLeader == nil ? failuresSinceElection + 1 : 0
+      let delays = error.notLeader == nil ? backoff : .ofElections
+      let pause = delays.delay(afterFailures: failuresSinceElection)
       return pause < remaining ? pause : nil
     }
   }
