@@ -410,6 +410,7 @@ private final class SimulatedFile: DiskFile, @unchecked Sendable {
     try disk.truncate(node, path, Int(sizeBytes))
   }
   func sizeBytes() throws(DiskError) -> UInt64 { UInt64(disk.size(node)) }
+  func permissions() -> FilePermissions { 0o700 }
 }
 
 private final class SimulatedLock: DiskLock {

@@ -216,7 +216,7 @@ import Testing
     let other = open("/dev/null", O_RDONLY)
     #expect(dup2(other, dirfd(stream)) >= 0)
     close(other)
-    #expect(throws: DiskError(.read, folder.path, code: ENOTDIR)) {
+    #expect(throws: DiskError(.listDirectory, folder.path, code: ENOTDIR)) {
       try SystemDisk.names(in: folder.path, from: stream)
     }
   }

@@ -49,6 +49,13 @@ import Testing
     #expect(names == ["f"])
   }
 
+  @Test func aFolderWithoutDurableNamesTakesDownloadsButNoSecrets() throws {
+    let folder = try TemporaryDirectory()
+    let share = FillableDisk(synchronizesFolders: false)
+    try share.write([1], to: folder.path("picture"))
+    #expect(throws: DiskError.self) { try share.createSecretDirectory(folder.path("identity")) }
+  }
+
   @Test func aFileThatCannotBeExaminedIsNotMissing() throws {
     let folder = try TemporaryDirectory()
     let file = try folder.write("file", [1])

@@ -6,10 +6,14 @@ public final class FillableDisk: Disk, @unchecked Sendable {
   private let real = SystemDisk()
   private let full = Locked(false)
   private let free = Locked<UInt64>(1 << 40)
+  private let synchronizesFolders: Bool
   private let whenAsked: @Sendable () -> Void
 
   /// - Parameter whenAsked: called by each ``freeSpaceBytes(_:)`` on the caller's thread.
-  public init(whenAsked: @escaping @Sendable () -> Void = {}) { self.whenAsked = whenAsked }
+  public init(synchronizesFolders: Bool = true, whenAsked: @escaping @Sendable () -> Void = {}) {
+    self.synchronizesFolders = synchronizesFolders
+    self.whenAsked = whenAsked
+  }
 
   public var freeBytes: UInt64 {
     get { free.withLock { $0 } }
@@ -44,6 +48,7 @@ public final class FillableDisk: Disk, @unchecked Sendable {
       try real.truncate(toSizeBytes: sizeBytes)
     }
     func sizeBytes() throws(DiskError) -> UInt64 { try real.sizeBytes() }
+    func permissions() throws(DiskError) -> FilePermissions { try real.permissions() }
   }
 
   public func open(_ path: String, mode: DiskOpenMode) throws(DiskError) -> any DiskFile {
@@ -57,6 +62,7 @@ public final class FillableDisk: Disk, @unchecked Sendable {
     try real.listDirectory(path)
   }
   public func synchronizeDirectory(_ path: String) throws(DiskError) {
+    if !synchronizesFolders { throw DiskError(.synchronizeDirectory, path, code: EINVAL) }
     try real.synchronizeDirectory(path)
   }
   public func createDirectory(_ path: String, mode: FilePermissions) throws(DiskError) -> Bool {

@@ -62,7 +62,8 @@ public final class AtomicFile {
     }
     isCommitted = true
     do { try disk.synchronizeDirectory(path.parentFolder) } catch {
-      // Some shared folders cannot be read or synchronized at all. An I/O error is still thrown.
+      // People save to shared folders that cannot be read or synchronized at all. Daemons refuse
+      // those in `createSecretDirectory`.
       guard error.code == EACCES || error.code == EINVAL else { throw error }
     }
   }

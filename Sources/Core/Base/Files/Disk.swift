@@ -47,6 +47,7 @@ public protocol DiskFile: ReadableFile {
   func synchronize() throws(DiskError)
   func truncate(toSizeBytes sizeBytes: UInt64) throws(DiskError)
   func sizeBytes() throws(DiskError) -> UInt64
+  func permissions() throws(DiskError) -> FilePermissions
 }
 
 /// An exclusive lock on a path, within this process and between processes.

@@ -8,7 +8,7 @@ public final class FileReader: Sendable {
   public let path: String
   /// The size when the file was opened.
   public let sizeBytes: Int
-  private let file: any DiskFile
+  let file: any DiskFile
   private let offset = Locked<UInt64>(0)
 
   public init(_ path: String, on disk: any Disk = Runtime.disk) throws(DiskError) {

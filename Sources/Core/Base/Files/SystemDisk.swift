@@ -226,6 +226,12 @@ private final class SystemFile: DiskFile {
     return UInt64(max(0, information.st_size))
   }
 
+  func permissions() throws(DiskError) -> FilePermissions {
+    var information = stat()
+    _ = try systemCall(.examine, path) { fstat(descriptor, &information) }
+    return information.st_mode & 0o777
+  }
+
   /// Converts a file position. Refuses one that is too large for the system, which comes from
   /// damaged input.
   private func position(

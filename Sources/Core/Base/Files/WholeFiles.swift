@@ -36,12 +36,12 @@ extension Disk {
 
   /// Reads a regular file, but refuses one that other users may read or write.
   public func readSecret(_ path: String, maximumBytes: Int) throws(DiskError) -> [UInt8] {
-    let file = try FileReader(path, on: self)
+    let reader = try FileReader(path, on: self)
     // systemd may grant access to a credential by an ACL, which looks like access for the group.
-    if target(path)?.isExposed == true, !ServiceCredentials().contain(path) {
+    if try reader.file.permissions() & 0o077 != 0, !ServiceCredentials().contain(path) {
       throw .exposed(path: path)
     }
-    return try file.contents(maximumBytes: maximumBytes)
+    return try reader.contents(maximumBytes: maximumBytes)
   }
 
   /// The SHA-256 and the size of a file.
@@ -99,12 +99,14 @@ extension Disk {
     }
   }
 
-  /// Creates the folder if it does not exist. Refuses one that other users may access.
+  /// Creates the folder if it does not exist. Refuses one that other users may access, or in which
+  /// names cannot be made durable. Each daemon has such a folder in its state directory.
   public func createSecretDirectory(_ path: String) throws(DiskError) {
     try createDirectories(path)
     guard try status(of: path, followingLinks: true)?.isExposed == false else {
       throw .exposed(path: path)
     }
+    try synchronizeDirectory(path)
   }
 
   /// Creates a private folder in TMPDIR, or in /tmp, and returns its path.
