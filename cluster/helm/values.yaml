@@ -8,6 +8,10 @@ image:
   tag: ""
   pullSecrets: []
 
+# Files in the image, for owners and users (docs/change-the-model.md).
+model: /usr/share/sfmedir/models/default.safetensors
+encoder: /usr/share/sfmedir/models/encoder.safetensors
+
 # Default: the cluster's. Volumes must be block devices that can move between machines.
 storageClass: ""
 

@@ -67,7 +67,7 @@ extension Ranking.Candidate {
 extension ImageUser {
   /// How long a query waits for the masters' latest changes.
   private static let catchUpTimeout = Duration.seconds(5)
-  /// The same for a search by codes, which needs only the counts of the index.
+  /// The same for a search by codes, which waits only for the first counts of the index.
   private static let countTimeout = Duration.milliseconds(500)
   /// Number of candidates beyond the requested results.
   private static let spares = 32
@@ -83,9 +83,9 @@ extension ImageUser {
     ranking.summary.remarks = analysed.remarks
     if header.byCode {
       // The masters cannot find the codes of another model. The index knows how many there are.
-      async let latest = self.index.current(timeout: Self.countTimeout)
+      var snapshot = await self.index.snapshot
+      if !snapshot.isComplete { snapshot = await self.index.current(timeout: Self.countTimeout) }
       let records = try await nearestByCode(analysed, Int(header.count), header, context)
-      let snapshot = await latest
       ranking.summary.imagesToRecode = UInt64(snapshot.imagesToRecode)
       if !snapshot.isComplete { ranking.summary.problem = snapshot.problem }
       ranking.summary.byCode = true

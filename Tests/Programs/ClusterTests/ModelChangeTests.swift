@@ -37,7 +37,8 @@ extension EndToEndTests {
       for model in [other, TestCluster.modelPath] {
         try await cluster.restart("mu-1", setting: "model", to: "'\(model)'")
         try await cluster.eventually { try await cluster.backlogs("images_to_recode") == [0, 4] }
-        let status = try await cluster.follow(["sfmedir status"]).text
+        #expect(try await cluster.admin.status("status") != 0)
+        let status = try await cluster.follow(["sfmedir status 2>&1"]).text
         #expect(status.contains("may miss 4 images") && status.contains("different models"))
         for option in ["", "--by-code"] {
           let text = try await cluster.follow(["sfmedir query \(query) \(option) 2>&1"]).text

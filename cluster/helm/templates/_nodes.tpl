@@ -46,8 +46,8 @@ key_control = "kce-1.sfmedir:7400"
 join_file = "/run/credentials/join-file"
 {{- end }}
 {{- if has $role (list "mo" "mu") }}
-model = "/usr/share/sfmedir/models/default.safetensors"
-encoder = "/usr/share/sfmedir/models/encoder.safetensors"
+model = {{ quote $values.model }}
+encoder = {{ quote $values.encoder }}
 {{- end }}
 {{- if has $role (list "web" "gateway" "operator") }}
 image_owner = "mo-1.sfmedir:7403"

@@ -103,7 +103,7 @@ struct ClusterReport: Sendable {
     if let (daemon, keys) = await keyControl { (report.daemons, report.keys) = ([daemon], keys) }
     report.daemons += await masters
     report.state = await state
-    report.daemons += [await owner, await user].compactMap { $0 }
+    report.daemons += comparingModels(await owner, await user)
     report.slaves = await (isOperator ? report.state?.slaves ?? [] : []).concurrentMap { slave in
       var daemon = Daemon(role: .slave, address: slave.address, node: slave.node)
       guard slave.reachable, let address = Address(slave.address) else { return daemon }
@@ -113,6 +113,15 @@ struct ClusterReport: Sendable {
       return daemon
     }
     return report
+  }
+
+  /// A user whose models are not those of the owner does not find the owner's images.
+  private static func comparingModels(_ owner: Daemon?, _ user: Daemon?) -> [Daemon] {
+    var user = user
+    if let stored = owner?.status, let searched = user?.status, user?.problem == "" {
+      user?.problem = stored.differences(from: searched).joined(separator: "; ")
+    }
+    return [owner, user].compactMap { $0 }
   }
 
   private static func keyControl(
@@ -256,10 +265,6 @@ struct ClusterReport: Sendable {
       if daemon.role.hasEncoder {
         for line in status.searchLines { output.print(printable(line)) }
       }
-    }
-    let withModels = daemons.filter(\.role.hasEncoder).compactMap(\.status)
-    for line in withModels.dropFirst().flatMap({ withModels[0].differences(from: $0) }) {
-      output.print(output.styled(printable(line), .yellow))
     }
     for daemon in daemons {
       for worker in daemon.otherFailingWorkers {

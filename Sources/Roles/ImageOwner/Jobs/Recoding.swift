@@ -29,7 +29,8 @@ extension ImageOwner {
   func startRecoding(on workers: Workers) {
     let backoff = Backoff(first: .seconds(2), longest: .seconds(3600))
     var (stalls, leftBefore, lastUpload) = (0, UInt64.max, uploads.lastEnd)
-    let worker = Worker("re-code", every: .seconds(10), wakeOn: newImages, priority: .utility)
+    let worker = Worker(
+      "re-code", every: .seconds(10), wakeOn: newImages, backoff: backoff, priority: .utility)
     workers.start(worker) { [self] in
       if lastUpload != uploads.lastEnd { try await yieldToUploads() }
       lastUpload = uploads.lastEnd
@@ -46,6 +47,9 @@ extension ImageOwner {
       // A series with a file that fails is planned again in each pass, which is no progress.
       let advances = exchange(&leftBefore, with: left) != left && done > 0
       stalls = advances || left == 0 ? 0 : stalls + 1
+      if stalls > 0, case let count = backlog.withLock({ $0.imagesToRecode }), count > 0 {
+        throw RPCError(.failedPrecondition, "images that cannot be re-coded: \(count); see the log")
+      }
       return left == 0 ? .idle : advances ? .busy : .after(backoff.delay(afterFailures: stalls))
     }
   }

@@ -3,6 +3,8 @@
 import json
 import time
 
+import pytest
+
 from cluster.lab.harness import DEFAULT_MODEL, ROOT, wait_for
 from cluster.lab.train.federation.campaign import Campaign, short_terms
 from cluster.lab.train.federation.figures import figure
@@ -29,6 +31,17 @@ def train_successor(consortium):
     return campaign.export()
 
 
+def train_anew(consortium):
+    """Returns the file of a model in a new code space. It finds no picture without re-coding."""
+    consortium.give_pictures(training=200, held_out=4)
+    consortium.start()
+    terms = short_terms("anew", {"rounds": 1})
+    campaign = Campaign(consortium, terms)
+    campaign.run_through(2)
+    consortium.key_control.restart_with("code_spaces", ["radiology-1", terms["code_space"]])
+    return campaign.export()
+
+
 def use(consortium, name, model, stored):
     def backlogs():
         """Those of the owner and of the user."""
@@ -50,8 +63,9 @@ def use(consortium, name, model, stored):
                   sum(finds(file, "--by-code") for file in stored)) == IMAGES
 
 
-def test_a_site_can_switch_to_the_model_of_a_campaign_and_back(consortium):
-    trained = train_successor(consortium)
+@pytest.mark.parametrize("train", [train_successor, train_anew])
+def test_a_site_can_switch_to_the_model_of_a_campaign_and_back(consortium, train):
+    trained = train(consortium)
     site, pictures = consortium.sites[0], consortium.pictures
     measured = site.call("federation", "measure", DEFAULT_MODEL, trained)
     figure("held-out mAP@100 of both models", [one["map_at_100"] for one in measured])
