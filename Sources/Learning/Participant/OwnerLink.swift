@@ -61,7 +61,7 @@ extension HeadQuestion {
     self.init(
       label: head.label, classes: terms.classes.map(\.name), encoder: head.encoder,
       maximumPictures: UInt32(terms.weightCap), minimumPatients: UInt32(head.minimumPatients),
-      minimumClassPatients: UInt32(head.minimumClassPatients))
+      minimumClassPatients: UInt32(head.minimumClassPatients), termsDigest: terms.digest)
   }
 }
 

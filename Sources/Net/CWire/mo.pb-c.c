@@ -2966,7 +2966,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__exclusion_question__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__exclusion_question__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descriptors[9] =
 {
   {
     "label",
@@ -3064,6 +3064,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_question__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "terms_digest",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadQuestion, terms_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__head_question__field_indices_by_name[] = {
   1,   /* field[1] = classes */
@@ -3073,12 +3085,13 @@ static const unsigned sfmedir__v1__head_question__field_indices_by_name[] = {
   5,   /* field[5] = minimum_class_patients */
   4,   /* field[4] = minimum_patients */
   7,   /* field[7] = pooled */
+  8,   /* field[8] = terms_digest */
   6,   /* field[6] = wants_moments */
 };
 static const ProtobufCIntRange sfmedir__v1__head_question__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor =
 {
@@ -3088,7 +3101,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_question__descriptor =
   "Sfmedir__V1__HeadQuestion",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadQuestion),
-  8,
+  9,
   sfmedir__v1__head_question__field_descriptors,
   sfmedir__v1__head_question__field_indices_by_name,
   1,  sfmedir__v1__head_question__number_ranges,

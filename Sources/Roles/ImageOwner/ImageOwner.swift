@@ -18,6 +18,7 @@ public final class ImageOwner: Sendable {
   let limits: ImageOwnerLimits
   let rules: [CollectionRule]
   let pseudonymises: Bool
+  let headApproval: HeadApproval?
   let entropy: any Entropy
   let audit: (any AuditTrail)?
   let logger: Logger
@@ -53,7 +54,7 @@ public final class ImageOwner: Sendable {
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
-    pseudonymises: Bool = true, audit: (any AuditTrail)? = nil,
+    pseudonymises: Bool = true, headApproval: HeadApproval? = nil, audit: (any AuditTrail)? = nil,
     entropy: any Entropy = Runtime.entropy, logger: Logger
   ) {
     self.identity = identity
@@ -64,6 +65,7 @@ public final class ImageOwner: Sendable {
     self.limits = limits
     self.rules = rules
     self.pseudonymises = pseudonymises
+    self.headApproval = headApproval
     self.audit = audit
     self.entropy = entropy
     self.logger = logger

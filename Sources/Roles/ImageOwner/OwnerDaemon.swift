@@ -19,6 +19,12 @@ extension NodeDaemon {
     let limits = try ImageOwnerLimits(file, spoolFolder: settings.stateDirectory)
     let rules = try file.tables("rules").map { try CollectionRule($0) }
     let pseudonymises = try file.boolean("pseudonymise", default: true)
+    let headApproval = try file.optionalString("approved_head").map { code in
+      guard let approval = HeadApproval(code: code, stateDirectory: settings.stateDirectory) else {
+        throw file.invalid("approved_head", "give the code from 'sfmedir-learn federation check'")
+      }
+      return approval
+    }
     try file.finish()
     @Sendable func load() throws -> (ModelSet, summary: String) {
       let models = try ModelSet(modelPath: modelPath, encoderPath: encoderPath)
@@ -38,7 +44,7 @@ extension NodeDaemon {
           node.certificates.identity.expiresAtMilliseconds
         }, models: models, readers: readers, keys: keys, master: leader,
         anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
-        audit: node.audit, logger: node.logger)
+        headApproval: headApproval, audit: node.audit, logger: node.logger)
       owner.register(on: &router)
       return OwnerServices(owner: owner, readers: readers, workers: node.workers)
     }

@@ -23,6 +23,7 @@ extension ImageOwner {
     guard count <= Self.idsPerQuestion, question.fileDigests.allSatisfy({ $0.count == 32 }) else {
       throw RPCError(.invalidArgument, "too many names, or a file digest without 32 bytes")
     }
+    if count > 0 { context.audit(detail: "whether \(count) names are withheld or erased") }
     let naming = try naming
     var names = question.patients.map { naming.patientToken(String(decoding: $0, as: UTF8.self)) }
     names += question.instances.map { naming.token(.instance, String(decoding: $0, as: UTF8.self)) }
@@ -48,15 +49,22 @@ extension ImageOwner {
     guard (1...Head.maximumClasses).contains(classes) else {
       throw RPCError(.invalidArgument, "a head has 1 to \(Head.maximumClasses) classes")
     }
+    guard let headApproval, headApproval.covers(question) else {
+      call.context.audit(detail: "no approval for the label \(question.label)")
+      let obstacle =
+        "set approved_head = \"\(HeadApproval.code(of: question))\" in the configuration of"
+        + " \(identity.node), and restart it"
+      return try await call.send(TrainingAnswer(head: HeadAnswer(obstacle: obstacle)))
+    }
     let pass = try await headQuestions.enter()
     defer { pass.leave() }
     let pooled = try await receivePooledSums(of: question, call)
     let examples = try await HeadExamples(for: question, at: self)
     var report = examples.report
-    guard report.obstacle.isEmpty else { return try await call.send(TrainingAnswer(head: report)) }
     call.context.audit(
       detail: "\(question.wantsMoments ? "sums" : "figures") of \(examples.pictures.count)"
         + " pictures with the label \(question.label)")
+    guard report.obstacle.isEmpty else { return try await call.send(TrainingAnswer(head: report)) }
     if let pooled {
       let isCounted = question.pooled?.containsThisSite == true
       let figures = try await compute {
@@ -66,10 +74,17 @@ extension ImageOwner {
       report.precision = figures.precision.bitPattern
       report.precisionWithout = figures.precisionWithout.bitPattern
     }
+    guard question.wantsMoments else { return try await call.send(TrainingAnswer(head: report)) }
+    let sums = try await compute {
+      ParameterBytes.encode(HeadSums(examples.pictures, classes: classes).moments)
+    }
+    guard try await blocking({ try headApproval.spend(on: sums) }) else {
+      report.obstacle =
+        "the pictures have changed since their sums were given; start a new campaign"
+      return try await call.send(TrainingAnswer(head: report))
+    }
     try await call.send(TrainingAnswer(head: report))
-    guard question.wantsMoments else { return }
-    let moments = try await compute { HeadSums(examples.pictures, classes: classes).moments }
-    try await call.send(bulk: ParameterBytes.encode(moments))
+    try await call.send(bulk: sums)
   }
 
   private func receivePooledSums(

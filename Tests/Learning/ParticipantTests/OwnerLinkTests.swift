@@ -7,6 +7,7 @@ import Messages
 import RPC
 import Similarity
 import TestScheduling
+import TestSupport
 import Testing
 
 @testable import Participant
@@ -18,7 +19,7 @@ struct SiteOwner {
   let server: Server
   let client: Channel
 
-  init() async throws {
+  init(approval: HeadApproval? = nil) async throws {
     network = try await .withRealMaster()
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, "mo-1"),
@@ -27,7 +28,7 @@ struct SiteOwner {
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      logger: network.log.logger)
+      headApproval: approval, logger: network.log.logger)
     (server, client) = try network.serve(
       .imageOwner, "mo-1", interceptors: owner.interceptors, owner.register)
   }
@@ -48,11 +49,38 @@ struct SiteOwner {
 
 @Suite(.calls) struct OwnerLinkTests {
   private let owner: SiteOwner
+  private let folder: TemporaryDirectory
   private let question = HeadQuestion(
     label: "l", classes: ["a", "b"], minimumPatients: 10, minimumClassPatients: 3,
     wantsMoments: true)
 
-  init() async throws { owner = try await SiteOwner() }
+  init() async throws {
+    folder = try TemporaryDirectory()
+    owner = try await SiteOwner(
+      approval: HeadApproval(code: HeadApproval.code(of: question), stateDirectory: folder.path))
+  }
+
+  @Test func theOwnerAnswersOnlyTheApprovedQuestion() async throws {
+    let changes: [(inout HeadQuestion) -> Void] = [
+      { $0.maximumPictures += 1 }, { $0.minimumClassPatients += 1 }, { $0.label = "m" },
+      { $0.classes = ["a"] }, { $0.termsDigest = [1] },
+    ]
+    for change in changes {
+      var other = question
+      change(&other)
+      #expect(try await owner.link().head(other).answer.obstacle.contains("approved_head"))
+    }
+    await owner.stop()
+  }
+
+  @Test func anApprovalIsForOneSumAlsoAfterARestart() async throws {
+    let code = HeadApproval.code(of: question)
+    let answers = try [[1], [2], [1]].map {
+      try HeadApproval(code: code, stateDirectory: folder.path)?.spend(on: $0)
+    }
+    #expect(answers == [true, false, true])
+    await owner.stop()
+  }
 
   @Test func theParticipantLearnsOfUploads() async throws {
     let link = try owner.link()

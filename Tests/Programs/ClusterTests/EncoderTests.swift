@@ -23,7 +23,8 @@ extension EndToEndTests {
         let file = try cluster.directory.write("\(seed).file", TestEncoder.model(seed: seed).file)
         try await cluster.restart("mu-1", setting: "encoder", to: "'\(file)'")
         try await cluster.eventually { try await cluster.backlogs("images_to_embed") == [0, 4] }
-        #expect(try await cluster.follow(["sfmedir status"]).text.contains("different encoders"))
+        #expect(
+          try await cluster.follow(["sfmedir status 2>&1"]).text.contains("different encoders"))
         try await cluster.restart("mo-1", setting: "encoder", to: "'\(file)'")
         try await cluster.eventually { try await cluster.backlogs("images_to_embed") == [0, 0] }
         #expect(try await encoder() == "test-\(seed)")
@@ -60,6 +61,9 @@ extension EndToEndTests {
           try await person.lines(
             "upload", folder.path(owner + label), "-r", "--label", "stain=\(label)", "--wait")
         }
+        let check = try await person.run(["federation", "check", "h"]).lines[0]
+        let code = try #require(check["obstacle"]?.text?.split(separator: "\"").dropFirst().first)
+        try await cluster.restart("mo-\(site + 1)", setting: "approved_head", to: "'\(code)'")
         let offer = try await person.lines("federation", "show", "h")[0]
         try await person.lines("federation", "accept", "h", "--code", offer["code"]?.text ?? "")
       }

@@ -23,10 +23,10 @@ KIND = ("modality", "plane", "region")
 NEAREST = 5
 
 
-def sfmedir(*words):
+def sfmedir(*words, check=True):
     program = f"{PROGRAM}-learn" if words[0] in ("bench", "campaign", "federation") else PROGRAM
     done = subprocess.run([program, *map(str, words), "--json"], capture_output=True, timeout=3600)
-    if done.returncode != 0:
+    if check and done.returncode != 0:
         sys.exit(f"sfmedir {words[0]} failed: {done.stdout[-2000:]} {done.stderr}")
     return [json.loads(line) for line in done.stdout.splitlines()]
 

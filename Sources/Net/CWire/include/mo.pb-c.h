@@ -787,10 +787,14 @@ struct  Sfmedir__V1__HeadQuestion
    * Sums to validate on the pictures. Their moments follow the question as bulk.
    */
   Sfmedir__V1__PooledSums *pooled;
+  /*
+   * Names the campaign, so that each needs its own approval.
+   */
+  ProtobufCBinaryData terms_digest;
 };
 #define SFMEDIR__V1__HEAD_QUESTION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_question__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, NULL }
+    , (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, NULL, {0,NULL} }
 
 
 struct  Sfmedir__V1__PooledSums

@@ -944,12 +944,13 @@ public struct HeadQuestion: WireMessage, Equatable {
   public var minimumClassPatients: UInt32 = 0
   public var wantsMoments: Bool = false
   public var pooled: PooledSums?
+  public var termsDigest: [UInt8] = []
 
   public init() {}
   public init(
     label: String = "", classes: [String] = [], encoder: String = "", maximumPictures: UInt32 = 0,
     minimumPatients: UInt32 = 0, minimumClassPatients: UInt32 = 0, wantsMoments: Bool = false,
-    pooled: PooledSums? = nil
+    pooled: PooledSums? = nil, termsDigest: [UInt8] = []
   ) {
     self.label = label
     self.classes = classes
@@ -959,6 +960,7 @@ public struct HeadQuestion: WireMessage, Equatable {
     self.minimumClassPatients = minimumClassPatients
     self.wantsMoments = wantsMoments
     self.pooled = pooled
+    self.termsDigest = termsDigest
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadQuestion>) { sfmedir__v1__head_question__init(c) }
@@ -971,6 +973,7 @@ public struct HeadQuestion: WireMessage, Equatable {
     try a.copy(&minimumClassPatients, &c.minimum_class_patients)
     try a.copy(&wantsMoments, &c.wants_moments)
     try a.copy(&pooled, &c.pooled)
+    try a.copy(&termsDigest, &c.terms_digest)
   }
 }
 

@@ -1,0 +1,39 @@
+import Base
+import Messages
+
+/// The operator's approval of one campaign for a pooled head (docs/design/federation.md, 7.3).
+///
+/// Two sums that differ by a picture reveal its embedding. So the owner answers only the approved
+/// question, and never with two different sums, whoever has the participant's key.
+public struct HeadApproval: Sendable {
+  private let code: String
+  /// The file with the digest of the sums that were given.
+  private let path: String
+
+  /// Nil if the text cannot be a result of ``code(of:)``.
+  public init?(code: String, stateDirectory: String) {
+    guard let bytes = [UInt8](hex: code), bytes.count == 32 else { return nil }
+    self.code = bytes.hex
+    path = "\(stateDirectory)/head-\(bytes.hex)"
+  }
+
+  /// Covers the campaign and all that selects pictures.
+  public static func code(of question: HeadQuestion) -> String {
+    var terms = question
+    terms.wantsMoments = false
+    terms.pooled = nil
+    return sha256(terms.encoded()).hex
+  }
+
+  func covers(_ question: HeadQuestion) -> Bool { code == Self.code(of: question) }
+
+  /// Records durably that these sums are given. Returns false if others were given before. Blocks.
+  package func spend(on sums: [UInt8]) throws(DiskError) -> Bool {
+    let digest = sha256(sums)
+    if try Runtime.disk.contains(path) {
+      return try Runtime.disk.read(path, maximumBytes: digest.count) == digest
+    }
+    try Runtime.disk.write(digest, to: path, replacing: false)
+    return true
+  }
+}
