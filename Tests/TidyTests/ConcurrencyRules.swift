@@ -32,7 +32,7 @@ enum ConcurrencyRules {
   private static let machineParts = [
     "/Lab/", "/Base/Runtime/", "/SystemDisk.", "/ExclusiveRename.", "/Signals.", "/Processes/",
     "/EventLoop.", "/TransportFaults.", "/HTTPExchange.", "/ProcessMetrics.", "/ReaderProcess.",
-    "/Unsealing.", "/sfmedir-trainer/",
+    "/Unsealing.", "/TrainerProcess.", "/sfmedir-trainer/",
   ]
 
   private static let replacements = [

@@ -24,6 +24,13 @@ import Testing
     #expect(ConcurrencyRules.endlessLoops(in: try file("Sources/Lab/a.swift", text)).isEmpty)
   }
 
+  @Test func rolesDoNotBypassTheRuntime() throws {
+    let text = "try await Task.sleep(for: pause)\n// SystemDisk\nRuntime.disk\nfsync(file)\n"
+    let role = ConcurrencyRules.bypassesOfRuntime(in: try file("Sources/Roles/a.swift", text))
+    #expect(role.map(\.line) == [1, 4])
+    #expect(ConcurrencyRules.bypassesOfRuntime(in: try file("Sources/Lab/a.swift", text)).isEmpty)
+  }
+
   @Test func aSuiteSaysWhetherItCallsOrComputes() throws {
     let text = "@Suite(\n.calls) struct A {}\n@Suite(.serialized) struct B {}\n"
     #expect(ConcurrencyRules.unscheduledSuites(in: try file("Tests/a.swift", text)).count == 1)

@@ -46,6 +46,7 @@ struct HubFile: Sendable {
     request.authorityFile =
       EncoderSource.variable("CURL_CA_BUNDLE") ?? EncoderSource.variable("SSL_CERT_FILE")
     request.silenceSeconds = 30
+    request.minimumBytesPerSecond = 10_000
     request.timeoutSeconds = 3 * 3600
     request.fields = ["User-Agent: sfmedir/\(Build.version)"]
     if isFound { request.fields.append("Range: bytes=\(bytes.count)-") }

@@ -96,7 +96,7 @@ final class TrainerProcess: TrainerConnection {
       change(from: pace, to: wanted)
       pace = wanted
       // The process runs in real time, whatever the daemon's clock is.
-      await wake.wait(atMost: .milliseconds(100), on: Runtime.clock)
+      await wake.wait(atMost: .milliseconds(100), on: SystemClock())
     }
   }
 
@@ -106,7 +106,7 @@ final class TrainerProcess: TrainerConnection {
     await Task { [state] in
       for _ in 0..<1000 {
         if case .ended = state.withLock({ $0.life }) { return }
-        try? await Runtime.clock.sleep(for: .milliseconds(10))
+        try? await SystemClock().sleep(for: .milliseconds(10))
       }
     }.value
   }

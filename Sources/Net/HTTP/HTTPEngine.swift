@@ -5,6 +5,8 @@ import CMicroHTTPD
 final class HTTPEngine: @unchecked Sendable {
   private let connections: HTTPConnections
   private let handler: HTTPServer.Handler
+  /// The library's threads do not inherit it.
+  private let runtime = Runtime.current
   /// Set once, before the first callback.
   private var daemon: OpaquePointer?
 
@@ -94,10 +96,12 @@ final class HTTPEngine: @unchecked Sendable {
       request.fields["transfer-encoding"] == nil
       ? UInt64(request.fields["content-length"] ?? "0") : nil
     request.body = HTTPBody(sizeBytes: sizeBytes) { try await exchange.read() }
-    exchange.start { [handler, request] in
-      await handler(request)
-    } done: { [connections] in
-      connections.handled(exchange, on: socket)
+    runtime.run {
+      exchange.start { [handler, request] in
+        await handler(request)
+      } done: { [connections] in
+        connections.handled(exchange, on: socket)
+      }
     }
     guard sizeBytes ?? .max > Self.largestDrainedBytes, let refusal = exchange.earlyResponse()
     else { return .YES }

@@ -21,6 +21,8 @@ public final class HTTPClient: Sendable {
     /// The limits for the whole request, and for a pause in it.
     public var timeoutSeconds = 10
     public var silenceSeconds = 10
+    /// A slower transfer counts as a pause.
+    public var minimumBytesPerSecond = 1
 
     public init(_ method: String, _ url: String) { (self.method, self.url) = (method, url) }
   }
@@ -143,7 +145,7 @@ public final class HTTPClient: Sendable {
     }
     var numbers = [
       (CURLOPT_NOSIGNAL, 1), (CURLOPT_TIMEOUT, request.timeoutSeconds),
-      (CURLOPT_CONNECTTIMEOUT, 10), (CURLOPT_LOW_SPEED_LIMIT, 1),
+      (CURLOPT_CONNECTTIMEOUT, 10), (CURLOPT_LOW_SPEED_LIMIT, request.minimumBytesPerSecond),
       (CURLOPT_LOW_SPEED_TIME, request.silenceSeconds),
       (CURLOPT_HTTP_VERSION, Int(CURL_HTTP_VERSION_1_1)),
     ]

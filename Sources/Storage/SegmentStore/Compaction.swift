@@ -44,7 +44,7 @@ struct CompactedSegment: Sendable {
 /// Copies the live records of adjacent rolled segments into one file and keeps their sequence
 /// numbers.
 ///
-/// Readers and callers notice nothing until the writer thread replaces the sources with this file.
+/// Readers and callers notice nothing until the writer replaces the sources with this file.
 struct Compactor {
   let shared: Monitor<StoreState>
   let files: SegmentFiles

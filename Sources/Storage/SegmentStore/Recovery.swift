@@ -1,7 +1,7 @@
 import Base
 import Glibc
 
-/// The segment that is written to. Confined to the recovery, then to the writer thread.
+/// The segment that is written to. Confined to the recovery, then to the writer.
 struct ActiveSegment {
   let identifier: UInt64
   let file: any DiskFile

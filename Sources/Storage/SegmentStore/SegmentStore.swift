@@ -3,7 +3,7 @@ import Base
 /// Stores records under keys in append-only, checksummed segment files (`docs/formats/segment.md`).
 /// Slaves keep their shadows in a segment store, masters their log.
 ///
-/// - One writer thread takes the queued writes as a batch and synchronizes once for all of them. A
+/// - One writer takes the queued writes as a batch and synchronizes once for all of them. A
 ///   write returns when its batch is on stable storage, or throws. After an error other than
 ///   `.overloaded`, `.closed` or an invalid argument, the record may or may not exist at the next
 ///   start.
@@ -95,7 +95,7 @@ public final class SegmentStore: Sendable {
 
   /// As ``append(key:payload:)``, for callers outside of tasks.
   ///
-  /// Calls `completion` on the writer thread, which it must not block, or at once if the write is
+  /// Calls `completion` in the writer, which it must not block, or at once if the write is
   /// refused. Writes become durable in the order of the calls.
   public func append(
     key: [UInt8], payload: [UInt8],
@@ -121,7 +121,7 @@ public final class SegmentStore: Sendable {
   ///
   /// For simulations, whose stores have no threads (``SegmentStoreConfiguration/isStepped``).
   public func performWaitingWrites() {
-    precondition(configuration.isStepped, "this store's writer thread does that")
+    precondition(configuration.isStepped, "this store's writer does that")
     writer.runWaiting()
   }
 
@@ -156,7 +156,7 @@ public final class SegmentStore: Sendable {
 
   /// Starts a new segment after the writes that are queued, unless the present one is empty.
   ///
-  /// Calls `completion` on the writer thread, with nil on success.
+  /// Calls `completion` in the writer, with nil on success.
   public func roll(completion: @escaping @Sendable (SegmentStoreError?) -> Void) {
     submit([PendingWrite(action: .roll, completion: .rolled(completion))])
   }
@@ -165,7 +165,7 @@ public final class SegmentStore: Sendable {
   /// one.
   ///
   /// Their keys go with them unless a later segment has a newer record. The segment that is written
-  /// to always stays. Calls `completion` on the writer thread with the number of removed segments.
+  /// to always stays. Calls `completion` in the writer with the number of removed segments.
   public func dropSegments(
     throughSequence sequence: UInt64,
     completion: @escaping @Sendable (Result<Int, SegmentStoreError>) -> Void

@@ -1,6 +1,6 @@
 import Base
 
-/// The caller that waits for a write. The writer thread answers each exactly once.
+/// The caller that waits for a write. The writer answers each exactly once.
 enum WriteCompletion: Sendable {
   case location(@Sendable (Result<RecordLocation, SegmentStoreError>) -> Void)
   case existed(CheckedContinuation<Result<Bool, SegmentStoreError>, Never>)
@@ -21,7 +21,7 @@ enum WriteCompletion: Sendable {
   }
 }
 
-/// Collects the answers for records that one call appended. Once queued, only the writer thread
+/// Collects the answers for records that one call appended. Once queued, only the writer
 /// uses it.
 final class GroupCompletion: @unchecked Sendable {
   private var locations: [RecordLocation] = []
@@ -61,7 +61,7 @@ final class ReplacementOutcome: Sendable {
   func wait() throws(SegmentStoreError) -> Bool { try result.wait { $0 }.get() }
 }
 
-/// One unit of work for the writer thread.
+/// One unit of work for the writer.
 struct PendingWrite: Sendable {
   enum Action: Sendable {
     case append(key: [UInt8], payload: [UInt8], payloadChecksum: UInt32)
@@ -96,7 +96,7 @@ struct PendingWrite: Sendable {
   }
 }
 
-/// The writes that wait for the writer thread.
+/// The writes that wait for the writer.
 ///
 /// Limits the number and the bytes of all accepted writes that are not answered yet. Refuses at
 /// once what exceeds the limits.
@@ -150,7 +150,7 @@ struct WriteQueue {
 
   mutating func close() { isClosing = true }
 
-  /// Registers a continuation for the end of the writer thread. Returns false if the thread has
+  /// Registers a continuation for the end of the writer. Returns false if it has
   /// ended.
   mutating func waitForEnd(_ waiter: CheckedContinuation<Void, Never>) -> Bool {
     if !hasEnded { endWaiters.append(waiter) }

@@ -24,6 +24,8 @@ final class KeyControlService: Sendable {
   let clock: any Clock
   let limiter: FailureLimiter
   let lost = Locked<LostKeys?>(nil)
+  /// Orders the writes of the file with the missing keys.
+  let missingKeysFile = BlockingQueue()
   let givenUpFingerprints: Set<[UInt8]>
   /// Whether a master has compared its inventory with the key store since the start.
   ///

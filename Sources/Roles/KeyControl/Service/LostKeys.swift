@@ -96,11 +96,13 @@ extension KeyControlService {
       "the key store is an older copy",
       metadata: ["missing": "\(missing.names)", "seen_by": "\(context.identity)"])
     await blocking { self.removeTokens() }
-    try await record(missing: missing)
+    try await record(missing: self.missingKeys)
   }
 
-  private func record(missing keys: [KnownKey]) async throws {
-    try await blocking { [configuration] in try configuration.givenUp.record(missing: keys) }
+  /// The list is taken in the job, so that an older one cannot overwrite a newer one.
+  private func record(missing keys: @autoclosure @escaping @Sendable () -> [KnownKey]) async throws
+  {
+    try await missingKeysFile.run { try self.configuration.givenUp.record(missing: keys()) }
   }
 
   /// Removes all tokens, because the older copy may have restored used ones.
@@ -140,7 +142,7 @@ extension KeyControlService {
         action: "repaired the key store",
         detail: "\(identity.node) returned \(taken.names); the grants of these keys have ended",
         isAlarm: true))
-    try await record(missing: missingKeys)
+    try await record(missing: self.missingKeys)
     if missingKeys.isEmpty { logger.notice("the key store has all keys again") }
     return Empty()
   }
