@@ -31,7 +31,7 @@ lint: ## check the format of Swift files, and shell scripts
 	@if command -v shellcheck >/dev/null; then \
 	  shellcheck -x cluster/*.sh cluster/*/*.sh cluster/lab/*/*.sh cluster/lab/*/*/*.sh \
 	    .ci/run Protos/generate.sh; \
-	else echo 'lint: shellcheck is missing; shell scripts are not checked'; fi
+	else echo 'SKIPPED: shellcheck is missing; shell scripts are not checked'; fi
 
 protos: ## generate C and Swift from Protos/*.proto
 	@cluster/install-dependencies.sh

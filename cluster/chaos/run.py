@@ -80,8 +80,7 @@ def parse_arguments():
     parser.add_argument(
         "--ci",
         action="store_true",
-        help=f"run {', '.join(CI)} with --patience {CI_PATIENCE}, in about two minutes; "
-        "skip them with exit status 0 if this machine cannot create namespaces",
+        help=f"run {', '.join(CI)} with --patience {CI_PATIENCE}, in about two minutes",
     )
     parser.add_argument(
         "--random", action="store_true", help="run random faults instead of scenarios"

@@ -111,7 +111,7 @@ private struct CallRecorder: ServerInterceptor {
     _ = try await channel.unary(
       SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: .seconds(280)))
     let port = try #require(running.metricsPort)
-    let answer = try await PlainClient.ask("GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n", port: port)
+    let answer = try await PlainClient.ask("GET /metrics HTTP/1.0\r\n\r\n", port: port)
     for line in [
       #"sfmedir_rpc_calls_total{method="sfmedir.v1.SlaveCloud/SlaveStatus",status="OK"} 1"#,
       #"sfmedir_rpc_duration_seconds_count{method="sfmedir.v1.SlaveCloud/SlaveStatus"} 1"#,

@@ -13,12 +13,6 @@ enum DataFolder {
     return FileManager.default.fileExists(atPath: url.appendingPathComponent("dicom").path)
       ? url : nil
   }()
-
-  /// The folder, or nil after reporting that the test is skipped.
-  static func required(for test: String = #function) -> URL? {
-    if url == nil { print("SKIPPED \(test): data folder absent") }
-    return url
-  }
 }
 
 func bytes(of url: URL) throws -> [UInt8] { [UInt8](try Data(contentsOf: url)) }

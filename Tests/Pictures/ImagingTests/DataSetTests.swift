@@ -4,10 +4,11 @@ import Testing
 
 @testable import Imaging
 
-@Suite(.computes) struct DataSetTests {
+@Suite(.computes, .enabled(if: DataFolder.url != nil, "set SFMEDIR_DATA to the data sets"))
+struct DataSetTests {
   /// The minimum and maximum in the index refer to the stored values of all frames, before rescale.
   @Test func dicomFilesDecodeAsTheIndexSays() throws {
-    guard let data = DataFolder.required() else { return }
+    let data = try #require(DataFolder.url)
     let folder = data.appendingPathComponent("dicom")
     let index = table(
       try String(contentsOf: folder.appendingPathComponent("index.csv"), encoding: .utf8))
@@ -32,7 +33,7 @@ import Testing
   }
 
   @Test func losslessCopiesHaveTheSameDigest() throws {
-    guard let data = DataFolder.required() else { return }
+    let data = try #require(DataFolder.url)
     func digest(_ name: String) throws -> [UInt8] {
       try DicomFile(bytes(of: data.appendingPathComponent("dicom/\(name).dcm"))).pixelDigest()
     }
@@ -76,7 +77,7 @@ import Testing
   }
 
   @Test func originalsDecode() throws {
-    guard let data = DataFolder.required() else { return }
+    let data = try #require(DataFolder.url)
     for set in ["tmri", "amri", "kct"] {
       let folder = data.appendingPathComponent("originals/\(set)")
       let rows = table(
@@ -96,7 +97,7 @@ import Testing
   /// The training pictures were created from these originals. Our canvases must be identical to
   /// them.
   @Test(arguments: ["amri", "kct"]) func canvasesEqualTheTrainingPictures(set: String) throws {
-    guard let data = DataFolder.required() else { return }
+    let data = try #require(DataFolder.url)
     let archive = try TarArchive(data.appendingPathComponent("\(set).tar"))
     let manifest = table(
       String(decoding: try #require(archive.file("\(set)/manifest.csv")), as: UTF8.self))

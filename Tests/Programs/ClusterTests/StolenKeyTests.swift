@@ -122,7 +122,8 @@ enum SafetyCheck {
     }
   }
 
-  @Test(.enabled(if: SafetyCheck.isFull)) func twentySlavesJoinAtOnce() async throws {
+  @Test(.enabled(if: SafetyCheck.isFull, "run 'make check WHAT=safety'"))
+  func twentySlavesJoinAtOnce() async throws {
     try await TestCluster.run(slaves: 20) { try await $0.lines(of: ["status"]) }
   }
 }
