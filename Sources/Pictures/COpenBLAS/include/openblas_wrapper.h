@@ -1,5 +1,5 @@
-// The part of OpenBLAS that the networks use: the standard CBLAS interface and the number of
-// threads.
+// The part of OpenBLAS that the networks use: the standard CBLAS interface. Each product runs on
+// its caller's thread.
 #pragma once
 
 #include <cblas.h>
