@@ -96,7 +96,12 @@ enum SafetyCheck {
         Array($0.suffix(32))
       }
       let kept = try await cluster.upload(cluster.phantoms(2, seed: 2))
-      try FileManager.default.copyItem(atPath: segments, toPath: cluster.directory.path("copy"))
+      try Runtime.disk.createDirectories(cluster.directory.path("copy"))
+      // The running slave may rename a new file at any time.
+      for name in try Runtime.disk.names(in: segments) where !name.hasSuffix(".new") {
+        try FileManager.default.copyItem(
+          atPath: "\(segments)/\(name)", toPath: cluster.directory.path("copy/\(name)"))
+      }
       try await cluster.require([
         "sfmedir admin backup --make-key safe.key",
         "sfmedir admin backup --out today.backup --to safe.key.pub",
