@@ -48,6 +48,13 @@ coverage: ## run all tests, compare each module with .ci/coverage.txt; ARGUMENTS
 	swift test --skip-build --scratch-path .build-coverage
 	@.ci/coverage.py .build-coverage $(ARGUMENTS)
 
+pool: ## run all tests and their daemons with one thread in Swift's pool
+	@cluster/install-dependencies.sh $(TEST_PACKAGES)
+	swift build --build-tests $(BUILD_OPTIONS)
+	cc -shared -fPIC -o .build/pool_of_one.so cluster/lab/pool_of_one.c
+	LD_PRELOAD=$(CURDIR)/.build/pool_of_one.so \
+	  .build/debug/SFMedIRPackageTests.xctest --testing-library swift-testing
+
 harness: python ## test the waits, deadlines and exit codes of the suite itself
 	@$(PYTEST) cluster/lab/harness
 
