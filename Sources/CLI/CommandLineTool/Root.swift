@@ -7,6 +7,8 @@ public struct SFMedIR: AsyncParsableCommand {
     commandName: "sfmedir",
     abstract: "Store medical images on untrusted clouds, and find similar cases.",
     discussion: """
+      For training and campaigns, use the program sfmedir-learn.
+
       EXAMPLE
         sfmedir upload scans/
         sfmedir query case.dcm --montage similar.png
