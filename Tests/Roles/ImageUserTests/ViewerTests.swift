@@ -33,8 +33,10 @@ extension UserFixture {
 @Suite(.calls) struct ViewerTests {
   @Test func aFrameOfALargeFileComesFromItsOwnStripes() async throws {
     let fixture = try UserFixture { $0.wholeFileBytes = 1 << 20 }
+    // Values are sent relative to the frame's least one, so each frame has a 0.
     let frames = (0..<12).map { _ in
-      SystemEntropy().bytes(512 << 10).withUnsafeBytes { Array($0.bindMemory(to: UInt16.self)) }
+      let bytes = [0, 0] + SystemEntropy().bytes((512 << 10) - 2)
+      return bytes.withUnsafeBytes { Array($0.bindMemory(to: UInt16.self)) }
     }
     let file = TestFiles.ct(frames: frames, side: 512, number: 1)
     let sealer = ImageSealer(
