@@ -32,10 +32,10 @@ def train_successor(consortium):
 
 
 def train_anew(consortium):
-    """Returns the file of a model in a new code space. It finds no picture without re-coding."""
+    """Returns the file of a model in a new code space. Its codes match no stored ones."""
     consortium.give_pictures(training=200, held_out=4)
     consortium.start()
-    terms = short_terms("anew", {"rounds": 1})
+    terms = short_terms("anew", {"rounds": 1}, code_space="anew-1")
     campaign = Campaign(consortium, terms)
     campaign.run_through(2)
     consortium.key_control.restart_with("code_spaces", ["radiology-1", terms["code_space"]])
