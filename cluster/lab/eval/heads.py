@@ -67,27 +67,22 @@ def one_site(train, test, _):
     measure("labels", test, train + test)
 
 
-def approve(config, *person):
-    """Adds the line for the campaign to the configuration of the person's owner."""
-    obstacle = sfmedir("federation", "check", "heads", *person, check=False)[0]["obstacle"]
+def approve_head():
+    """Approves the campaign at the first owner. Later owners copy its configuration."""
+    obstacle = sfmedir("federation", "check", "heads", check=False)[0]["obstacle"]
+    config = pathlib.Path("sfmedir-dev/config/mo-1.toml")
     config.write_text(re.search(r'approved_head = "\w+"', obstacle)[0] + "\n" + config.read_text())
+    sfmedir("dev", "restart", "mo-1")
 
 
 def add_site(site, lab):
     """Starts an owner and a participant, and returns the options of the site's administrator."""
     cluster = DevCluster(PROGRAMS, lab.root / "sfmedir-dev")
     owner, participant = f"{site}/mo-1", f"{site}/participant-1"
-    owner_address, process = lab.add_node(cluster, owner, "mo")
-    of_owner = {"image_owner": owner_address, "image_owner_node": owner}
+    of_owner = {"image_owner": lab.add_node(cluster, owner, "mo")[0], "image_owner_node": owner}
     address, _ = lab.add_node(cluster, participant, "participant", **of_owner)
-    person = "--config", cluster.admit(f"{site}/admin", "admin,uploader", participant=address,
-                                       participant_node=participant, **of_owner)
-    config = pathlib.Path(process.args[-1])
-    approve(config, *person)
-    process.terminate()
-    process.wait(60)
-    lab.daemon("sfmedir-mo", config)
-    return person
+    return "--config", cluster.admit(f"{site}/admin", "admin,uploader", participant=address,
+                                     participant_node=participant, **of_owner)
 
 
 def pooled_weights(train, classes):
@@ -131,8 +126,7 @@ def four_sites(train, test, lab):
               "members": ["participant-1"] + [f"{site}/participant-1" for site in SITES[1:]]}
     pathlib.Path("terms.json").write_text(json.dumps(terms))
     sfmedir("campaign", "start", "terms.json")
-    approve(pathlib.Path("sfmedir-dev/config/mo-1.toml"))
-    sfmedir("dev", "restart", "mo-1")
+    approve_head()
     people = [()] + [add_site(site, lab) for site in SITES[1:]]
     for number, person in enumerate(people):
         rows = [row for row in train if groups.index(row["group"]) % len(SITES) == number]
