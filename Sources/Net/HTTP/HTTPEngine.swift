@@ -5,7 +5,7 @@ import CMicroHTTPD
 final class HTTPEngine: @unchecked Sendable {
   private let connections: HTTPConnections
   private let handler: HTTPServer.Handler
-  /// The library's threads do not inherit it.
+  /// The runtime for handlers. The threads of libmicrohttpd do not inherit one.
   private let runtime = Runtime.current
   /// Set once, before the first callback.
   private var daemon: OpaquePointer?

@@ -4,20 +4,21 @@ import Messages
 /// The operator's approval of one campaign for a pooled head (docs/design/federation.md, 7.3).
 ///
 /// Two sums that differ by a picture reveal its embedding. So the owner answers only the approved
-/// question, and never with two different sums, whoever has the participant's key.
+/// question, and never gives two different sums. This also holds if the participant's key is
+/// stolen.
 public struct HeadApproval: Sendable {
   private let code: String
   /// The file with the digest of the sums that were given.
   private let path: String
 
-  /// Nil if the text cannot be a result of ``code(of:)``.
+  /// Returns nil unless `code` has 64 hexadecimal digits.
   public init?(code: String, stateDirectory: String) {
     guard let bytes = [UInt8](hex: code), bytes.count == 32 else { return nil }
     self.code = bytes.hex
     path = "\(stateDirectory)/head-\(bytes.hex)"
   }
 
-  /// Covers the campaign and all that selects pictures.
+  /// The SHA-256 of the fields that name the campaign and select its pictures.
   public static func code(of question: HeadQuestion) -> String {
     var terms = question
     terms.wantsMoments = false

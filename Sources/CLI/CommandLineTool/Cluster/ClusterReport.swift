@@ -115,7 +115,7 @@ struct ClusterReport: Sendable {
     return report
   }
 
-  /// A user whose models are not those of the owner does not find the owner's images.
+  /// Reports a problem of the user if its models differ from the owner's.
   private static func comparingModels(_ owner: Daemon?, _ user: Daemon?) -> [Daemon] {
     var user = user
     if let stored = owner?.status, let searched = user?.status, user?.problem == "" {
