@@ -5,6 +5,13 @@ import RPC
 
 /// Sends each flushed entry of a journal to this machine's syslog daemon at least once.
 final class SyslogExport: Sendable {
+  private struct Delivery {
+    /// An idle connection from before the batch. It closes if rsyslog ends.
+    let idle: LocalSocket
+    let socket: LocalSocket
+    let end: JournalPosition
+  }
+
   private static let windowBytes = 2 << 20
   /// A batch should fit into the socket's buffer, so that a slow receiver gets no half message.
   private static let batchBytes = 64 << 10
@@ -17,7 +24,7 @@ final class SyslogExport: Sendable {
   /// Nil until the file of the cursor has been read.
   private let position = Locked<JournalPosition?>(nil)
   /// A batch that a slow receiver can still read. Sending it again would duplicate it.
-  private let unconfirmed = Locked<(socket: LocalSocket, end: JournalPosition)?>(nil)
+  private let unconfirmed = Locked<Delivery?>(nil)
 
   init(_ journal: AuditJournal, to socketPath: String, timeoutSeconds: Int = 30, logger: Logger) {
     self.timeoutSeconds = timeoutSeconds
@@ -48,13 +55,15 @@ final class SyslogExport: Sendable {
   }
 
   private func sendBatch(before end: JournalPosition) throws {
-    if let batch = unconfirmed.withLock({ $0.take() }) {
-      return try confirm(batch.socket, upTo: batch.end)
-    }
+    if let delivery = unconfirmed.withLock({ $0.take() }) { return try confirm(delivery) }
     let known = position.withLock { $0 } ?? storedCursor(before: end)
     let number = try journal.folder.numbers().first { $0 >= known.segment } ?? end.segment
     var next = max(known, JournalPosition(segment: number))
-    let window = try journal.folder.read(from: next, before: end, maximumBytes: Self.windowBytes)
+    var window = try journal.folder.read(from: next, before: end, maximumBytes: Self.batchBytes)
+    // Only a long record or damage needs the large window.
+    if window.records().isEmpty {
+      window = try journal.folder.read(from: next, before: end, maximumBytes: Self.windowBytes)
+    }
     var (batch, used) = ([UInt8](), 0)
     for record in window.records() where batch.count < Self.batchBytes {
       if let entry = record.entry { batch += DicomMessage(entry, hash: record.head.hash).frames }
@@ -69,9 +78,9 @@ final class SyslogExport: Sendable {
       next = min(end, JournalPosition(segment: number + 1))
     }
     guard !batch.isEmpty else { return try advance(to: next) }
-    let socket = try connect()
-    try socket.send(batch)
-    try confirm(socket, upTo: next)
+    let delivery = try Delivery(idle: connect(), socket: connect(), end: next)
+    try delivery.socket.send(batch)
+    try confirm(delivery)
   }
 
   private func connect() throws(DiskError) -> LocalSocket {
@@ -89,15 +98,17 @@ final class SyslogExport: Sendable {
 
   /// Syslog has no acknowledgements, but rsyslog closes a stream only after it has queued all its
   /// messages. A crash closes it too, so an empty second stream shows that rsyslog still runs.
-  private func confirm(_ socket: LocalSocket, upTo end: JournalPosition) throws {
+  /// The idle connection shows that it has not restarted.
+  private func confirm(_ delivery: Delivery) throws {
     do throws(DiskError) {
-      try socket.finish()
+      try delivery.socket.finish()
       try connect().finish()
+      try delivery.idle.checkOpen()
     } catch {
-      if error.code == ETIMEDOUT { unconfirmed.withLock { $0 = (socket, end) } }
+      if error.code == ETIMEDOUT { unconfirmed.withLock { $0 = delivery } }
       throw error
     }
-    try advance(to: end)
+    try advance(to: delivery.end)
   }
 
   /// The start of the journal if the file is missing or invalid.

@@ -66,6 +66,13 @@ public final class LocalSocket: Sendable {
     if count > 0 { throw DiskError(.write, path, code: EPROTO) }
   }
 
+  /// Throws if the service has closed the stream. Does not wait.
+  public func checkOpen() throws(DiskError) {
+    guard Glibc.send(descriptor, "", 0, Int32(MSG_NOSIGNAL)) == 0 else {
+      throw Self.lastError(.write, path)
+    }
+  }
+
   private static func lastError(_ operation: DiskError.Operation, _ path: String) -> DiskError {
     DiskError(operation, path, code: errno == EAGAIN ? ETIMEDOUT : errno)
   }

@@ -118,6 +118,31 @@ import Testing
     #expect(try directory.read("messages").count { $0 == 10 } == 1)
   }
 
+  @Test func aRestartedReceiverDoesNotConfirmALostBatch() async throws {
+    // The receiver reads the batch, drops its connections as in a crash, and serves the next one.
+    let script = """
+      import socket, sys
+      socket.setdefaulttimeout(120)
+      server = socket.create_server(sys.argv[1], family=socket.AF_UNIX)
+      open(sys.argv[2], "w").close()
+      with server.accept()[0], server.accept()[0] as batch:
+          while batch.recv(65536): pass
+      server.accept()[0].recv(1)
+      """
+    async let receiver = runProgram(
+      "/usr/bin/python3", ["-c", script, directory.path("socket"), directory.path("ready")])
+    await eventually { Runtime.disk.exists(directory.path("ready")) }
+    let journal = AuditJournal(
+      AuditFolder(directory.path("audit")), node: identity(.imageUser, "mu-1").uri,
+      clock: SystemClock(), segmentBytes: 1 << 20)
+    await journal.append(AuditEntry(action: "lost", outcome: "OK"), .flushed)
+    let export = SyslogExport(journal, to: directory.path("socket"), logger: CapturedLog().logger)
+    await export.catchUp()
+    #expect(export.isFailing && export.cursor < journal.status.flushed)
+    let status = try await receiver.status
+    #expect(status == 0)
+  }
+
   @Test func rsyslogReceivesEveryEntryAfterAnOutage() async throws {
     let port = try await startLogServer()
     let log = CapturedLog()
