@@ -118,13 +118,16 @@ import Testing
     let other = try #require(Identity(cluster: "test", role: .operator, node: "other"))
     var passes: [AdmissionPass] = []
     for _ in 0..<6 { passes.append(try await gate.enter(sizeBytes: 100, for: greedy)) }
-    let waiting = (0..<7).map { _ in Task { try await gate.enter(sizeBytes: 100, for: greedy) } }
+    // The tasks arrive in any order, and only six fit. So each must return its own place.
+    let waiting = (0..<7).map { _ in
+      Task { try await gate.enter(sizeBytes: 100, for: greedy).leave() }
+    }
     await eventually { gate.load.waiting == 7 }
     let refusal = await #expect(throws: RPCError.self) { try await gate.enter(for: greedy) }
     #expect(refusal?.reason == .queueFull)
     for _ in 0..<2 { passes.append(try await gate.enter(sizeBytes: 100, for: other)) }
     for pass in passes { pass.leave() }
-    for task in waiting { try await task.value.leave() }
+    for task in waiting { try await task.value }
     #expect(gate.load == (0, 0, 0))
   }
 }
