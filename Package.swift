@@ -196,7 +196,7 @@ package.targets += layer(
     logging]),
   .testTarget(name: "EnrollmentTests", dependencies: ["Base", "CWire", "DaemonSupport",
     "Enrollment", "Keys", "Messages", "RPC", "Secrets", "TestScheduling", "TestSupport", logging]),
-  .testTarget(name: "ImagePipelineTests", dependencies: ["Base", "DeepHash", "Enrollment",
+  .testTarget(name: "ImagePipelineTests", dependencies: ["Base", "DeepHash", "Dicom", "Enrollment",
     "ImageCipher", "ImagePipeline", "ImageTestSupport", "Imaging", "Keys", "Messages", "RPC",
     "Similarity", "TestScheduling", "TestSupport"]))
 
@@ -351,7 +351,7 @@ package.targets += layer(
   "Lab",
   .target(name: "CAllocationCount", cSettings: optimized),
   .target(name: "Benchmarks", dependencies: ["Base", "CKernels", "Catalogue", "ClusterClient",
-    "DeepHash", "DevCluster", "Enrollment", "Federation", "HashTraining", "ImageCipher",
+    "DeepHash", "DevCluster", "Dicom", "Enrollment", "Federation", "HashTraining", "ImageCipher",
     "ImagePipeline", "Imaging", "Keys", "MasterState", "Messages", "ModelCommands", "RPC", "SQLite",
     "SearchBench", "SegmentStore", "Shadows", "Similarity", "Terminal", "TrainingSteps",
     argumentParser, histogram]),

@@ -17,7 +17,7 @@ import pandas as pd
 from tqdm.auto import tqdm
 
 from sfmedir._http import Connection, Error, checked
-from sfmedir._tables import TARGETS, Cases, case_table, label_rows
+from sfmedir._tables import Cases, LabelRow, case_table, label_rows, read_manifest
 
 Place = str | os.PathLike
 PACK_BYTES, PACK_FILE_BYTES = 64 << 20, 3 << 20
@@ -112,15 +112,16 @@ class Archive:
         """Stores files and folders. After an interruption, call it again: it skips stored files.
 
         `labels` is as for `label`. Returns path, id, outcome and detail for each file. The outcome
-        is stored, already_stored, dropped, skipped (no image) or failed.
+        is stored, already_stored, dropped, skipped (no image), damaged or failed.
         """
         places = [Path(place) for place in _items(files)]
         paths = [path for place in places for path in _files(place)]
         folder = places[0] if len(places) == 1 and places[0].is_dir() else Path()
-        column, rows = label_rows(labels, folder) if labels is not None else ("path", [])
+        media = {path.parent for path in paths if path.name.upper() == "DICOMDIR"}
+        rows = [] if labels is None else label_rows(self._http, labels, folder)
         # Labels that travel with their file save a second commit.
         pending: dict[Path, dict[str, str]] = {}
-        for path, pairs in rows if column == "path" else []:
+        for _, path, pairs in (row for row in rows if row.kind == "path"):
             pending.setdefault(path.resolve(), {}).update(pairs)
         results = []
         with _progress(len(paths), "upload", "files") as bar:
@@ -130,22 +131,26 @@ class Archive:
                 packed = self._store_slices(
                     [path for path, id in zip(part, ids) if not id], pending, collection)
                 for _, result in _map(
-                        lambda pair: packed.get(pair[0]) or self._store(*pair, pending, collection),
+                        lambda pair: packed.get(pair[0])
+                        or self._store(*pair, pending, collection, media),
                         [*zip(part, ids)]):
                     results.append(result)
                     bar.update()
         table = pd.DataFrame(results, columns=["path", "id", "outcome", "detail"])
-        failed = table[table.outcome == "failed"]
+        failed = table[table.outcome.isin(["failed", "damaged"])]
         _warn("files have failed", dict(zip(failed.path, failed.detail)))
-        self._label(column, [*pending.items()] if column == "path" else rows)
+        self._label([LabelRow("path", *pair) for pair in pending.items()]
+                    + [row for row in rows if row.kind != "path"])
         return table
 
     def label(self, labels: pd.DataFrame | Place) -> pd.DataFrame:
         """Sets labels from a table or a CSV file. Returns the number of files for each row.
 
-        One column names the target: path, id (of a case), uid or accession. The others are labels.
+        One column names the target: path, id, uid or accession. The others are labels. The id in a
+        DataFrame is that of a case. A file is read as by `sfmedir label --import`, where `id` names
+        one file and `series_of` its case.
         """
-        return self._label(*label_rows(labels))
+        return self._label(label_rows(self._http, labels))
 
     def export(self, cases: pd.DataFrame | str | Iterable[str], folder: Place) -> pd.DataFrame:
         """Writes the originals as patient/study/series/file into an empty folder.
@@ -161,7 +166,7 @@ class Archive:
         with tempfile.TemporaryFile(dir=folder) as file:
             self._http.patiently(lambda: self._download(ids, file))
             zipfile.ZipFile(file).extractall(folder)
-        manifest = pd.read_csv(folder / "manifest.csv", dtype=str, keep_default_na=False)
+        manifest = read_manifest(folder / "manifest.csv")
         for path, digest in manifest[manifest.problem == ""][["path", "sha256"]].values:
             if _digest(folder / path) != digest:
                 raise Error(f"{folder / path} differs from the stored file.", 502)
@@ -222,11 +227,14 @@ class Archive:
                         results[path] = _result(path, answer, pairs, pending)
         return results
 
-    def _store(self, path: Path, id: str | None, pending: dict[Path, Any], collection: str | None):
+    def _store(
+            self, path: Path, id: str | None, pending: dict[Path, Any], collection: str | None,
+            media: set[Path]):
         if id:
             return str(path), id, "already_stored", ""
         pairs = _short_labels(pending, path)
-        params = _query({}, name=path.name, collection=collection, label=pairs or None)
+        params = _query({}, name=path.name, collection=collection, label=pairs or None,
+                        on_medium=not media.isdisjoint(path.parents))
         try:
             answer = self._json("POST", "files", file=path, params=params)
         except Error as error:
@@ -237,28 +245,28 @@ class Archive:
             return str(path), "", outcome, str(error)
         return _result(path, answer, pairs, pending)
 
-    def _label(self, column: str, rows: list[tuple[Any, dict[str, str]]]) -> pd.DataFrame:
+    def _label(self, rows: list[LabelRow]) -> pd.DataFrame:
         def send(part):
             changes = [
-                {TARGETS[column]: _digest(target) if column == "path" else target, "labels": pairs}
-                for target, pairs in part]
+                ({"digest": _digest(target)} if kind == "path" else {kind: target})
+                | {"labels": pairs} for kind, target, pairs in part]
             return self._json("PATCH", "labels", json={"changes": changes})["results"]
 
         results = [
-            (str(path), 0, "There is no such file.") for path, _ in rows
-            if column == "path" and not path.is_file()]
-        rows = [row for row in rows if row[1] and (column != "path" or row[0].is_file())]
+            (str(path), 0, "There is no such file.") for kind, path, _ in rows
+            if kind == "path" and not path.is_file()]
+        rows = [row for row in rows if row.labels and (row.kind != "path" or row.target.is_file())]
         with _progress(len(rows), "label", "rows") as bar:
             # One at a time, so that a later row wins.
             for part in (rows[start:start + 20] for start in range(0, len(rows), 20)):
-                for (target, _), answer in zip(part, send(part)):
+                for (_, target, _), answer in zip(part, send(part)):
                     problem = answer.get("problem", {}).get("detail") or (
                         "No stored file matches." if not answer["files"] else
                         "A diagnosis with stronger evidence stays." if answer["outranked"] else "")
                     results.append((str(target), answer["files"], problem))
                 bar.update(len(part))
         _warn("rows were not labelled", {target: text for target, _, text in results if text})
-        return pd.DataFrame(results, columns=[column, "files", "problem"])
+        return pd.DataFrame(results, columns=["target", "files", "problem"])
 
     def _download(self, ids: list[str], file) -> None:
         file.seek(0)
@@ -293,7 +301,7 @@ def _is_id(item: Any) -> bool:
 
 
 def _files(place: Place) -> list[Path]:
-    """The file, or the files in the folder without hidden ones."""
+    """The file, or the files in the folder without hidden ones. Follows links."""
     top = Path(place)
     if top.is_file():
         return [top]
@@ -301,9 +309,21 @@ def _files(place: Place) -> list[Path]:
         is_short_id = len(str(top)) >= 12 and not str(top).strip("0123456789abcdef")
         advice = "; an id needs all 32 digits, as 'sfmedir ls --json' has them" * is_short_id
         raise FileNotFoundError(f"there is no file or folder {top}{advice}")
-    return sorted(
-        path for path in top.rglob("*")
-        if path.is_file() and not any(part[0] == "." for part in path.relative_to(top).parts))
+    return list(_walk(top, set()))
+
+
+def _walk(path: Path, seen: set[Path]) -> Iterator[Path]:
+    """Raises OSError for a folder that cannot be read, and for a link without a target."""
+    real = Path(os.path.realpath(path, strict=True))
+    if real in seen:
+        return
+    seen.add(real)
+    if path.is_file():
+        yield path
+    elif path.is_dir():
+        for child in sorted(path.iterdir()):
+            if not child.name.startswith("."):
+                yield from _walk(child, seen)
 
 
 def _size(query: Any) -> int:

@@ -1,23 +1,25 @@
 """Cases as tables, and tables as labels."""
 
 import base64
+import csv
 import html
+import json
 import os
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pandas as pd
 
-from sfmedir._http import Error
+from sfmedir._http import Connection, Error
 
 FIRST_COLUMNS = ["query", "rank", "likeness", "similarity", "id", "diagnosis"]
 # Those of a table without rows, so that code for results also runs on none.
 EMPTY_COLUMNS = [
     *FIRST_COLUMNS, "patient", "age", "sex", "date", "modality", "plane", "body_part", "accession",
     "study_uid", "series_uid", "files", "slices"]
-# The columns that name what a row labels, with the member of the API.
-TARGETS = {"path": "digest", "id": "case", "uid": "uid", "accession": "accession"}
+# The columns that name what a row labels.
+TARGETS = ["path", "id", "uid", "accession"]
 SHOWN_ROWS, SHOWN_COLUMNS = 20, 10
 
 
@@ -81,32 +83,43 @@ def case_table(cases: Iterable[dict[str, Any]], preview) -> Cases:
     return table
 
 
-def label_rows(labels: pd.DataFrame | str | os.PathLike, folder: Path = Path()):
-    """Returns the column that names the targets, and a pair of target and labels for each row.
+class LabelRow(NamedTuple):
+    """`kind` is path, image, case, uid or accession."""
 
-    Paths are relative to the CSV file, or else to `folder`. Empty cells change nothing, and
-    "(none)" removes a label.
-    """
-    folders = [folder]
-    if not isinstance(labels, pd.DataFrame):
-        folders.insert(0, Path(labels).parent)
-        with open(labels, encoding="utf-8-sig") as file:
-            separator = max(",;\t", key=file.readline().count)
-        labels = pd.read_csv(
-            labels, sep=separator, dtype=str, keep_default_na=False, encoding="utf-8-sig")
-    labels = labels.rename(columns=lambda name: str(name).strip().lower())
-    named = [name for name in TARGETS if name in labels.columns]
-    if len(named) != 1:
-        raise ValueError(f"labels need exactly one of the columns {', '.join(TARGETS)}")
+    kind: str
+    target: Any
+    labels: dict[str, str]
+
+
+def label_rows(
+        http: Connection, labels: pd.DataFrame | str | os.PathLike, folder: Path = Path(),
+) -> list[LabelRow]:
+    """Lets the server read a table. Paths are relative to the CSV file, or else to `folder`."""
+    if isinstance(labels, pd.DataFrame):
+        folders, content = [folder], _as_csv(labels)
+    else:
+        folders, content = [Path(labels).parent, folder], Path(labels).read_bytes()
     rows = []
-    for row in labels.to_dict("records"):
-        texts = {key: _text(value) for key, value in row.items()}
-        target: Any = texts.pop(named[0])
-        if not target:
-            raise ValueError(f"row {len(rows) + 1} of the labels has no {named[0]}")
-        if named[0] == "path":
-            places = [place / target for place in folders]
-            target = next((path for path in places if path.is_file()), places[0])
-        rows.append((target, {
-            key: "" if text == "(none)" else text for key, text in texts.items() if text}))
-    return named[0], rows
+    for line in http.request("POST", "tables", content=content).content.splitlines():
+        row = LabelRow(**json.loads(line))
+        if row.kind == "path":
+            places = [place / row.target for place in folders]
+            row = row._replace(target=next(filter(Path.is_file, places), places[0]))
+        rows.append(row)
+    return rows
+
+
+def _as_csv(labels: pd.DataFrame) -> bytes:
+    names = [str(name).strip().lower() for name in labels.columns]
+    # A whole table of cases has several, and would turn all its attributes into labels.
+    if sum(name in TARGETS for name in names) > 1:
+        raise ValueError(f"labels may have only one of the columns {', '.join(TARGETS)}")
+    cells = [[*map(_text, row)] for row in labels.itertuples(index=False)]
+    columns = ["series_of" if name == "id" else name for name in names]
+    return pd.DataFrame(cells, columns=columns).to_csv(index=False, quoting=csv.QUOTE_ALL).encode()
+
+
+def read_manifest(path: Path) -> pd.DataFrame:
+    """Removes the apostrophes that keep spreadsheets from running a cell as a formula."""
+    table = pd.read_csv(path, dtype=str, keep_default_na=False)
+    return table.replace(r"^'(?='*[-=+@\t\r\n])", "", regex=True)

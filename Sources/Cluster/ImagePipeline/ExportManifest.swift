@@ -11,7 +11,7 @@ package struct ExportManifest {
   ]
 
   /// The text of the manifest.
-  package private(set) var bytes = line(columns)
+  package private(set) var bytes = CSVWriter.line(columns)
   private let notes: [[UInt8]: CaseListEntry]
   private var added: Set<[UInt8]> = []
   /// The paths in the latest series, in lower case.
@@ -38,12 +38,14 @@ package struct ExportManifest {
   /// - Parameter problem: why the file is missing, or empty.
   package mutating func add(_ file: OwnImage, in row: CaseSummary, path: String, problem: String) {
     added.insert(file.imageID)
-    bytes += Self.line(cells(of: file, in: row, path: problem.isEmpty ? path : "") + [problem])
+    bytes += CSVWriter.line(cells(of: file, in: row, path: problem.isEmpty ? path : "") + [problem])
   }
 
   /// A name that is harmless on every system. Texts that differ keep different names.
   package static func safe(_ text: String, or fallback: String) -> String {
-    let kept = text.unicodeScalars.prefix(80).map { scalar -> Character in
+    // Programs need the ending, so a long name loses its middle.
+    let scalars = Array(text.unicodeScalars)
+    let kept = (scalars.prefix(60) + scalars.dropFirst(60).suffix(20)).map { scalar -> Character in
       let character = Character(scalar)
       return scalar.isASCII
         && (character.isLetter || character.isNumber || "-_.".contains(character))
@@ -68,28 +70,16 @@ package struct ExportManifest {
   }
 
   private func cells(of file: OwnImage, in row: CaseSummary, path: String) -> [String] {
-    let (dicom, labels, entry) = (
-      row.dicom, row.labels, notes[file.imageID] ?? notes[row.file.imageID]
-    )
-    // Long labels are only in the first row of their series.
-    let isRepeated = taken.paths.count > 1 && labels.line.utf8.count > 1000
+    let dicom = row.dicom
+    let labels = CaseSummary(SeriesEntry(central: file)).labels
+    let entry = notes[file.imageID] ?? notes[row.file.imageID]
     return [
       path, file.imageID.hex, file.tags?.fileDigest.hex ?? "", row.file.imageID.hex, row.site,
       row.patient,
       dicom.studyUid, dicom.seriesUid, row.date, dicom.modality, dicom.bodyPart,
-      labels.string(Label.diagnosis) ?? "", isRepeated ? "" : labels.line, entry?.label ?? "",
+      labels.string(Label.diagnosis) ?? "", labels.line, entry?.label ?? "",
       entry?.note ?? "",
     ]
   }
 
-  /// RFC 4180. An apostrophe keeps spreadsheets from running a cell as a formula.
-  package static func line(_ cells: [String]) -> [UInt8] {
-    let quoted = cells.map { cell -> [UInt8] in
-      let isFormula = cell.utf8.first.map(Array("=+-@\t\r".utf8).contains) == true
-      let bytes = (isFormula ? [UInt8(ascii: "'")] : []) + cell.utf8
-      guard bytes.contains(where: Array("\",;\r\n".utf8).contains) else { return bytes }
-      return [0x22] + bytes.flatMap { $0 == 0x22 ? [$0, $0] : [$0] } + [0x22]
-    }
-    return Array(quoted.joined(separator: [UInt8(ascii: ",")])) + [13, 10]
-  }
 }

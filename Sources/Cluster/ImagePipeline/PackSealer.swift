@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import ImageCipher
 import Messages
 import PictureReading
@@ -50,16 +51,15 @@ public struct PackSealer: Sendable {
   }
 
   /// - Parameter slices: at least two of one kind, each another instance.
-  /// - Returns: the pack, whose files are in the order of their instance numbers.
+  /// - Returns: the pack, whose files are in anatomical order.
   public func seal(_ slices: [Slice], into collection: String, by readers: ReaderPool) async throws
     -> SealedImage
   {
-    let ordered = slices.sorted {
-      ($0.tags.dicom?.instanceNumber ?? 0, $0.id) < ($1.tags.dicom?.instanceNumber ?? 0, $1.id)
-    }
+    let byID = slices.sorted { $0.id < $1.id }
+    let ordered = SeriesGeometry(byID.map(\.tags.filePlace)).order.map { byID[$0] }
     var pictures: [Reading.Picture] = []
     if ordered[0].tags.noCase.isEmpty {
-      let numbers = KeySlices.described(at: ordered.map(\.tags.position))
+      let numbers = KeySlices.described(at: ordered.map(\.tags.filePlace))
       pictures = try await readers.read(
         pictures: .pack { .whole(ordered[Int($0)].prepared.file) },
         ReadJob(.listed, frames: numbers, model: sealer.model)
@@ -109,7 +109,9 @@ public struct PackSealer: Sendable {
     contents.shared.fileBytes = slices.reduce(0) { $0 + $1.prepared.contents.shared.fileBytes }
     contents.identity?.tags?.instanceNumbers = numbers
     contents.identity?.tags?.fileBytes = slices.reduce(0) { $0 + $1.tags.fileBytes }
-    contents.identity?.tags?.slicePositions = slices.map(\.tags.slicePosition)
+    let places = SlicePlaces(slices.map(\.tags.filePlace))
+    contents.shared.places = places
+    contents.identity?.tags?.places = places
     contents.identity?.packKey = siteKey.withBytes { Array($0) }
     return contents
   }
@@ -145,7 +147,10 @@ extension ImageTags {
   /// Without what differs between the files of a pack.
   fileprivate var common: ImageTags {
     var tags = self
-    (tags.fileName, tags.fileBytes, tags.fileDigest, tags.slicePosition) = ("", 0, [], 0)
+    tags.fileName = ""
+    tags.fileBytes = 0
+    tags.fileDigest = []
+    tags.places = nil
     tags.attachedBytes = 0
     tags.dicom?.instanceUid = ""
     tags.dicom?.instanceNumber = 0

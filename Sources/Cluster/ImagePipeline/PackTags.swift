@@ -18,7 +18,9 @@ extension ImageTags {
   public func narrowed(toFile number: UInt32) -> ImageTags {
     var tags = self
     (tags.labels, tags.fileBytes) = (labels(ofFile: number), 0)
-    (tags.instanceNumbers, tags.slicePositions, tags.fileLabels) = ([], [], [])
+    tags.instanceNumbers = []
+    tags.places = nil
+    tags.fileLabels = []
     tags.dicom?.instanceNumber = instanceNumbers.dropFirst(Int(number)).first ?? 0
     return tags
   }

@@ -91,7 +91,7 @@ struct PreparedFile {
     let pixels = isLarge && reading.failure == nil ? file.digest : reading.pixelDigest
     let summary = object.summary
     contents.shared.dicom = DicomTags(summary)
-    contents.shared.position = summary.position
+    contents.shared.places = SlicePlaces(of: object.dataSet)
     contents.shared.burntInText = object.mayShowText
     contents.shared.mayShowFace = summary.isHead && (isLarge || summary.hasPixels)
     contents.identity = ImageIdentity(
@@ -155,7 +155,7 @@ struct PreparedFile {
       frames: original.frames, fileBytes: UInt64(bytes.count),
       fileDigest: isSame ? original.fileDigest : sha256(bytes), dicom: form.dicom,
       pseudonymised: true, burntInText: original.burntInText, noCase: original.noCase,
-      mayShowFace: original.mayShowFace)
+      mayShowFace: original.mayShowFace, places: original.places)
     if isSame { return }
     contents.remainder = form.remainder
     guard form.remainder.count > SealedIdentity.maximumTextBytes else { return }

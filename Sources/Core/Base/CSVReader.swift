@@ -1,4 +1,6 @@
-/// Reads the rows of a CSV file (RFC 4180) in UTF-8. It skips empty lines.
+/// Reads the rows of a CSV file (RFC 4180). It skips empty lines.
+///
+/// Commas, semicolons or tabs separate the cells: whichever the first line has most often.
 public struct CSVReader: Sequence, IteratorProtocol {
   public struct Row {
     /// The number of the row's first line, from 1.
@@ -11,10 +13,23 @@ public struct CSVReader: Sequence, IteratorProtocol {
   private let separator: UInt8
   private var line = 1
 
-  public init(_ text: String, separator: Unicode.Scalar = ",") {
-    // Spreadsheets write a byte order mark.
-    rest = Array(text.utf8).dropFirst(text.unicodeScalars.first == "\u{FEFF}" ? 3 : 0)
-    self.separator = UInt8(ascii: separator)
+  /// Throws unless the file is in UTF-8, or in UTF-16 with a byte order mark. Nothing in a file
+  /// says which code page it has, and a wrong guess would change its words.
+  public init(_ file: [UInt8]) throws(TableError) {
+    rest = Self.utf8(of: file)[...].trimmingPrefix([0xEF, 0xBB, 0xBF])
+    // Excel understands a first line such as "sep=;".
+    if rest.starts(with: "sep=".utf8) {
+      separator = rest.dropFirst(4).first ?? 0
+      rest = rest.dropFirst(5)
+    } else {
+      separator = Self.separator(of: rest.drop(while: Self.endsLine))
+    }
+    guard !Self.isText(rest) else { return }
+    while case let text = rest.prefix(while: { !Self.endsLine($0) }), Self.isText(text) {
+      rest = rest.dropFirst(text.count)
+      if take() == nil { break }
+    }
+    throw TableError(line: line, "the character set is unknown; save the table as 'CSV UTF-8'")
   }
 
   public mutating func next() -> Row? {
@@ -28,14 +43,51 @@ public struct CSVReader: Sequence, IteratorProtocol {
       } else if byte == quote, isQuoted || field.isEmpty {
         isQuoted.toggle()
       } else if byte == separator, !isQuoted {
-        if fields.count < 1024 { fields.append(String(decoding: field, as: UTF8.self)) }
+        if fields.count < 1024 { fields.append(Self.text(of: field)) }
         field = []
       } else {
         field.append(byte)
       }
     }
-    fields.append(String(decoding: field, as: UTF8.self))
+    fields.append(Self.text(of: field))
     return Row(line: first, fields: isQuoted || fields.count > 1024 ? [] : fields)
+  }
+
+  private static func text(of field: [UInt8]) -> String {
+    let isGuarded = field.first == CSVWriter.apostrophe && CSVWriter.resemblesFormula(field)
+    return String(decoding: field.dropFirst(isGuarded ? 1 : 0), as: UTF8.self)
+  }
+
+  private static func endsLine(_ byte: UInt8) -> Bool { byte == 10 || byte == 13 }
+
+  /// Zeros and escapes belong to UTF-16 without a mark, and to ISO 2022.
+  private static func isText(_ bytes: ArraySlice<UInt8>) -> Bool {
+    !bytes.contains { $0 == 0 || $0 == 0x1B } && String(validating: bytes, as: UTF8.self) != nil
+  }
+
+  /// Converts valid UTF-16, and returns anything else as it is.
+  private static func utf8(of file: [UInt8]) -> [UInt8] {
+    guard file.count % 2 == 0,
+      let high = [[0xFE, 0xFF], [0xFF, 0xFE]].firstIndex(of: file.prefix(2))
+    else { return file }
+    let units = stride(from: 0, to: file.count, by: 2).map {
+      UInt16(file[$0 + high]) << 8 | UInt16(file[$0 + 1 - high])
+    }
+    return String(validating: units, as: UTF16.self).map { Array($0.utf8) } ?? file
+  }
+
+  private static func separator(of text: ArraySlice<UInt8>) -> UInt8 {
+    var counts = [Int](repeating: 0, count: 256)
+    var isQuoted = false
+    for byte in text {
+      if byte == UInt8(ascii: "\"") { isQuoted.toggle() }
+      if isQuoted { continue }
+      if endsLine(byte) { break }
+      counts[Int(byte)] += 1
+    }
+    // In a tie the comma loses, because names of columns have commas more often.
+    let found = "\t;,".utf8.filter { counts[Int($0)] > 0 }
+    return found.max { counts[Int($0)] < counts[Int($1)] } ?? UInt8(ascii: ",")
   }
 
   /// Returns each kind of line end as one line feed.
@@ -45,5 +97,17 @@ public struct CSVReader: Sequence, IteratorProtocol {
     if byte == 13, rest.first == 10 { rest.removeFirst() }
     line += 1
     return 10
+  }
+}
+
+/// Why a table is refused.
+public struct TableError: Error, Equatable {
+  /// Counts from 1.
+  public let line: Int
+  public let rule: String
+
+  public init(line: Int, _ rule: String) {
+    self.line = line
+    self.rule = rule
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import Enrollment
 import Glibc
 import ImageCipher
@@ -58,7 +59,8 @@ struct SyntheticArchive {
     tags.dicom?.instanceUid = ""
     tags.fileBytes *= UInt64(model.fileCount)
     tags.instanceNumbers = Array(1...model.fileCount)
-    tags.slicePositions = tags.instanceNumbers.map { 1 << 31 + 1000 * $0 }
+    tags.places = SlicePlaces(
+      tags.instanceNumbers.map { SlicePlace(position: .init(millimetres: Double($0))) })
     seal(ImageIdentity(tags: tags, packKey: bytes(32)), into: &record)
     func token(_ name: String) -> [UInt8] { Array(sha256(Array(name.utf8)).prefix(16)) }
     let dicom = tags.dicom ?? DicomTags()
@@ -110,7 +112,6 @@ struct SyntheticArchive {
     guard let id = ImageID(bytes(16)) else { preconditionFailure("an id has 16 bytes") }
     var shared = identity.tags ?? ImageTags()
     shared.labels.removeAll { $0.key != Label.diagnosis }
-    shared.slicePositions = []
     let (dataKey, patient) = (SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy), bytes(16))
     for (at, picture) in record.pictures.enumerated() {
       guard let code = picture.code else { continue }

@@ -25,6 +25,6 @@ enum PictureFiles {
 
   private static func middleFrame(of bytes: [UInt8]) throws(ImageError) -> Frame {
     let file = try PictureFile(bytes)
-    return try file.frame(file.frameCount / 2)
+    return try file.frame(file.middleFrame)
   }
 }

@@ -225,7 +225,7 @@ public struct PictureFolder: Sendable {
     _ directory: String, _ split: SplitProtocol?
   ) throws(PictureFolderError) -> ([Found], Int?) {
     let path = directory + "/manifest.csv"
-    var rows = CSVReader(try text(of: path))
+    var rows = try table(at: path)
     let columns = rows.next()?.fields ?? []
     let isByGroup = split.map { $0 == .group } ?? columns.contains("split")
     let wanted = isByGroup ? "split" : "random_split"
@@ -281,17 +281,16 @@ public struct PictureFolder: Sendable {
     return (found, groupColumn.map { _ in ungrouped })
   }
 
-  static func text(of path: String) throws(PictureFolderError) -> String {
+  static func table(at path: String) throws(PictureFolderError) -> CSVReader {
     let bytes: [UInt8]
     do throws(DiskError) {
       bytes = try Runtime.disk.read(path, maximumBytes: maximumManifestBytes)
     } catch {
       throw .unreadable(path: path, reason: error.reason)
     }
-    guard let text = String(validating: bytes, as: UTF8.self) else {
-      throw .badManifest(line: 1, reason: "it is not UTF-8")
+    do throws(TableError) { return try CSVReader(bytes) } catch {
+      throw .badManifest(line: error.line, reason: error.rule)
     }
-    return text
   }
 
   private static func folders(

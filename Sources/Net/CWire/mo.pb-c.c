@@ -25,6 +25,12 @@ void   sfmedir__v1__file_labels__init
   static const Sfmedir__V1__FileLabels init_value = SFMEDIR__V1__FILE_LABELS__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__slice_places__init
+                     (Sfmedir__V1__SlicePlaces         *message)
+{
+  static const Sfmedir__V1__SlicePlaces init_value = SFMEDIR__V1__SLICE_PLACES__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__image_tags__init
                      (Sfmedir__V1__ImageTags         *message)
 {
@@ -637,7 +643,84 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_labels__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_labels__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[22] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slice_places__field_descriptors[4] =
+{
+  {
+    "slices",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlicePlaces, slices),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "normals",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__SlicePlaces, n_normals),
+    offsetof(Sfmedir__V1__SlicePlaces, normals),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "positions",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__SlicePlaces, n_positions),
+    offsetof(Sfmedir__V1__SlicePlaces, positions),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "repetitions",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__SlicePlaces, n_repetitions),
+    offsetof(Sfmedir__V1__SlicePlaces, repetitions),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__slice_places__field_indices_by_name[] = {
+  1,   /* field[1] = normals */
+  2,   /* field[2] = positions */
+  3,   /* field[3] = repetitions */
+  0,   /* field[0] = slices */
+};
+static const ProtobufCIntRange sfmedir__v1__slice_places__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__slice_places__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SlicePlaces",
+  "SlicePlaces",
+  "Sfmedir__V1__SlicePlaces",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SlicePlaces),
+  4,
+  sfmedir__v1__slice_places__field_descriptors,
+  sfmedir__v1__slice_places__field_indices_by_name,
+  1,  sfmedir__v1__slice_places__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__slice_places__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[21] =
 {
   {
     "file_name",
@@ -796,18 +879,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "slice_position",
-    15,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, slice_position),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "frame_spacing_micrometres",
     16,
     PROTOBUF_C_LABEL_NONE,
@@ -838,18 +909,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_TYPE_UINT32,
     offsetof(Sfmedir__V1__ImageTags, n_instance_numbers),
     offsetof(Sfmedir__V1__ImageTags, instance_numbers),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "slice_positions",
-    22,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_UINT32,
-    offsetof(Sfmedir__V1__ImageTags, n_slice_positions),
-    offsetof(Sfmedir__V1__ImageTags, slice_positions),
     NULL,
     NULL,
     PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
@@ -903,37 +962,50 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "places",
+    27,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, places),
+    &sfmedir__v1__slice_places__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
-  20,   /* field[20] = attached_bytes */
+  18,   /* field[18] = attached_bytes */
   11,   /* field[11] = burnt_in_text */
-  19,   /* field[19] = damage */
+  17,   /* field[17] = damage */
   8,   /* field[8] = dicom */
   5,   /* field[5] = file_bytes */
   6,   /* field[6] = file_digest */
-  18,   /* field[18] = file_labels */
+  16,   /* field[16] = file_labels */
   0,   /* field[0] = file_name */
   1,   /* field[1] = format */
-  14,   /* field[14] = frame_spacing_micrometres */
+  13,   /* field[13] = frame_spacing_micrometres */
   4,   /* field[4] = frames */
-  21,   /* field[21] = head */
+  19,   /* field[19] = head */
   3,   /* field[3] = height */
-  16,   /* field[16] = instance_numbers */
+  15,   /* field[15] = instance_numbers */
   7,   /* field[7] = labels */
-  15,   /* field[15] = may_show_face */
+  14,   /* field[14] = may_show_face */
   12,   /* field[12] = no_case */
+  20,   /* field[20] = places */
   9,   /* field[9] = pseudonymised */
-  13,   /* field[13] = slice_position */
-  17,   /* field[17] = slice_positions */
   10,   /* field[10] = stays_at_site */
   2,   /* field[2] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 11, 9 },
-  { 20, 15 },
-  { 0, 22 }
+  { 16, 13 },
+  { 20, 14 },
+  { 23, 16 },
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
 {
@@ -943,10 +1015,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
   "Sfmedir__V1__ImageTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageTags),
-  22,
+  21,
   sfmedir__v1__image_tags__field_descriptors,
   sfmedir__v1__image_tags__field_indices_by_name,
-  3,  sfmedir__v1__image_tags__number_ranges,
+  5,  sfmedir__v1__image_tags__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__image_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -31,7 +31,7 @@ void   sfmedir__v1__reader_reply__init
   static const Sfmedir__V1__ReaderReply init_value = SFMEDIR__V1__READER_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[9] =
 {
   {
     "choice",
@@ -129,10 +129,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "encodes_as_shown",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, encodes_as_shown),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
   5,   /* field[5] = encoder */
+  8,   /* field[8] = encodes_as_shown */
   1,   /* field[1] = frames */
   7,   /* field[7] = is_excerpt */
   3,   /* field[3] = preview_side */
@@ -143,7 +156,7 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -153,7 +166,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  8,
+  9,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
   1,  sfmedir__v1__reader_request__number_ranges,

@@ -160,6 +160,7 @@ static const sfm_registered_message messages[] = {
   {"mo", &sfmedir__v1__label__descriptor},
   {"mo", &sfmedir__v1__dicom_tags__descriptor},
   {"mo", &sfmedir__v1__file_labels__descriptor},
+  {"mo", &sfmedir__v1__slice_places__descriptor},
   {"mo", &sfmedir__v1__image_tags__descriptor},
   {"mo", &sfmedir__v1__image_identity__descriptor},
   {"mo", &sfmedir__v1__store_image_header__descriptor},

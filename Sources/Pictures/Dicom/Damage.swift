@@ -1,7 +1,17 @@
 extension DicomObject {
-  /// The storage classes whose objects must have pixels. Spectroscopy is the exception.
-  private static let imageFamilies: Set = [1, 2, 3, 4, 6, 7, 12, 13, 14, 20, 128, 130]
-  private static let spectroscopy = DicomUID.storage + "4.2"
+  /// The storage classes whose objects must have pixels (PS3.4 B.5): whole families, and single
+  /// classes. Other objects may state a size without having pixels, as raw data of Philips do.
+  private static let imageFamilies: Set = [
+    1, 2, 3, 4, 5, 6, 7, 12, 13, 14, 20, 30, 77, 81, 82, 128, 130,
+  ]
+  /// Segmentations, and the images of radiotherapy.
+  private static let imageClasses = ["66.4", "66.7", "66.8", "481.1", "481.23", "481.24"].map {
+    DicomUID.storage + $0
+  }
+  /// A dose has pixels only if it states a grid.
+  private static let dose = DicomUID.storage + "481.2"
+  /// Spectroscopy and stereometric relationships.
+  private static let withoutPixels = ["4.2", "77.1.5.3"].map { DicomUID.storage + $0 }
 
   /// What is missing from an object that could be parsed. It decodes no pixels.
   public var damage: String? {
@@ -33,8 +43,10 @@ extension DicomObject {
     if family == DicomUID.documentFamily, !isPrefix, !hasWholeDocument {
       return "the document is missing or cut off"
     }
-    let isImage = dataSet.integer(.rows) != nil || Self.imageFamilies.contains(family ?? 0)
-    return isImage && classUID != Self.spectroscopy ? "the image has no pixels" : nil
+    let isImage =
+      Self.imageFamilies.contains(family ?? 0) || Self.imageClasses.contains(classUID)
+      || classUID == Self.dose && dataSet.integer(.rows) != nil
+    return isImage && !Self.withoutPixels.contains(classUID) ? "the image has no pixels" : nil
   }
 
   /// The same for a file that is too large for memory. It reads the header of each element.

@@ -92,17 +92,17 @@ public struct DataSet: Sendable, Equatable {
     numbers(tag).first.flatMap { abs($0) < 0x1p32 ? Int(exactly: $0) : nil }
   }
 
-  /// The first 16 values of a numeric attribute, up to one that is not a finite number.
+  /// The first values of a numeric attribute, up to one that is not a finite number.
   ///
   /// The type in the file counts, because some writers use another one than the standard.
-  public func numbers(_ tag: DicomTag) -> [Double] {
+  public func numbers(_ tag: DicomTag, limit: Int = 16) -> [Double] {
     guard let bytes = bytes(tag), let found = type(of: tag) else { return [] }
     let vr = [.un, .ob, .ow].contains(found) ? tag.vr : found
     guard [.us, .ss, .ul, .sl].contains(vr) else {
       // The allow-list drops such a value, and pseudonymisation must not change a picture.
       guard bytes.isNumericText else { return [] }
       let texts = bytes.prefix(1024).split(separator: 0x5C, omittingEmptySubsequences: false)
-      let values = texts.prefix(16).map { text in
+      let values = texts.prefix(limit).map { text in
         // Some writers use the decimal comma of their locale.
         Double(String(decoding: text.unpadded.map { $0 == 0x2C ? 0x2E : $0 }, as: UTF8.self))
       }
@@ -110,7 +110,7 @@ public struct DataSet: Sendable, Equatable {
     }
     let width = vr == .us || vr == .ss ? 2 : 4
     let sign = vr == .ss || vr == .sl ? 1 << (8 * width - 1) : 0
-    return (0..<min(bytes.count / width, 16)).map { index in
+    return (0..<min(bytes.count / width, limit)).map { index in
       let raw = bytes.dropFirst(index * width).prefix(width).unsigned(bigEndian: isBigEndian)
       return Double((raw ^ sign) - sign)
     }

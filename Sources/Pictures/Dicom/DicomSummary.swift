@@ -22,8 +22,6 @@ public struct DicomSummary: Sendable, Equatable {
   public var studyDescription = ""
   public var seriesDescription = ""
   public var plane: ImagePlane?
-  /// The place of the slice along its normal, in millimetres.
-  public var position: Double?
   public var instanceNumber: UInt32 = 0
   /// The pixels have lost information in this or an earlier compression.
   public var isLossy = false
@@ -52,7 +50,7 @@ public struct DicomSummary: Sendable, Equatable {
     sex = set.string(.sex) ?? ""
     seriesDescription = set.string(.seriesDescription) ?? ""
     studyDescription = set.string(.studyDescription) ?? ""
-    (plane, position) = (ImagePlane(of: set), ImagePlane.position(of: set))
+    plane = ImagePlane(of: set)
     self.transferSyntax = transferSyntax
     age = Self.age(in: set) ?? ""
     studyDate = CalendarDay(set.string(.studyDate))?.text ?? ""

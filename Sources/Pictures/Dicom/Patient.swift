@@ -44,6 +44,8 @@ package struct PatientValues: Sendable {
   private var words: Set<String> = []
   /// Each is searched for at any place, also in binary values.
   private var needles: Set<[UInt8]> = []
+  /// Dates are searched for only in attributes. Pixels have a text such as 20220222 by chance.
+  private var days: Set<[UInt8]> = []
 
   private static let ids: [DicomTag] = [
     .patientID, .accession, .birthDate, DicomTag(0x0010, 0x1000, .lo),
@@ -53,6 +55,8 @@ package struct PatientValues: Sendable {
     .patientName, DicomTag(0x0010, 0x1001, .pn), DicomTag(0x0010, 0x1005, .pn),
     DicomTag(0x0010, 0x1060, .pn),
   ]
+  /// The dates of study, series, acquisition and content. A true one would reveal the shift of all.
+  private static let dates = (0x0020...0x0023).map { DicomTag(0x0008, $0, .da) }
   private static let otherIDs = DicomTag(0x0010, 0x1002, .sq)
   /// Bounds the time of a search.
   private static let maximumNeedles = 64
@@ -60,6 +64,9 @@ package struct PatientValues: Sendable {
   package init(id: String) { add(id) }
 
   init(_ set: DataSet) {
+    for day in Self.dates.compactMap({ CalendarDay(set.string($0)) }) where day.number > 0 {
+      days.insert(Array(day.text.utf8))
+    }
     for owner in [set] + set.items(Self.otherIDs).prefix(8) {
       for tag in Self.ids + Self.names {
         let separators = tag.vr == .pn ? "\\^=, _" : "\\"
@@ -95,6 +102,7 @@ package struct PatientValues: Sendable {
   func occur(in bytes: ArraySlice<UInt8>, as vr: ValueRepresentation) -> Bool {
     if occur(in: bytes, shortest: 5) { return true }
     guard [.cs, .ds, .is, .ui, .sh].contains(vr) else { return false }
+    if days.contains(where: { bytes.firstOffset(of: $0) != nil }) { return true }
     let text = String(decoding: bytes, as: UTF8.self)
     // The digits after a decimal point are as good as random.
     let values =

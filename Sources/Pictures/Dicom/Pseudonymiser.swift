@@ -27,6 +27,7 @@ public struct Pseudonymiser: Sendable {
     let values = PatientValues(object.dataSet)
     var clean = try AllowList(for: original, values, self).apply(to: object.dataSet)
     addPseudonyms(of: original, to: &clean)
+    if let mosaic = Mosaic(object.dataSet) { clean.set(Mosaic.publicCount, String(mosaic.slices)) }
     pixels.add(to: &clean, from: object.dataSet)
     // The output of deflate depends on the version of zlib, and the image id must not.
     let isDeflated = object.transferSyntax == TransferSyntax.deflated

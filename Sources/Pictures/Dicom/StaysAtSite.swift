@@ -19,7 +19,8 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
     case .derived:
       "a segmentation, parametric map or radiotherapy object is useless without its own attributes"
     case .unknownEncoding: "the compressed pixels cannot be checked for comments"
-    case .namesPatient: "the patient's name, id or birth date is in a part that would be shared"
+    case .namesPatient:
+      "the patient's name or id, or a true date, is in a part that would be shared"
     case .cannotBeRebuilt: "the original cannot be rebuilt from the pseudonymised file"
     case .burnedIn(let risk): "the pixels may show text (\(risk.rawValue))"
     }

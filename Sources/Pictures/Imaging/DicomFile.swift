@@ -10,6 +10,7 @@ struct DicomFile: FrameSource {
 
   let frameCount: Int
   var frameSpacing: Double? { rendering.frameSpacing }
+  var places: [SlicePlace] { rendering.places }
 
   /// Parses the file, and checks the size of the picture and the length of the pixel data.
   ///

@@ -29,6 +29,8 @@ struct DicomRendering: Sendable {
     }
   }
 
+  var places: [SlicePlace] { SlicePlace.all(in: set) }
+
   /// Spacing Between Slices, or else Slice Thickness.
   var frameSpacing: Double? {
     let attributes = FrameAttributes(set, frame: 0)
@@ -40,6 +42,7 @@ struct DicomRendering: Sendable {
     let attributes = FrameAttributes(set, frame: index)
     var frame = try frame(decoded, attributes)
     frame.notes = attributes.notes
+    frame.view = StandardView(set, frame: index)
     return frame
   }
 
@@ -119,6 +122,7 @@ struct DicomRendering: Sendable {
       let unit = attributes.holder(of: .intercept).rescaleType
       pixels.isHounsfield = stated != nil && isHounsfield(unit, slope: slope, intercept: intercept)
     }
+    pixels.isActivity = set.string(.modality) == "PT"
     pixels.window = attributes.window
     if let display = pixels.window?.display { pixels.displays = [display] }
     // A table that cannot be read is ignored.
@@ -227,6 +231,4 @@ extension DicomTag {
   fileprivate static let modalityTables = DicomTag(0x0028, 0x3000, .sq)
   fileprivate static let voiTables = DicomTag(0x0028, 0x3010, .sq)
   fileprivate static let presentationShape = DicomTag(0x2050, 0x0020, .cs)
-  fileprivate static let sharedGroups = DicomTag(0x5200, 0x9229, .sq)
-  fileprivate static let frameGroups = DicomTag(0x5200, 0x9230, .sq)
 }

@@ -17,9 +17,19 @@ public struct Frame: Sendable {
   public internal(set) var notes = FrameNotes()
   /// Nil if the values are those of ``shown``.
   var measure: (@Sendable () -> ValueImage)?
+  var view: StandardView?
   private let place: @Sendable () -> GrayImage
   private let render: @Sendable () -> ShownImage?
   private let windows: @Sendable () -> [GrayImage]?
+
+  /// The frame that searches compare: without the area behind a shutter, a mosaic's middle tile,
+  /// and turned as for a patient who lies on the back. Each access computes it.
+  public var standardised: Frame {
+    guard let view else { return self }
+    return Frame(
+      measured: view.apply(to: measured), Geometry(), exclusion: exclusion,
+      shown: { render()?.planes.map(view.apply) }, windows: { windows()?.map(view.apply) })
+  }
 
   /// The grey picture for the networks. For CT it shows Hounsfield units through a fixed curve.
   /// Each access computes it.

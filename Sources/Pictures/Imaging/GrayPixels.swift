@@ -11,6 +11,8 @@ struct GrayPixels: Sendable {
   /// `rescale` is a table of 16-bit values. Otherwise it is linear.
   var hasModalityTable = false
   var isHounsfield = false
+  /// The values are the uptake of a tracer in PET.
+  var isActivity = false
   /// The file's first window, which is also in `displays`.
   var window: Window?
   /// The file's ways from rescaled values to grey, the preferred one first. 0 is black, 1 is white.
@@ -115,7 +117,8 @@ struct GrayPixels: Sendable {
       return GrayRange(black: all.min() ?? 0, white: all.max() ?? 0)
     }
     func robust(without padding: ClosedRange<Double>?) -> GrayRange? {
-      GrayRange.robust(ValueCounts(values, without: padding).mapped(rescale))
+      let counts = ValueCounts(values, without: padding).mapped(rescale)
+      return (isActivity ? GrayRange.activity(counts) : nil) ?? GrayRange.robust(counts)
     }
     return robust(without: padding) ?? robust(without: nil) ?? GrayRange(black: 0, white: 0)
   }

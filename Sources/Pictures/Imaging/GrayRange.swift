@@ -31,6 +31,21 @@ struct GrayRange: Sendable, Equatable {
       white: entries.last { $0.value <= high + margin }?.value ?? high, fill: fill)
   }
 
+  /// From no activity to twice the 80th percentile of the body, which is all above half the mean.
+  ///
+  /// A bladder or a tumour can have twenty times the activity of other tissue, and becomes white.
+  static func activity(_ counts: ValueCounts) -> GrayRange? {
+    let pixels = counts.entries.reduce(0) { $0 + $1.count }
+    let total = counts.entries.reduce(0) { $0 + max(0, $1.value) * Double($1.count) }
+    let body = counts.entries.filter { $0.value > total / Double(pixels) / 2 }
+    var below = body.reduce(0) { $0 + $1.count } * 4 / 5
+    for entry in body {
+      below -= entry.count
+      if below < 0 { return GrayRange(black: 0, white: 2 * entry.value) }
+    }
+    return nil
+  }
+
   /// The full scale if the picture uses at least half of it. Otherwise the range of the picture,
   /// for example for 12-bit values in a 16-bit file.
   static func scale(to white: Double, _ counts: ValueCounts) -> GrayRange {

@@ -1,14 +1,15 @@
 /// Decodes one picture of a file for the networks.
 public enum ImageDecoder {
   /// See ``PictureFile`` and ``Frame/measured``.
-  /// - Parameter frame: starts at 0. Nil is the middle frame, `frameCount / 2`.
+  /// - Parameter frame: starts at 0. The default is ``PictureFile/middleFrame``.
   public static func decode(
     _ bytes: [UInt8], frame: Int? = nil, limits: ImageLimits = .default
   ) throws(ImageError) -> DecodedImage {
     let file = try PictureFile(bytes, limits: limits)
-    let index = frame ?? file.frameCount / 2
+    let index = frame ?? file.middleFrame
     return DecodedImage(
-      format: file.format, image: try file.frame(index).measured, frameCount: file.frameCount,
+      format: file.format, image: try file.frame(index).standardised.measured,
+      frameCount: file.frameCount,
       frameIndex: index)
   }
 }

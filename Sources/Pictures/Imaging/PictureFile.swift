@@ -54,6 +54,21 @@ public struct PictureFile: Sendable {
   /// The reason that the header gives. If it is nil, single frames may still have one.
   public var exclusion: Exclusion? { source.exclusion }
 
+  /// The frame that stands for the file: the middle of the first volume that is a case.
+  public var middleFrame: Int {
+    guard let middles = geometry?.middles else { return frameCount / 2 }
+    guard middles.count > 1, exclusion == nil else { return middles[0] }
+    return middles.prefix(4).first { (try? frame($0).exclusion == nil) == true } ?? middles[0]
+  }
+
+  /// The volumes of an enhanced DICOM object. Other files have their frames in order.
+  public var geometry: SeriesGeometry? {
+    guard frameCount > 1, case let places = source.places, places.count == frameCount else {
+      return nil
+    }
+    return SeriesGeometry(frames: places)
+  }
+
   /// - Parameter index: starts at 0.
   public func frame(_ index: Int) throws(ImageError) -> Frame {
     guard (0..<frameCount).contains(index) else { throw .noSuchFrame(index) }
@@ -78,6 +93,7 @@ protocol FrameSource: Sendable {
   var frameCount: Int { get }
   var exclusion: Exclusion? { get }
   var frameSpacing: Double? { get }
+  var places: [SlicePlace] { get }
   /// The caller has checked the index.
   func frame(_ index: Int) throws(ImageError) -> Frame
 }
@@ -85,4 +101,5 @@ protocol FrameSource: Sendable {
 extension FrameSource {
   var exclusion: Exclusion? { nil }
   var frameSpacing: Double? { nil }
+  var places: [SlicePlace] { [] }
 }

@@ -19,6 +19,15 @@ package struct PictureReader {
     return (0..<chosen).map { (2 * $0 + 1) * count / (2 * chosen) }
   }
 
+  /// Frames of several volumes, with the one that the file has as a query.
+  fileprivate static func indexed(in file: PictureFile) -> [Int] {
+    guard file.frameCount > maximumIndexed, let geometry = file.geometry else {
+      return indexed(of: file.frameCount)
+    }
+    let count = maximumIndexed - 1
+    return Set(geometry.keySlices(count...count) + [file.middleFrame]).sorted()
+  }
+
   /// Answers requests until the daemon closes the socket.
   ///
   /// - Parameters:
@@ -98,9 +107,13 @@ private struct Answer {
     (reply.frameCount, reply.exclusion) = (UInt32(clamping: count), file.exclusion?.rawValue ?? "")
     reply.frameSpacingMicrometres =
       UInt32(exactly: (1000 * (file.frameSpacing ?? 0)).rounded()) ?? 0
-    var wanted = request.choice == .listed ? request.frames.map { Int($0) } : [count / 2]
+    var wanted =
+      switch request.choice {
+      case .listed: request.frames.map { Int($0) }
+      case .indexed where file.exclusion == nil: PictureReader.indexed(in: file)
+      default: [file.middleFrame]
+      }
     if request.choice == .indexed {
-      if file.exclusion == nil { wanted = PictureReader.indexed(of: count) }
       do {
         let digest = try file.read(frames: wanted) { add($1, at: $0) }
         reply.pixelDigest = digest ?? []
@@ -130,10 +143,11 @@ private struct Answer {
       storedWidth: UInt32(decoded.storedWidth), storedHeight: UInt32(decoded.storedHeight),
       isDeep: decoded.bitsPerSample > 8, exclusion: decoded.exclusion?.rawValue ?? reply.exclusion)
     if let model, request.choice != .indexed || frame.exclusion.isEmpty {
-      describe(decoded.measured, by: model, in: &frame)
+      describe(decoded.standardised.measured, by: model, in: &frame)
     }
     if request.withEncoderInputs {
-      encoderInputs += decoded.encoderImage.fitted(side: EncoderConfiguration.side)
+      let compared = request.encodesAsShown ? decoded : decoded.standardised
+      encoderInputs += compared.encoderImage.fitted(side: EncoderConfiguration.side)
     }
     if request.previewSide > 0, reply.frames.isEmpty {
       let values = request.withValues ? decoded.values : nil

@@ -15,13 +15,13 @@ public struct ReadJob: Sendable {
   ///   - previewSide: 0 asks for no preview.
   public init(
     _ choice: FrameChoice, frames: [UInt32] = [], model: HashModel? = nil, previewSide: Int = 0,
-    withEncoderInputs: Bool = false, withValues: Bool = false
+    withEncoderInputs: Bool = false, encodesAsShown: Bool = false, withValues: Bool = false
   ) {
     (self.model, encoder) = (model, nil)
     request = ReaderRequest(
       choice: choice, frames: Set(frames).sorted(), withModel: model != nil,
       previewSide: UInt32(clamping: previewSide), withEncoderInputs: withEncoderInputs,
-      withValues: withValues)
+      withValues: withValues, encodesAsShown: encodesAsShown)
   }
 
   /// Asks for the decompressed samples of DICOM frames, which have this size together.

@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Messages
 
 /// A series in a list.
@@ -19,6 +20,26 @@ package struct CatalogueSlice: Sendable {
   package let slicesBefore: UInt64
   /// Whether `file` has only what its pack says about it.
   package var isPartial = false
+}
+
+/// The columns of the table `files` from which a series is summarised.
+struct FileRow {
+  let row: Int64
+  let slices: Int64
+  let bytes: Int64
+  let variant: Int64
+  let report: Int64
+  let count: Int
+  let instance: UInt32
+  let place: [UInt8]
+
+  var isPack: Bool { place.isEmpty }
+
+  func singleFile() throws -> SeriesOrder.File {
+    SeriesOrder.File(
+      row: row, slices: UInt32(clamping: slices),
+      place: try SlicePlaces(decoding: place).decoded(instanceNumbers: [instance])[0])
+  }
 }
 
 /// A pack as the catalogue keeps it.
@@ -54,11 +75,17 @@ struct CataloguePack {
     return one
   }
 
-  /// The named file that is nearest to the visible one at this place.
-  func file(near place: Int) -> OwnImage {
-    let wanted = Int(visible.dropFirst(place).first?.number ?? 0)
-    let nearest = named.min { abs(Int($0.number) - wanted) < abs(Int($1.number) - wanted) }
-    return nearest.map(file) ?? image
+  func namedFile(_ number: UInt32) -> OwnImage? { named.first { $0.number == number }.map(file) }
+
+  /// The visible files.
+  func files(in row: FileRow) -> [SeriesOrder.File] {
+    let places = tags.slicePlaces
+    let named = Set(named.map(\.number))
+    return visible.map { number, _ in
+      SeriesOrder.File(
+        row: row.row, number: number, slices: row.slices > 0 ? 1 : 0, place: places[Int(number)],
+        isNamed: named.contains(number))
+    }
   }
 }
 

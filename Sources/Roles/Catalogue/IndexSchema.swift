@@ -8,19 +8,21 @@ enum IndexSchema {
   private static let template = """
     -- name and study are hashes. facets, words and reports are what filters find.
     -- counted is the SeriesFilter of FilterTally. names is what fragments are compared with.
+    -- ordering is the SeriesOrder.
     CREATE TABLE series (
       number INTEGER PRIMARY KEY, name INTEGER NOT NULL UNIQUE, study INTEGER NOT NULL,
       position INTEGER, central BLOB, entry BLOB, facets TEXT, words TEXT, reports TEXT,
-      counted BLOB, names TEXT);
+      counted BLOB, names TEXT, ordering BLOB);
     CREATE INDEX series_by_study ON series (study);
     -- Files of a series with the same variant have the same facets and labels. A pack is one
     -- row, with the number of its visible files and the record of CataloguePack.
+    -- place is the SlicePlaces of a single file, and empty for a pack.
     CREATE TABLE files (
       FILE_ROW, id BLOB NOT NULL UNIQUE, series INTEGER NOT NULL, instance INTEGER NOT NULL,
       slices INTEGER NOT NULL, bytes INTEGER NOT NULL, variant INTEGER NOT NULL,
-      report INTEGER NOT NULL, count INTEGER NOT NULL, pack BLOB NOT NULL, image BLOB NOT NULL);
-    CREATE INDEX files_by_series ON files (series, instance, id, slices);
-    CREATE INDEX packs_by_series ON files (series) WHERE length(pack) > 0;
+      report INTEGER NOT NULL, count INTEGER NOT NULL, place BLOB NOT NULL, pack BLOB NOT NULL,
+      image BLOB NOT NULL);
+    CREATE INDEX files_by_series ON files (series, instance, id);
     CREATE TABLE named (id BLOB PRIMARY KEY, file INTEGER NOT NULL) NO_ROW;
     -- Each slice of a study may carry the same report. It is stored once.
     CREATE TABLE reports (

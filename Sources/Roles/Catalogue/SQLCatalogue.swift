@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import ImagePipeline
 import Messages
 import SQLite
@@ -47,7 +48,6 @@ final class SQLCatalogue {
         [.integer(report), .integer(study), .text(text)])
       try count(report: report, by: 1)
     }
-    image.tags?.slicePositions = []
     let visible = file.pack?.visible
     // A pack has only the sum of its files' sizes.
     let bytes = visible.map {
@@ -58,8 +58,9 @@ final class SQLCatalogue {
       ? Facet.all(of: image).flatMap { [$0.kind.rawValue, $0.value] } : ["\(file.id)"]
     try engine.run(
       """
-      INSERT INTO files (id, series, instance, slices, bytes, variant, report, count, pack, image)
-      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+      INSERT INTO files (
+        id, series, instance, slices, bytes, variant, report, count, place, pack, image)
+      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
       """,
       [
         .blob(image.imageID), .integer(series),
@@ -67,6 +68,7 @@ final class SQLCatalogue {
         .integer(Int64(file.slices)), .integer(Int64(clamping: bytes ?? file.tags.fileBytes)),
         .integer(engine.hash(variant)),
         .integer(report), .integer(Int64(visible?.count ?? 1)),
+        .blob(file.pack == nil ? SlicePlaces([file.tags.filePlace]).encoded() : []),
         .blob(file.pack?.record.encoded() ?? []), .blob(image.encoded()),
       ])
     for ids in Self.lists(of: file.pack) {
@@ -169,39 +171,54 @@ final class SQLCatalogue {
     return (texts.facets, try ([texts.words] + reports(texts.reports)).joined(separator: "\n"))
   }
 
+  /// The anatomical order of a series, and the file that stands for it.
+  private func arrange(_ rows: [FileRow], _ packs: [Int64: CataloguePack]) throws -> (
+    SeriesOrder, central: OwnImage
+  ) {
+    var files: [SeriesOrder.File] = []
+    for row in rows {
+      files += try packs[row.row]?.files(in: row) ?? [row.singleFile()]
+    }
+    let geometry = SeriesGeometry(files.map(\.place))
+    let order = SeriesOrder(geometry.order.map { files[$0] })
+    let named = geometry.middleFirst.map { files[$0] }.filter(\.isNamed)
+    let central = named.first { $0.slices > 0 } ?? named.first
+    let row = central?.row ?? rows[0].row
+    return (order, try packs[row]?.namedFile(central?.number ?? 0) ?? image(inRow: row))
+  }
+
   /// Writes the row of a series. Returns its position, or nil if it has no file left.
   private func summarise(_ number: Int64) throws -> Int64? {
     let key = DatabaseValue.integer(number)
     let files = try engine.all(
       """
-      SELECT rowid, slices, bytes, variant, report, count FROM files WHERE series = ?
-      ORDER BY instance, id
+      SELECT rowid, slices, bytes, variant, report, count, instance, place FROM files
+      WHERE series = ? ORDER BY instance, id
       """,
       [key]
     ) {
-      (
+      FileRow(
         row: $0.integer(0), slices: $0.integer(1), bytes: $0.integer(2), variant: $0.integer(3),
-        report: $0.integer(4), count: Int($0.integer(5))
+        report: $0.integer(4), count: Int($0.integer(5)), instance: UInt32(clamping: $0.integer(6)),
+        place: $0.blob(7)
       )
     }
     guard !files.isEmpty else {
       try engine.run("DELETE FROM series WHERE number = ?", [key])
       return nil
     }
-    let pictures = files.contains { $0.slices > 0 } ? files.filter { $0.slices > 0 } : files
-    var (rest, place) = (pictures[...], pictures.reduce(0) { $0 + $1.count } / 2)
-    while rest.count > 1, place >= rest[rest.startIndex].count { place -= rest.removeFirst().count }
-    let central = rest[rest.startIndex]
+    var packs: [Int64: CataloguePack] = [:]
+    for file in files where file.isPack { packs[file.row] = try pack(inRow: file.row) }
+    let (order, first) = try arrange(files, packs)
     var entry = SeriesEntry(
       files: UInt64(files.reduce(0) { $0 + $1.count }),
       bytes: files.reduce(0) { $0.addingClamped(UInt64($1.bytes)) },
       slices: files.reduce(0) { $0 + UInt64($1.slices) })
-    let first = try pack(inRow: central.row)?.file(near: place) ?? image(inRow: central.row)
     var terms = SeriesTerms(first)
-    var variants: Set<Int64> = central.count == 1 ? [central.variant] : []
+    var variants: Set<Int64> = files.count == 1 && !files[0].isPack ? [files[0].variant] : []
     for file in files where variants.count < Self.maximumVariants {
       guard variants.insert(file.variant).inserted else { continue }
-      for image in try pack(inRow: file.row)?.variants ?? [image(inRow: file.row)] {
+      for image in try packs[file.row]?.variants ?? [image(inRow: file.row)] {
         terms.add(image)
       }
     }
@@ -214,7 +231,7 @@ final class SQLCatalogue {
     try engine.run(
       """
       UPDATE series SET position = ?, central = ?, entry = ?, facets = ?, words = ?, reports = ?,
-        counted = ?, names = ?
+        counted = ?, names = ?, ordering = ?
       WHERE number = ?
       """,
       [
@@ -222,6 +239,7 @@ final class SQLCatalogue {
         .text(terms.facets.map(engine.token).joined(separator: " ")),
         .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")),
         .blob(FilterTally.values(of: first, labels: terms.labels).encoded()), .text(terms.names),
+        .blob(order.bytes),
         key,
       ])
     return position
@@ -284,16 +302,15 @@ final class SQLCatalogue {
       }
       return try slice(file.number, ofPack: packID, file: nil)
     }
-    return try slice(image(inRow: row.number), in: row, placeInPack: 0)
+    return try slice(image(inRow: row.number), in: row, numberInPack: 0)
   }
 
   /// - Parameter file: its description; nil finds it among those that the record names.
   func slice(_ number: UInt32, ofPack id: ImageID, file: OwnImage?) throws -> CatalogueSlice? {
     guard let row = try row(of: id), let pack = try pack(inRow: row.number),
-      let place = pack.visible.firstIndex(where: { $0.number == number }),
-      let image = file ?? pack.named.first(where: { $0.number == number }).map(pack.file)
+      let image = file ?? pack.namedFile(number)
     else { return nil }
-    var slice = try slice(image, in: row, placeInPack: place)
+    var slice = try slice(image, in: row, numberInPack: number)
     slice?.isPartial = file == nil
     return slice
   }
@@ -308,27 +325,16 @@ final class SQLCatalogue {
 
   private typealias Row = (number: Int64, series: Int64)
 
-  private func slice(_ file: OwnImage, in row: Row, placeInPack: Int) throws -> CatalogueSlice? {
-    guard let series = try entry(of: row.series)?.entry else { return nil }
-    let instance = file.tags?.dicom?.instanceNumber ?? 0
-    var before =
-      try engine.first(
-        """
-        SELECT CAST(sum(slices) AS BIGINT) FROM files
-        WHERE series = ? AND (instance, id) < (?, ?) AND length(pack) = 0
-        """,
-        [.integer(row.series), .integer(Int64(instance)), .blob(file.imageID)]
-      ) { Int($0.integer(0)) } ?? 0
-    let packs = try engine.all(
-      "SELECT rowid FROM files WHERE series = ? AND length(pack) > 0 AND slices > 0",
-      [.integer(row.series)]
-    ) { $0.integer(0) }
-    for other in packs where other != row.number {
-      before += try pack(inRow: other)?.visible.count { $0.instance < instance } ?? 0
-    }
+  private func slice(_ file: OwnImage, in row: Row, numberInPack: UInt32) throws -> CatalogueSlice?
+  {
+    let order = try engine.first(
+      "SELECT ordering FROM series WHERE number = ?", [.integer(row.series)]
+    ) { SeriesOrder(bytes: $0.blob(0)) }
+    guard let before = order?.slices(before: numberInPack, inRow: row.number),
+      let series = try entry(of: row.series)?.entry
+    else { return nil }
     return CatalogueSlice(
-      file: file, seriesNumber: UInt32(row.series), series: series,
-      slicesBefore: UInt64(before + placeInPack))
+      file: file, seriesNumber: UInt32(row.series), series: series, slicesBefore: before)
   }
 
   private func row(of id: ImageID) throws -> Row? {

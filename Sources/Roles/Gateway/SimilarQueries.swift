@@ -13,19 +13,11 @@ final class SimilarQueries: Sendable {
 
   private struct Picture {
     let entry: SpoolEntry
-    let series: String
-    let number: Int
-    let frames: Int
-    /// 0: a localizer, a map or a mask. 1: it may be a screen. 2: a scan.
-    let worth: Int
+    let candidate: QueryCandidate
 
     init(_ entry: SpoolEntry, _ head: DicomObject?) {
-      let set = head?.dataSet ?? DataSet()
-      (self.entry, series) = (entry, set.string(.seriesUID) ?? "")
-      (number, frames) = (
-        set.integer(.instanceNumber) ?? 0, max(1, set.integer(.numberOfFrames) ?? 1)
-      )
-      worth = head.map { Exclusion($0) != nil ? 0 : $0.mayShowText ? 1 : 2 } ?? 0
+      self.entry = entry
+      candidate = QueryCandidate(head)
     }
   }
 
@@ -137,19 +129,9 @@ final class SimilarQueries: Sendable {
 
   /// The middle slices of the best series, then those of the next ones. Outer slices show little.
   private static func candidates(among pictures: [Picture]) -> [SpoolEntry] {
-    let ranked = Dictionary(grouping: pictures) { "\($0.worth) \($0.series)" }.map { name, slices in
-      (rank: (slices[0].worth, slices.reduce(0) { $0 + $1.frames }, name), slices: slices)
-    }.sorted { $0.rank > $1.rank }
-    let entries = ranked.flatMap { series in
-      let slices = series.slices.sorted { $0.number < $1.number }
-      let most = slices.map(\.frames).max()
-      let largest = slices.filter { $0.frames == most }
-      let middle = largest.count / 2
-      return [middle, middle - 1, middle + 1].filter(largest.indices.contains).map {
-        largest[$0].entry
-      }
+    QueryCandidate.ranked(pictures.map(\.candidate)).prefix(maximumAttempts).map {
+      pictures[$0].entry
     }
-    return Array(entries.prefix(maximumAttempts))
   }
 
   private func answer(_ candidates: [SpoolEntry]) async throws {

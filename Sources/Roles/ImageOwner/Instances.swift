@@ -127,9 +127,10 @@ extension ImageIdentity {
     if isDamaged || old.isDamaged { return nil }
     let shapes = [self, old].map { identity in
       identity.tags.map {
-        [$0.width, $0.height, $0.frames, $0.slicePosition, $0.dicom?.instanceNumber]
+        [$0.width, $0.height, $0.frames, $0.dicom?.instanceNumber]
       }
     }
-    return shapes[0] == shapes[1] && lossy != old.lossy ? nil : "other pixels"
+    let isInPlace = tags?.filePlace.position == old.tags?.filePlace.position
+    return shapes[0] == shapes[1] && isInPlace && lossy != old.lossy ? nil : "other pixels"
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import Catalogue
+import Dicom
 import ImagePipeline
 import Messages
 import RPC
@@ -61,7 +62,7 @@ struct CatalogueView: Sendable {
     return images
   }
 
-  /// In the order of their instance numbers, without their reports.
+  /// In anatomical order, without their reports.
   func files(ofSeries number: UInt32) async throws -> [OwnImage] {
     var files: [OwnImage] = []
     for (row, isPack) in try await images(ofSeries: number) {
@@ -77,9 +78,6 @@ struct CatalogueView: Sendable {
         files.append(file)
       }
     }
-    // The sort is stable.
-    return files.sorted {
-      $0.tags?.dicom?.instanceNumber ?? 0 < $1.tags?.dicom?.instanceNumber ?? 0
-    }
+    return SeriesGeometry(files.map { $0.tags?.filePlace ?? SlicePlace() }).order.map { files[$0] }
   }
 }

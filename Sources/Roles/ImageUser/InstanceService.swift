@@ -43,11 +43,9 @@ struct InstanceService {
   }
 
   private func sendHeads(ofPack id: [UInt8], to call: HeadsCall) async throws {
-    let files = try await user.listing.records(ofPack: id, context).map {
-      (id: $0, record: $1, number: $1.tags.dicom?.instanceNumber ?? 0)
-    }
-    for at in files.indices.sorted(by: { files[$0].number < files[$1].number }) {
-      try await sendHead(of: files[at].record, files[at].id, to: call)
+    let files = Array(try await user.listing.records(ofPack: id, context))
+    for at in SeriesGeometry(files.map(\.value.tags.filePlace)).order {
+      try await sendHead(of: files[at].value, files[at].key, to: call)
     }
   }
 

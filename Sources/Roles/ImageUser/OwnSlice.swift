@@ -14,7 +14,9 @@ struct OwnSlice {
     guard !query.digest.isEmpty, let own = query.tags.dicom, let first = ranking.candidates.first,
       let pack = first.place?.pack, let neighbour = try await view.index.slice(first.image)?.file,
       Identity.site(of: neighbour.owner) == view.user.site, let other = neighbour.tags?.dicom,
-      other.seriesUid == own.seriesUid, other.instanceNumber != own.instanceNumber
+      other.seriesUid == own.seriesUid,
+      // Echoes can share their instance numbers.
+      other.instanceNumber != own.instanceNumber || first.likeness != .samePicture
     else { return }
     // If the pack cannot be read now, the neighbour is still a good result.
     let files = try? await view.user.listing.files(

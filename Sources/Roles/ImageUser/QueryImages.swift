@@ -106,18 +106,28 @@ extension ImageUser {
     if let encoder {
       encoded = try await readers.encode(picture.encoderInput, with: encoder, for: caller)
     }
+    var shown = encoded
+    if let encoder, area != nil {
+      // The box lies on the picture that the person has seen, which may be turned or a mosaic.
+      let job = ReadJob(
+        .listed, frames: [picture.frame], withEncoderInputs: true, encodesAsShown: true)
+      let input = try await readers.read(file, job, for: caller).picture.encoderInput
+      if input != picture.encoderInput {
+        shown = try await readers.encode(input, with: encoder, for: caller)
+      }
+    }
     guard let description = picture.description else { throw Unreadable.crashed }
     let masker = CodeMasker(codeSpace: models.model.codeSpace, keys: keys.ring)
     let codes = try masker.all(description.code)
-    return try await compute { [encoded] in
+    return try await compute { [encoded, shown] in
       AnalysedQuery(
         codes: codes,
         // Only a comparison of descriptors needs the changed views.
         views: header.byCode
           ? DescriptorQuery(description.descriptor) : DescriptorQuery(description),
         embedding: encoded?.embedding,
-        region: encoded.flatMap { encoded in
-          area.map { RegionQuery($0, of: picture.size, in: encoded) }
+        region: shown.flatMap { shown in
+          area.map { RegionQuery($0, of: picture.size, in: shown) }
         },
         remarks: description.remarks, preview: reading.preview, size: picture.size)
     }

@@ -91,9 +91,10 @@ struct ResultRelay: Sendable {
         item.source = .gone
         return item
       }
-      (item.result.series, item.result.slice) = (
-        known.series, known.slicesBefore + UInt64(candidate.frame) + 1
-      )
+      let frame = Int(candidate.frame)
+      let placeInFile = known.file.tags?.frameGeometry?.order.firstIndex(of: frame) ?? frame
+      item.result.series = known.series
+      item.result.slice = known.slicesBefore + UInt64(placeInFile) + 1
       if known.isPartial {
         // It stays if the shadows cannot be read.
         (item.result.owner, item.result.tags) = (known.file.owner, known.file.tags)

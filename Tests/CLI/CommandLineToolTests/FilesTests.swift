@@ -103,9 +103,9 @@ import Testing
   @Test func dicomdirIsNotAnImage() throws {
     let path = "\(folder.path)/DICOMDIR"
     try Runtime.disk.write(dicom(storing: "1.2.840.10008.1.3.10"), to: path)
-    #expect(try !ImageFiles.looksLikeImage(path))
+    #expect(try UploadItem(path: path, sizeBytes: 1).verdict() != .store)
     try Runtime.disk.write(dicom(storing: "1.2.840.10008.5.1.4.1.1.4"), to: path)
-    #expect(try ImageFiles.looksLikeImage(path))
+    #expect(try UploadItem(path: path, sizeBytes: 1).verdict() == .store)
   }
 
   @Test func pipesDoNotBlock() throws {

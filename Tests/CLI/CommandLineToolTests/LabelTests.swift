@@ -69,7 +69,7 @@ import Testing
     var sheet = LabelSheet()
     sheet.add(OwnImage(imageID: [1], tags: tags, withheld: true))
     sheet.add(OwnImage(imageID: id.bytes, tags: tags))
-    let rows = try rows(sheet.text)
+    let rows = try LabelFile.rows(of: sheet.bytes, path: "a.csv")
     #expect(rows.map(\.target) == [.id(id)])
     #expect(rows.first?.labels == [labels[0]])
   }

@@ -78,7 +78,7 @@ private final class FakeOwner: UploadTarget {
   ) -> Uploader<FakeOwner> {
     Uploader(
       target: owner, concurrency: concurrency, attempts: attempts,
-      backoff: Backoff(first: .zero, longest: .zero), isImage: { _ in true })
+      backoff: Backoff(first: .zero, longest: .zero), verdict: { _ in .store })
   }
 
   private func statuses(_ outcomes: [UploadOutcome]) -> [String] {
@@ -113,7 +113,7 @@ private final class FakeOwner: UploadTarget {
     let progress = Locked(ProgressState())
     let uploader = Uploader(
       target: owner, concurrency: 4, attempts: 3, backoff: Backoff(first: .zero, longest: .zero),
-      isImage: { _ in true },
+      verdict: { _ in .store },
       progress: { change in progress.withLock { change(&$0) } })
     let outcomes = await uploader.run(items)
     #expect(statuses(outcomes) == ["stored", "failed", "stored", "failed"])

@@ -1,3 +1,4 @@
+import Dicom
 import Messages
 import TestScheduling
 import Testing
@@ -6,8 +7,8 @@ import Testing
 
 @Suite(.calls) struct KeySliceTests {
   private static func slice(at millimetres: Double?, isKey: Bool = false) -> KeySlices.File {
-    var tags = ImageTags()
-    tags.position = millimetres
+    let place = SlicePlace(position: millimetres.flatMap { .init(millimetres: $0) })
+    let tags = ImageTags(places: SlicePlaces([place]))
     let picture = SearchablePicture(sealedEmbedding: isKey ? [1] : [], encoder: 7)
     return KeySlices.File(ImageRecord(pictures: [picture]), tags: tags)
   }
@@ -17,7 +18,7 @@ import Testing
     return frames.indices.filter { !frames[$0].isEmpty }
   }
 
-  @Test(arguments: [(30, 5.0, 10), (30, 20, 30), (600, 3, 32), (9, 0, 1), (1, 1, 1)])
+  @Test(arguments: [(30, 5.0, 10), (30, 20, 30), (600, 3, 32), (9, 0, 4), (1, 1, 1)])
   func oneSliceStandsFor15Millimetres(count: Int, spacing: Double, expected: Int) {
     let keys = Self.keys((0..<count).map { Self.slice(at: -70 + spacing * Double($0)) })
     #expect(keys.count == expected)
@@ -27,11 +28,24 @@ import Testing
 
   @Test(arguments: [20, 24, 36]) func eachKeySliceOfAPackGetsAnEmbedding(count: Int) {
     let slices = (0..<count).map { Self.slice(at: 150 * Double($0) / Double(count)).tags }
-    let numbers = KeySlices.described(at: slices.map(\.position))
+    let numbers = KeySlices.described(at: slices.map(\.filePlace))
     let pack = KeySlices.File(
       ImageRecord(pictures: numbers.map { SearchablePicture(frame: $0) }),
-      tags: ImageTags(slicePositions: slices.map(\.slicePosition)))
+      tags: ImageTags(
+        instanceNumbers: slices.map { _ in 0 }, places: SlicePlaces(slices.map(\.filePlace))))
     #expect(numbers.count == 10 && KeySlices.frames(of: [pack], encoder: 7) == [numbers])
+  }
+
+  @Test func placesSurviveTheirEncodingAndTakeTwoBytesInARegularSeries() {
+    let odd = [
+      SlicePlace(position: .init(normal: 7, micrometres: .min), repetition: .max), SlicePlace(),
+      SlicePlace(position: .init(normal: .max, micrometres: .max), repetition: 1 << 31),
+    ]
+    let regular = (0..<300).map { SlicePlace(position: .init(millimetres: -2.5 * Double($0))) }
+    for places in [odd, regular] {
+      #expect(SlicePlaces(places).decoded(instanceNumbers: places.map { _ in 0 }) == places)
+    }
+    #expect(SlicePlaces(regular).encoded().count < 620)
   }
 
   @Test func picturesWithoutPositionsAreAllKeySlices() {

@@ -152,9 +152,8 @@ import TrainingSteps
       try PictureFolder(directory: file.path + "/train/x/1.png", split: .random, seed: 1)
     }
     try file.write([0xFF, 0xFE, 0x00], to: "manifest.csv")
-    #expect(throws: PictureFolderError.badManifest(line: 1, reason: "it is not UTF-8")) {
-      try Self.open(file)
-    }
+    let error = #expect(throws: PictureFolderError.self) { try Self.open(file) }
+    #expect(error?.description.contains("line 1: the character set is unknown") == true)
   }
 
   @Test func refusesFoldersWithoutEnoughClassesOrPictures() throws {

@@ -38,9 +38,11 @@ import Testing
     (DicomTag.imageType, "ORIGINAL\\MILLER"), (.seriesNumber, "19600302"),
     (DicomTag(0x0018, 0x0050, .ds), "54321.0"), (DicomTag(0x0008, 0x1150, .ui), "1.2.54321"),
     (DicomTag(0x0028, 0x1201, .ow), "..Jörg ."), (.pixelData, "MILLER1."),
+    (.seriesNumber, "20220222"), (DicomTag(0x0008, 0x1150, .ui), "1.2.20220222093000"),
   ]) func aValueOfThePatientInAKeptPartKeepsTheObject(tag: DicomTag, text: String) {
     let file = slice {
       $0.set(.accession, "54321")
+      $0.set(.studyDate, "20220222")
       $0.set(tag, text)
     }
     #expect(throws: StaysAtSite.namesPatient) { try pseudonymiser.pseudonymise(file) }
@@ -79,6 +81,18 @@ import Testing
       #expect(try await damage(Array(file[..<count])) == [true, true], "\(count)")
     }
     #expect(try await damage(slice(syntax) { $0.set(.numberOfFrames, 2) }) == [true, true])
+  }
+
+  @Test(arguments: [
+    (DicomUID.storage + "66", false), ("1.3.46.670589.11.0.0.12.2", false),
+    (DicomUID.storage + "66.4", true), (DicomUID.storage + "481.2", true),
+  ])
+  func theClassSaysWhetherPixelsAreDue(classUID: String, areDue: Bool) async throws {
+    let file = slice {
+      $0.set(.classUID, classUID)
+      $0[.pixelData] = nil
+    }
+    #expect(try await damage(file) == [areDue, areDue])
   }
 
   @Test func aCopyMayHaveMoreButNotLess() throws {

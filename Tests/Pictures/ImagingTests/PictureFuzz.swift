@@ -11,7 +11,7 @@ enum PictureFuzz {
   /// Returns whether a frame was decoded.
   static func accepts(_ input: [UInt8]) -> Bool {
     guard let file = try? PictureFile(withChecksums(input), limits: limits) else { return false }
-    _ = (file.frameSpacing, file.exclusion)
+    _ = (file.frameSpacing, file.exclusion, try? file.frame(file.middleFrame).standardised)
     var isDecoded = false
     _ = try? file.read(frames: [0, file.frameCount - 1]) { _, frame in
       let (measured, shown) = (frame.measured, frame.shown)

@@ -20,13 +20,16 @@ import Testing
   }
 
   /// Uploads a new folder, and returns the line of each file.
-  private func upload(_ files: [String: [UInt8]], _ options: [String] = [], to cluster: TestCluster)
+  private func upload(
+    _ files: [String: [UInt8]], _ options: [String] = [], status: Int32 = 0, to cluster: TestCluster
+  )
     async throws -> [String: Line]
   {
     let folder = UUID().uuidString
     for (name, bytes) in files { try cluster.directory.write("\(folder)/\(name)", bytes) }
-    let lines = try await cluster.lines(of: ["upload", cluster.directory.path(folder)] + options)
-    return lines.reduce(into: [:]) { found, line in
+    let outcome = try await cluster.run(["upload", cluster.directory.path(folder)] + options)
+    #expect(outcome.status == status, "\(outcome.errors) \(outcome.lines)")
+    return outcome.lines.reduce(into: [:]) { found, line in
       if let name = line["path"]?.text?.split(separator: "/").last { found[String(name)] = line }
     }
   }
@@ -101,7 +104,7 @@ import Testing
         "bomb.dcm": TestFiles.bomb(number: 1), "crash.dcm": TestFiles.crashing(number: 2),
       ]
       // The bomb's reader has a low priority. Beside other tests its 10 s can take minutes.
-      async let uploaded = upload(hostile, ["--timeout", "900"], to: cluster)
+      async let uploaded = upload(hostile, ["--timeout", "900"], status: 1, to: cluster)
       let query = try await cluster.run([
         "query", try cluster.directory.write("crash.dcm", TestFiles.crashing(number: 3)),
       ])

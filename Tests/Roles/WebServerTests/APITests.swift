@@ -144,7 +144,7 @@ import Testing
     #expect(try SearchParameters.header(Parameters(pairs, known: SearchParameters.names)) == header)
   }
 
-  @Test func exportsHaveHarmlessNamesAndCells() {
+  @Test func exportsHaveHarmlessNames() {
     let names = ["../../etc", "..", "a/b", "a\\b", "Иван", "Олег", "C:"].map {
       ExportManifest.safe($0, or: "x")
     }
@@ -152,6 +152,7 @@ import Testing
     #expect(
       names.allSatisfy { !$0.hasPrefix(".") && !$0.contains { "/\\:".contains($0) || !$0.isASCII } }
     )
-    #expect(ExportManifest.line(["=1+1", "a\"b,", "c"]) == Array("'=1+1,\"a\"\"b,\",c\r\n".utf8))
+    let long = ExportManifest.safe(String(repeating: "a", count: 200) + ".nii.gz", or: "x")
+    #expect(long.hasSuffix(".nii.gz") && long.count < 100)
   }
 }

@@ -4,10 +4,12 @@ import functools
 import time
 
 import httpx
+import sfmedir
 from pydicom import uid
 from pynetdicom import ALL_TRANSFER_SYNTAXES, AllStoragePresentationContexts, evt, sop_class
 
 from cluster.lab.dicom.objects import attributes, encoded
+from cluster.lab.dicom.web import http
 from cluster.lab.harness import HOST, free_port, wait_for
 from cluster.lab.pacs.gateway import Gateway, application
 
@@ -30,6 +32,7 @@ class Sites:
         named = contents if isinstance(contents, dict) else {
             f"{number}.dcm": content for number, content in enumerate(contents)}
         for name, content in named.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_bytes(encoded(content))
         return [folder / name for name in named]
 
@@ -79,6 +82,20 @@ class Sites:
     @functools.cached_property
     def home(self):
         return self.login()
+
+    @functools.cached_property
+    def python(self):
+        return sfmedir.connect(*self.home)
+
+    def api(self, method, path, login=None, **more):
+        """Returns the JSON of an answer of the HTTP API."""
+        root, token = login or self.home
+        with http(root.replace("/dicomweb", "/api"), token) as client:
+            return client.request(method, path, **more).raise_for_status().json()
+
+    @functools.cached_property
+    def away(self):
+        return self.login(self.north, ["reader"])
 
     @functools.cached_property
     def gateway(self):

@@ -45,7 +45,7 @@ def test_only_whole_objects_get_a_commitment(sites, archive):
     assert [archive.commitment(one) for one in (whole, packed)] == [0, 0]
     assert archive.commitment(changed(whole, SOPClassUID=uid.MRImageStorage)) == 0x0119
     uploaded = scan()
-    sites.upload([encoded(uploaded)[:-100]])
+    assert sites.run("upload", *sites.write([encoded(uploaded)[:-100]]))[0] == 1
     assert archive.commitment(uploaded) == 0x0110
 
 

@@ -37,7 +37,7 @@ def test_a_dropped_folder_is_stored_although_the_owner_restarts(new_hospital):
     expect(page.get_by_role("button", name="Done")).to_be_visible(timeout=900_000)
     summary = page.locator(".summary").inner_text()
     print(f"  {summary}, in {time.monotonic() - began:.0f} s")
-    assert summary.endswith("10 not an image · 10 failed")
+    assert summary.endswith("20 failed")
     assert page.locator(".outcomes p").count() == 2000
     assert hospital.db.cases(patient=[f"CT-{100 + at}" for at in range(10)]).files.sum() == 1980
 

@@ -58,7 +58,7 @@ def test_logins_need_a_role_and_the_own_origin_and_end_with_a_revocation(hospita
     config = hospital.cluster.admit("ida", "reader")
     ida = hospital.session(hospital.link(config))
     token = ida.post("tokens", json={"name": "a", "roles": ["reader"], "days": 1}).json()["token"]
-    assert ida.post("files?name=a", content=b"a").status_code == 403
+    assert ida.post("files?name=a", content=b"\x89PNG\r\n\x1a\n").status_code == 403
     page = hospital.page(logged_in=False)
     page.goto(hospital.link(config))
     expect(page.locator("#person")).to_have_text("ida")

@@ -107,7 +107,7 @@ def test_hostile_files_delay_no_honest_upload_and_end_no_daemon(lab, options):
         said = line.get("remark") or line.get("error") or line.get("status") or "answered"
         said = said.replace(f"{folder}/", "")
         print(f"  {command} of {name}: {seconds:.1f} s, exit {code}: {said}")
-        assert code in ((0, 65) if command == "query" else (0,))
+        assert code in ((0, 65) if command == "query" else (int("it is damaged" in said),))
     for command, seconds in times.items():
         print(f"  honest {command}: {len(seconds)} times, "
               f"median {statistics.median(seconds):.2f} s, longest {max(seconds):.2f} s")

@@ -1,6 +1,6 @@
 import Base
 import Glibc
-import Imaging
+import ImagePipeline
 import Terminal
 
 package struct UploadItem: Sendable, Equatable {
@@ -8,6 +8,8 @@ package struct UploadItem: Sendable, Equatable {
   package let sizeBytes: UInt64
   /// The user named this file itself, so it must be an image. Otherwise it was found in a folder.
   let isNamed: Bool
+  /// A collected folder above the file has a DICOMDIR.
+  fileprivate var isOnMedium = false
 
   package init(path: String, sizeBytes: UInt64, isNamed: Bool = true) {
     self.path = path
@@ -15,15 +17,10 @@ package struct UploadItem: Sendable, Equatable {
     self.isNamed = isNamed
   }
 
-  /// Also those of formats that cannot be stored.
-  private static let imageEndings = ImageFormat.fileEndings.union([
-    "jp2", "j2k", "bmp", "gif",
-  ])
-
-  /// The file name claims an image. If the content is none, the file may be damaged.
-  var hasImageEnding: Bool {
-    let name = path.lowercased()
-    return Self.imageEndings.contains { name.hasSuffix(".\($0)") }
+  /// Reads the start of the file.
+  package func verdict() throws(DiskError) -> FolderRule.Verdict {
+    FolderRule.verdict(
+      name: path, start: try FileReader(path).next(FolderRule.startBytes), isOnMedium: isOnMedium)
   }
 }
 
@@ -91,6 +88,7 @@ package struct FileCollector {
       failures.append(error)
       return
     }
+    let first = items.count
     for name in names {
       let path = folder.utf8.last == UInt8(ascii: "/") ? folder + name : "\(folder)/\(name)"
       if name.isHiddenName {
@@ -98,6 +96,9 @@ package struct FileCollector {
       } else {
         add(path, isNamed: false)
       }
+    }
+    if names.contains(where: { $0.uppercased() == "DICOMDIR" }) {
+      for index in first..<items.count { items[index].isOnMedium = true }
     }
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import Dicom
+import ImagePipeline
 import Imaging
 import Messages
 import Terminal
@@ -23,10 +24,12 @@ package enum QuerySource {
       self = .stored(.seriesUid(text))
     } else {
       let path = Runtime.disk.isDirectory(text) ? try Self.centralSlice(in: text) : text
-      guard try ImageFiles.looksLikeImage(path) else {
-        throw CommandFailure.notAnImage(path, ImageFiles.noImage, advice: Self.advice)
+      let item = UploadItem(path: path, sizeBytes: try UInt64(FileReader(path).sizeBytes))
+      switch try item.verdict() {
+      case .store: self = .file(path, sizeBytes: item.sizeBytes)
+      case .skip(let why), .refuse(let why, _):
+        throw CommandFailure.notAnImage(path, why, advice: Self.advice)
       }
-      self = .file(path, sizeBytes: try UInt64(FileReader(path).sizeBytes))
     }
   }
 
@@ -41,24 +44,26 @@ package enum QuerySource {
 
   /// The attributes at the start of a file, or nil if it is no DICOM file.
   package static func summary(ofFile path: String) -> DicomSummary? {
-    try? DicomObject(prefix: FileReader(path).next(headBytes)).summary
+    header(ofFile: path)?.summary
+  }
+
+  private static func header(ofFile path: String) -> DicomObject? {
+    try? DicomObject(prefix: FileReader(path).next(headBytes))
   }
 
   private static func centralSlice(in folder: String) throws -> String {
     var collector = FileCollector(recursive: true)
     collector.add(folder)
-    let slices = collector.items.compactMap { item in
-      summary(ofFile: item.path).map { (path: item.path, summary: $0) }
-    }.filter { !$0.summary.seriesUID.isEmpty }
-    let series = Set(slices.map(\.summary.seriesUID)).count
+    let slices = collector.items.map {
+      (path: $0.path, file: QueryCandidate(header(ofFile: $0.path)))
+    }
+    .filter { !$0.file.seriesUID.isEmpty }
+    let series = Set(slices.map(\.file.seriesUID)).count
     guard series == 1 else {
       throw CommandFailure(
         .badInput, "\(printable(folder)) has \(series == 0 ? "no" : "\(series)") DICOM series",
         advice: "name one file, or a folder with the files of one series")
     }
-    let sorted = slices.sorted {
-      ($0.summary.instanceNumber, $0.path) < ($1.summary.instanceNumber, $1.path)
-    }
-    return sorted[sorted.count / 2].path
+    return slices[QueryCandidate.ranked(slices.map(\.file))[0]].path
   }
 }

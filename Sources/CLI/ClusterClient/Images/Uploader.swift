@@ -1,6 +1,5 @@
 import Base
 import ImagePipeline
-import Imaging
 import Messages
 import RPC
 import Terminal
@@ -42,8 +41,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   let attempts: Int
   let backoff: Backoff
   let progress: @Sendable ((inout ProgressState) -> Void) -> Void
-  /// Whether a file looks like an image; other files are not sent.
-  let isImage: @Sendable (String) throws -> Bool
+  let verdict: @Sendable (UploadItem) throws -> FolderRule.Verdict
 
   static var batchFiles: Int { 2048 }
   static var batchBytes: UInt64 { 1 << 30 }
@@ -52,7 +50,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   package init(
     target: Target, concurrency: Int, labels: [Label] = [],
     attempts: Int = 5, backoff: Backoff = defaultBackoff,
-    isImage: (@Sendable (String) throws -> Bool)? = nil,
+    verdict: @escaping @Sendable (UploadItem) throws -> FolderRule.Verdict = { try $0.verdict() },
     progress: @escaping @Sendable ((inout ProgressState) -> Void) -> Void = { _ in }
   ) {
     precondition(concurrency >= 1, "\(concurrency) uploads at once")
@@ -62,7 +60,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     self.attempts = attempts
     self.backoff = backoff
     self.progress = progress
-    self.isImage = isImage ?? { try ImageFiles.looksLikeImage($0) }
+    self.verdict = verdict
   }
 
   /// Returns one outcome for each item, in order. `onOutcome` gets each outcome as soon as it is
@@ -143,11 +141,9 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     for (index, item) in items.enumerated() {
       if Task.isCancelled { return (batch.results, true) }
       do {
-        let digest = try await blocking { () throws -> [UInt8]? in
-          try isImage(item.path) ? try Runtime.disk.digest(of: item.path).digest : nil
-        }
-        guard let digest else {
-          finish(index, Self.notAnImage(item, ImageFiles.noImage, isDoubtful: true))
+        let (refusal, digest) = try await blocking { try examine(item) }
+        if let refusal {
+          finish(index, refusal)
           continue
         }
         if let first = seen[digest] {
@@ -192,17 +188,23 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     return (batch.results, stopped)
   }
 
-  /// - Parameter isDoubtful: Only the first bytes were checked.
-  private static func notAnImage(
-    _ item: UploadItem, _ why: String, isDoubtful: Bool
-  ) -> UploadOutcome.Result {
-    guard item.isNamed || (isDoubtful && item.hasImageEnding) else { return .notAnImage(why) }
-    return .failed(
-      .notAnImage(item.path, why, advice: "it was not stored; \(storable)"))
+  /// The result of a file that is not sent, or else its SHA-256.
+  private func examine(_ item: UploadItem) throws -> (UploadOutcome.Result?, digest: [UInt8]) {
+    switch try verdict(item) {
+    case .store: (nil, try Runtime.disk.digest(of: item.path).digest)
+    case .skip(let why): (Self.notAnImage(item, why), [])
+    case .refuse(let why, let advice): (Self.refusal(of: item, why, advice: advice), [])
+    }
   }
 
-  private static var storable: String {
-    "supported are \(ImageFormat.list) files"
+  private static func notAnImage(_ item: UploadItem, _ why: String) -> UploadOutcome.Result {
+    item.isNamed ? refusal(of: item, why, advice: FolderRule.advice) : .notAnImage(why)
+  }
+
+  private static func refusal(of item: UploadItem, _ why: String, advice: String)
+    -> UploadOutcome.Result
+  {
+    .failed(.notAnImage(item.path, why, advice: "it was not stored; \(advice)"))
   }
 
   /// Stores slices together. If that fails, each is sent alone and gets its own error.
@@ -303,12 +305,12 @@ package struct Uploader<Target: UploadTarget>: Sendable {
       var failure = CommandFailure(error, during: "storing \(printable(item.path))")
       if failure.isNoImage {
         return (
-          Self.notAnImage(item, "the file contains no picture", isDoubtful: false),
+          Self.notAnImage(item, "the file contains no picture"),
           sent.withLock { $0 }
         )
       }
       if failure.isUndecodableImage {
-        failure.advice = "it was not stored; \(Self.storable)"
+        failure.advice = "it was not stored; \(FolderRule.advice)"
       }
       return (.failed(failure), sent.withLock { $0 })
     }

@@ -4,23 +4,6 @@ import ImagePipeline
 import Messages
 import Terminal
 
-/// What a person has named as the object of labels.
-package enum LabelTarget: Equatable, Sendable {
-  case path(String)
-  case id(ImageID)
-  case series(of: ImageID)
-  case uid(String)
-  case accession(String)
-
-  /// For messages.
-  package var text: String {
-    switch self {
-    case .id(let id), .series(let id): id.description
-    case .path(let text), .uid(let text), .accession(let text): text
-    }
-  }
-}
-
 /// Labels for one target, and where they were written.
 package struct LabelRow: Equatable, Sendable {
   /// "labels.csv line 7", or empty on the command line.
@@ -43,15 +26,7 @@ package struct LabelFile {
   private let path: String
 
   package static let maximumBytes = 256 << 20
-  private static let maximumRows = 1 << 20
-  /// An empty cell changes nothing, because most sheets have gaps.
-  private static let removal = "(none)"
-  /// The columns that name a target, from the most to the least specific.
-  private static let targetColumns = [
-    "image_id", "id", "instance_uid", "sopinstanceuid", "path", "uid", "series_uid",
-    "seriesinstanceuid", "study_uid", "studyinstanceuid", "accession", "accession_number",
-    "accessionnumber",
-  ]
+  private static let maximumCells = 8_000_000
 
   /// Throws if any row is wrong, and names its line.
   /// - Parameter path: paths in the file are relative to its folder, or else to the current one.
@@ -60,7 +35,9 @@ package struct LabelFile {
     let content = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)
     let start = content.drop { $0 <= 0x20 }
     guard ["MSH", "FHS", "BHS"].contains(where: { start.starts(with: $0.utf8) }) else {
-      return try file.rows(ofCSV: content)
+      do throws(TableError) {
+        return try LabelTable(bytes, maximumCells: maximumCells).rows.map(file.row)
+      } catch { throw file.failure(line: error.line, printable(error.rule)) }
     }
     do throws(HL7Error) {
       return try HL7Result.read(start).map(file.row)
@@ -87,74 +64,15 @@ package struct LabelFile {
     return row
   }
 
-  private func rows(ofCSV bytes: ArraySlice<UInt8>) throws -> [LabelRow] {
-    let separator = bytes.first { ",;\t".utf8.contains($0) } ?? UInt8(ascii: ",")
-    let text =
-      String(validating: bytes, as: UTF8.self)
-      ?? String(String.UnicodeScalarView(bytes.map(Unicode.Scalar.init)))
-    var reader = CSVReader(text, separator: Unicode.Scalar(separator))
-    let columns = reader.next()?.fields.map(Label.key(from:)) ?? []
-    let naming = Self.targetColumns.compactMap(columns.firstIndex)
-    guard !naming.isEmpty else {
-      throw failure(
-        line: 1,
-        "no column names the images; call one path, id, uid, study_uid, series_uid or accession")
+  private func row(of written: LabelTable.Row) -> LabelRow {
+    var row = LabelRow(target: written.target, labels: written.labels)
+    row.origin = origin(line: written.line)
+    if case .path(let text) = row.target, !text.hasPrefix("/"),
+      case let beside = "\(path.parentFolder)/\(text)", Runtime.disk.exists(beside)
+    {
+      row.target = .path(beside)
     }
-    // An export numbers its patients in the column "group".
-    let ignored =
-      Self.targetColumns + (columns.starts(with: ["image_id", "group"]) ? ["group"] : [])
-    var rows: [LabelRow] = []
-    for line in reader {
-      guard line.fields.count == columns.count else {
-        throw failure(line: line.line, "the row needs \(columns.count) fields and closed quotes")
-      }
-      let cells = line.fields.map(Self.trimmed)
-      if cells.allSatisfy(\.isEmpty) { continue }
-      guard rows.count < Self.maximumRows else {
-        throw failure(line: line.line, "a file may have \(Self.maximumRows) rows")
-      }
-      guard let column = naming.first(where: { !cells[$0].isEmpty }) else {
-        throw failure(line: line.line, "the row names no image")
-      }
-      // Spreadsheets and pandas write columns without a name.
-      let labels = zip(columns, cells).filter {
-        !ignored.contains($0) && !$0.isEmpty && !$1.isEmpty
-      }.map(Self.label)
-      do throws(PipelineError) { try labels.check() } catch {
-        throw failure(line: line.line, "\(error)")
-      }
-      var row = LabelRow(
-        target: try target(cells[column], in: columns[column], line: line.line), labels: labels)
-      row.origin = origin(line: line.line)
-      rows.append(row)
-    }
-    return rows
-  }
-
-  private static func label(key: String, value: String) -> Label {
-    value == removal ? Label(key: key) : Label(writtenKey: key, value: value)
-  }
-
-  private func target(_ text: String, in column: String, line: Int) throws -> LabelTarget {
-    if column == "path" {
-      let beside = "\(path.parentFolder)/\(text)"
-      return .path(!text.hasPrefix("/") && Runtime.disk.exists(beside) ? beside : text)
-    }
-    if column.hasSuffix("uid") { return .uid(text) }
-    if column.hasPrefix("accession") { return .accession(text) }
-    guard let id = ImageID(hex: text) else {
-      throw failure(
-        line: line,
-        "an id has 32 hexadecimal digits, which 'sfmedir ls --full-ids' shows; if the column "
-          + "'\(column)' is a label, rename it")
-    }
-    return .id(id)
-  }
-
-  private static func trimmed(_ text: String) -> String {
-    var rest = text.drop(while: \.isWhitespace)
-    while rest.last?.isWhitespace == true { rest.removeLast() }
-    return String(rest)
+    return row
   }
 
   private func origin(line: Int) -> String { "\(printable(path)) line \(line)" }

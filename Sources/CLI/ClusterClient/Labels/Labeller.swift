@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Messages
 import RPC
 import Terminal
@@ -51,7 +52,7 @@ package struct Labeller: Sendable {
     collector.add(path)
     if let failure = collector.failures.first { throw CommandFailure(failure) }
     var sum = LabelImagesReply()
-    for item in collector.items where try ImageFiles.looksLikeImage(item.path) {
+    for item in collector.items where try item.verdict() == .store {
       var reply = try await send(row, to: .fileDigest(Runtime.disk.digest(of: item.path).digest))
       // Another copy of the instance may be the stored one, such as that from a PACS.
       if reply.images == 0, let copy = QuerySource.summary(ofFile: item.path),

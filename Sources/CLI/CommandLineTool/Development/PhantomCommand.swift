@@ -43,7 +43,8 @@ struct PhantomCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try Runtime.disk.createDirectories(out, mode: 0o755)
-    var (files, bytes, labels) = (0, 0, "accession,diagnosis,report\n")
+    var (files, bytes) = (0, 0)
+    var labels = CSVWriter.line(["accession", "diagnosis", "report"])
     func write(_ file: [UInt8], as name: String, _ index: Int, _ format: ImageFormat) throws {
       try Task.checkCancellation()
       try Runtime.disk.write(file, to: "\(out)/\(name)", mode: AtomicFile.sharedMode)
@@ -67,11 +68,11 @@ struct PhantomCommand: ToolCommand {
           patient.file(slice: slice, side: side), as: "\(patient.accession)/\(slice + 1).dcm",
           index, .dicom)
       }
-      labels += "\(patient.accession),\(patient.diagnosis),\"\(patient.report)\"\n"
+      labels += CSVWriter.line([patient.accession, patient.diagnosis, patient.report])
     }
     if archive {
       try Runtime.disk.write(
-        Array(labels.utf8), to: "\(out)/labels.csv", mode: AtomicFile.sharedMode)
+        labels, to: "\(out)/labels.csv", mode: AtomicFile.sharedMode)
     }
     let patients = archive ? " of \(Units.count(count, "patient"))" : ""
     let pictures = Units.count(files, "picture") + patients

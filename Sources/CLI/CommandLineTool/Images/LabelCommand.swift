@@ -221,7 +221,7 @@ struct LabelCommand: ClusterCommand {
       unreadable += page.filter { !$0.problem.isEmpty }
       for image in page { sheet.add(image) }
     }
-    try Runtime.disk.write(Array(sheet.text.utf8), to: path)
+    try Runtime.disk.write(sheet.bytes, to: path)
     let (images, patients) = (sheet.rows.count, sheet.groups.count)
     output.emit([
       "type": "summary", "path": .string(path), "images": JSONValue(images),
@@ -254,16 +254,11 @@ struct LabelSheet {
 
   var keys: [String] { Set(rows.flatMap { $0.labels.map(\.key) }).sorted() }
 
-  var text: String {
+  var bytes: [UInt8] {
     let keys = keys
     let lines =
       [["image_id", "group"] + keys]
       + rows.map { row in [row.id, "\(row.group)"] + keys.map { row.labels[$0] ?? "" } }
-    return lines.map { $0.map(Self.cell).joined(separator: ",") + "\n" }.joined()
-  }
-
-  private static func cell(_ text: String) -> String {
-    guard text.utf8.contains(where: ",;\"\r\n".utf8.contains) else { return text }
-    return "\"" + text.replacing("\"", with: "\"\"") + "\""
+    return lines.flatMap(CSVWriter.line)
   }
 }

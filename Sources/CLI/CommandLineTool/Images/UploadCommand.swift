@@ -13,6 +13,9 @@ struct UploadCommand: ClusterCommand {
       For a folder, uploads all files in it and below it. Follows links. Images that are \
       already stored are not sent again, so you can simply repeat an interrupted upload.
 
+      Unpack ZIP files and other archives first. On a patient's CD, which has a DICOMDIR, the \
+      viewer and the copies for browsers are left out.
+
       Searches find a picture at once. They rank it better after the owner's daemon has embedded \
       it in the background; --wait waits for that.
 
@@ -25,8 +28,8 @@ struct UploadCommand: ClusterCommand {
       reason; then one {"type":"summary"} with files, stored, already_stored, duplicates, \
       not_images, skipped, failed, not_tried, bytes, sealed_bytes, shadow_bytes, seconds.
 
-      Exit codes: 0 all images are stored; 1 some files failed or were not tried; 65 no file \
-      is an image.
+      Exit codes: 0 all images are stored; 1 some files failed, are damaged or were not \
+      tried; 65 no file is an image.
       """)
 
   @OptionGroup var connection: ConnectionOptions

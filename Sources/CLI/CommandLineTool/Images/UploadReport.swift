@@ -1,5 +1,6 @@
 import Base
 import ClusterClient
+import ImagePipeline
 import Messages
 import Terminal
 
@@ -13,6 +14,10 @@ struct UploadReport {
   private(set) var notTried = 0
   /// Objects that the owner never stores. They count as skipped.
   private var dropped = 0
+  /// Files that were stored with damage.
+  private var damaged = 0
+  /// The pictures among `notImages` that lie beside a DICOMDIR.
+  private var copies = 0
   /// Remarks on stored pictures, one sentence each.
   private(set) var remarks: [String] = []
   private(set) var bytes: UInt64 = 0
@@ -35,7 +40,10 @@ struct UploadReport {
     var notes: [String] = []
     for outcome in outcomes {
       if case .stored(let reply) = outcome.result, let note = Self.note(on: reply) {
-        notes.append("\(outcome.item.path): \(note)")
+        // Damaged files come first, because they fail the upload.
+        notes.insert(
+          "\(outcome.item.path): \(note)", at: reply.damageNote == nil ? notes.count : damaged)
+        if reply.damageNote != nil { damaged += 1 }
       }
       switch outcome.result {
       case .stored(let reply) where !reply.dropped.isEmpty: dropped += 1
@@ -50,7 +58,9 @@ struct UploadReport {
         remarks += reply.remarks.compactMap { QueryRemarks.text($0, of: outcome.item.path) }
       case .alreadyStored: alreadyStored += 1
       case .duplicate: duplicates += 1
-      case .notAnImage: notImages += 1
+      case .notAnImage(let why):
+        notImages += 1
+        if why == FolderRule.copyOnMedium { copies += 1 }
       case .failed(let failure): failures.append((outcome.item.path, failure))
       case .notTried: notTried += 1
       }
@@ -59,8 +69,8 @@ struct UploadReport {
     remarks = notes + remarks
   }
 
-  /// Whether all images are stored. Other files do not matter.
-  var allStored: Bool { failures.isEmpty && notTried == 0 }
+  /// Whether all images are stored intact. Other files do not matter.
+  var allStored: Bool { failures.isEmpty && notTried == 0 && damaged == 0 }
   /// Files that were stored already count.
   var storedNothing: Bool { stored + alreadyStored == 0 }
 
@@ -71,8 +81,8 @@ struct UploadReport {
   private static func note(on reply: StoreImageReply) -> String? {
     var notes: [String] = []
     if !reply.dropped.isEmpty { notes.append("skipped: \(reply.dropped)") }
-    if let damage = reply.tags?.damage, !damage.isEmpty {
-      notes.append("stored, but it is damaged: \(damage); an intact copy replaces it")
+    if let damage = reply.damageNote {
+      notes.append(damage)
     } else if let tags = reply.tags, !tags.noCase.isEmpty {
       notes.append("stored, but searches do not find it: \(tags.noCase)")
     }
@@ -140,6 +150,11 @@ struct UploadReport {
     if remarks.count > Self.shownRemarks {
       output.remark("\(remarks.count - Self.shownRemarks) more remarks; see --json")
     }
+    if copies > 0 {
+      output.remark(
+        "\(Units.count(copies, "picture")) beside a DICOMDIR left out as copies or icons; "
+          + "to store any, name them or their subfolder")
+    }
     let folders = skipped.count { $0.reason == .folder }
     if folders > 0 { output.remark("\(Units.count(folders, "subfolder")) skipped") }
     output.print(summary)
@@ -164,6 +179,7 @@ struct UploadReport {
 
   var summary: String {
     var parts = ["\(stored) stored"]
+    if damaged > 0 { parts.append("\(damaged) of them damaged") }
     if alreadyStored > 0 { parts.append("\(alreadyStored) already stored") }
     if duplicates > 0 { parts.append("\(duplicates) duplicates") }
     if dropped > 0 { parts.append("\(dropped) skipped") }

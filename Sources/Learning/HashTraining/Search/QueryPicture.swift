@@ -14,10 +14,12 @@ struct QueryPicture: Sendable {
   /// The middle frame. Nil if the file has no picture that searches find.
   init?(path: String) throws {
     let bytes = try Runtime.disk.read(path, maximumBytes: 1 << 30)
-    guard let file = try? PictureFile(bytes), let frame = try? file.frame(file.frameCount / 2),
+    guard let file = try? PictureFile(bytes), let frame = try? file.frame(file.middleFrame),
       frame.exclusion == nil
     else { return nil }
-    (measured, planes) = (frame.measured, frame.encoderImage.planes)
+    let compared = frame.standardised
+    measured = compared.measured
+    planes = compared.encoderImage.planes
   }
 
   private func map(_ change: (GrayImage) throws -> GrayImage) rethrows -> QueryPicture {

@@ -41,7 +41,7 @@ package struct SearchManifest: Sendable {
   }
 
   private mutating func read(_ folder: String) throws(PictureFolderError) {
-    var lines = CSVReader(try PictureFolder.text(of: folder + "/manifest.csv"))
+    var lines = try PictureFolder.table(at: folder + "/manifest.csv")
     let columns = lines.next()?.fields ?? []
     guard columns.contains("path") else { throw .badManifest(line: 1, reason: "no column path") }
     for line in lines where line.fields != [""] {

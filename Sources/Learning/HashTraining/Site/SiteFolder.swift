@@ -162,7 +162,10 @@ struct SiteFolder {
     do {
       bytes = try Runtime.disk.read(setup.path(of: file), maximumBytes: maximumFileBytes / 4)
     } catch { throw .unreadable(what: file, reason: error.description) }
-    var rows = CSVReader(String(decoding: bytes, as: UTF8.self))
+    var rows: CSVReader
+    do throws(TableError) { rows = try CSVReader(bytes) } catch {
+      throw .badList(name: file, line: error.line, reason: error.rule)
+    }
     let columns = rows.next()?.fields ?? []
     guard let column = columns.firstIndex(of: "class") ?? columns.firstIndex(of: "diagnosis"),
       column > 0

@@ -287,7 +287,7 @@ struct  Sfmedir__V1__PackedFile
 {
   ProtobufCMessage base;
   /*
-   * Counts from 0, in the order of the instance numbers.
+   * Counts from 0, in anatomical order.
    */
   uint32_t number;
   /*

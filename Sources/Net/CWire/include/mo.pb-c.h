@@ -14,6 +14,7 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Sfmedir__V1__Label Sfmedir__V1__Label;
 typedef struct Sfmedir__V1__DicomTags Sfmedir__V1__DicomTags;
 typedef struct Sfmedir__V1__FileLabels Sfmedir__V1__FileLabels;
+typedef struct Sfmedir__V1__SlicePlaces Sfmedir__V1__SlicePlaces;
 typedef struct Sfmedir__V1__ImageTags Sfmedir__V1__ImageTags;
 typedef struct Sfmedir__V1__ImageIdentity Sfmedir__V1__ImageIdentity;
 typedef struct Sfmedir__V1__StoreImageHeader Sfmedir__V1__StoreImageHeader;
@@ -133,6 +134,33 @@ struct  Sfmedir__V1__FileLabels
 
 
 /*
+ * Where a file, the frames of an enhanced object, or the files of a pack lie in the patient
+ * (docs/design/geometry.md). Each list has the differences between successive slices in zigzag
+ * coding, without the zeros at its end.
+ */
+struct  Sfmedir__V1__SlicePlaces
+{
+  ProtobufCMessage base;
+  uint32_t slices;
+  /*
+   * A slice with the normal 0 has no position.
+   */
+  size_t n_normals;
+  uint32_t *normals;
+  /*
+   * In micrometres.
+   */
+  size_t n_positions;
+  uint32_t *positions;
+  size_t n_repetitions;
+  uint32_t *repetitions;
+};
+#define SFMEDIR__V1__SLICE_PLACES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slice_places__descriptor) \
+    , 0, 0,NULL, 0,NULL, 0,NULL }
+
+
+/*
  * The description of an image, sealed for everyone with K_QIE. That of a pack has what its files
  * share, and their total size.
  */
@@ -172,22 +200,22 @@ struct  Sfmedir__V1__ImageTags
    */
   char *no_case;
   /*
-   * The next two choose key slices; 0: unknown. The place of the picture along its normal, in
-   * micrometres above -2^31.
+   * Absent for other formats than DICOM.
    */
-  uint32_t slice_position;
+  Sfmedir__V1__SlicePlaces *places;
+  /*
+   * Chooses the key slices of a file whose frames have no places; 0: unknown.
+   */
   uint32_t frame_spacing_micrometres;
   /*
    * A picture of the head. It leaves the default collection only if a rule allows it.
    */
   protobuf_c_boolean may_show_face;
   /*
-   * Only for a pack, by the numbers of its files. Only the owner's site gets the positions.
+   * Only for a pack, by the numbers of its files.
    */
   size_t n_instance_numbers;
   uint32_t *instance_numbers;
-  size_t n_slice_positions;
-  uint32_t *slice_positions;
   size_t n_file_labels;
   Sfmedir__V1__FileLabels **file_labels;
   /*
@@ -205,7 +233,7 @@ struct  Sfmedir__V1__ImageTags
 };
 #define SFMEDIR__V1__IMAGE_TAGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL} }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL} }
 
 
 /*
@@ -870,6 +898,9 @@ void   sfmedir__v1__dicom_tags__init
 /* Sfmedir__V1__FileLabels methods */
 void   sfmedir__v1__file_labels__init
                      (Sfmedir__V1__FileLabels         *message);
+/* Sfmedir__V1__SlicePlaces methods */
+void   sfmedir__v1__slice_places__init
+                     (Sfmedir__V1__SlicePlaces         *message);
 /* Sfmedir__V1__ImageTags methods */
 void   sfmedir__v1__image_tags__init
                      (Sfmedir__V1__ImageTags         *message);
@@ -968,6 +999,7 @@ void   sfmedir__v1__training_answer__init
 extern const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__file_labels__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__slice_places__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor;

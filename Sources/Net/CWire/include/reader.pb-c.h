@@ -28,7 +28,7 @@ typedef enum _Sfmedir__V1__FrameChoice {
    */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED = 0,
   /*
-   * At most 64, evenly spread, and the pixel digest. Excluded frames get no outputs.
+   * At most 64, spread over the volumes, and the pixel digest. Excluded frames get no outputs.
    */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_INDEXED = 1,
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_MIDDLE = 2,
@@ -83,10 +83,14 @@ struct  Sfmedir__V1__ReaderRequest
    * The bulk is a DICOM file with the pixels of the one listed frame only.
    */
   protobuf_c_boolean is_excerpt;
+  /*
+   * The encoder's inputs are the pictures that people see, so that a box on these fits.
+   */
+  protobuf_c_boolean encodes_as_shown;
 };
 #define SFMEDIR__V1__READER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_request__descriptor) \
-    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
+    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__ReaderFrame

@@ -128,6 +128,31 @@ public struct FileLabels: WireMessage, Equatable {
   }
 }
 
+public struct SlicePlaces: WireMessage, Equatable {
+  public var slices: UInt32 = 0
+  public var normals: [UInt32] = []
+  public var positions: [UInt32] = []
+  public var repetitions: [UInt32] = []
+
+  public init() {}
+  public init(
+    slices: UInt32 = 0, normals: [UInt32] = [], positions: [UInt32] = [], repetitions: [UInt32] = []
+  ) {
+    self.slices = slices
+    self.normals = normals
+    self.positions = positions
+    self.repetitions = repetitions
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlicePlaces>) { sfmedir__v1__slice_places__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SlicePlaces, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&slices, &c.slices)
+    try a.copy(&normals, &c.normals, &c.n_normals)
+    try a.copy(&positions, &c.positions, &c.n_positions)
+    try a.copy(&repetitions, &c.repetitions, &c.n_repetitions)
+  }
+}
+
 public struct ImageTags: WireMessage, Equatable {
   public var fileName: String = ""
   public var format: String = ""
@@ -142,25 +167,23 @@ public struct ImageTags: WireMessage, Equatable {
   public var staysAtSite: String = ""
   public var burntInText: Bool = false
   public var noCase: String = ""
-  public var slicePosition: UInt32 = 0
   public var frameSpacingMicrometres: UInt32 = 0
   public var mayShowFace: Bool = false
   public var instanceNumbers: [UInt32] = []
-  public var slicePositions: [UInt32] = []
   public var fileLabels: [FileLabels] = []
   public var damage: String = ""
   public var attachedBytes: UInt32 = 0
   public var head: [UInt8] = []
+  public var places: SlicePlaces?
 
   public init() {}
   public init(
     fileName: String = "", format: String = "", width: UInt32 = 0, height: UInt32 = 0,
     frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], labels: [Label] = [],
     dicom: DicomTags? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
-    burntInText: Bool = false, noCase: String = "", slicePosition: UInt32 = 0,
-    frameSpacingMicrometres: UInt32 = 0, mayShowFace: Bool = false, instanceNumbers: [UInt32] = [],
-    slicePositions: [UInt32] = [], fileLabels: [FileLabels] = [], damage: String = "",
-    attachedBytes: UInt32 = 0, head: [UInt8] = []
+    burntInText: Bool = false, noCase: String = "", frameSpacingMicrometres: UInt32 = 0,
+    mayShowFace: Bool = false, instanceNumbers: [UInt32] = [], fileLabels: [FileLabels] = [],
+    damage: String = "", attachedBytes: UInt32 = 0, head: [UInt8] = [], places: SlicePlaces? = nil
   ) {
     self.fileName = fileName
     self.format = format
@@ -175,15 +198,14 @@ public struct ImageTags: WireMessage, Equatable {
     self.staysAtSite = staysAtSite
     self.burntInText = burntInText
     self.noCase = noCase
-    self.slicePosition = slicePosition
     self.frameSpacingMicrometres = frameSpacingMicrometres
     self.mayShowFace = mayShowFace
     self.instanceNumbers = instanceNumbers
-    self.slicePositions = slicePositions
     self.fileLabels = fileLabels
     self.damage = damage
     self.attachedBytes = attachedBytes
     self.head = head
+    self.places = places
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageTags>) { sfmedir__v1__image_tags__init(c) }
@@ -201,15 +223,14 @@ public struct ImageTags: WireMessage, Equatable {
     try a.copy(&staysAtSite, &c.stays_at_site)
     try a.copy(&burntInText, &c.burnt_in_text)
     try a.copy(&noCase, &c.no_case)
-    try a.copy(&slicePosition, &c.slice_position)
     try a.copy(&frameSpacingMicrometres, &c.frame_spacing_micrometres)
     try a.copy(&mayShowFace, &c.may_show_face)
     try a.copy(&instanceNumbers, &c.instance_numbers, &c.n_instance_numbers)
-    try a.copy(&slicePositions, &c.slice_positions, &c.n_slice_positions)
     try a.copy(&fileLabels, &c.file_labels, &c.n_file_labels)
     try a.copy(&damage, &c.damage)
     try a.copy(&attachedBytes, &c.attached_bytes)
     try a.copy(&head, &c.head)
+    try a.copy(&places, &c.places)
   }
 }
 

@@ -23,12 +23,13 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var encoder: String = ""
   public var withValues: Bool = false
   public var isExcerpt: Bool = false
+  public var encodesAsShown: Bool = false
 
   public init() {}
   public init(
     choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], withModel: Bool = false,
     previewSide: UInt32 = 0, withEncoderInputs: Bool = false, encoder: String = "",
-    withValues: Bool = false, isExcerpt: Bool = false
+    withValues: Bool = false, isExcerpt: Bool = false, encodesAsShown: Bool = false
   ) {
     self.choice = choice
     self.frames = frames
@@ -38,6 +39,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.encoder = encoder
     self.withValues = withValues
     self.isExcerpt = isExcerpt
+    self.encodesAsShown = encodesAsShown
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -50,6 +52,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&encoder, &c.encoder)
     try a.copy(&withValues, &c.with_values)
     try a.copy(&isExcerpt, &c.is_excerpt)
+    try a.copy(&encodesAsShown, &c.encodes_as_shown)
   }
 }
 

@@ -142,6 +142,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   Label.self,
   DicomTags.self,
   FileLabels.self,
+  SlicePlaces.self,
   ImageTags.self,
   ImageIdentity.self,
   StoreImageHeader.self,

@@ -14,7 +14,7 @@ package final class SharedTables: Sendable {
     name: "searches in PostgreSQL", places: 4, bytes: 1, queueLimit: 4096)
 
   /// Changes with the tables, so that another version fills its own.
-  private static let format = 2
+  private static let format = 3
   /// A smaller part is scanned as a whole.
   private static let leastIndexedPictures = 2000
   private static let catalogueTables = ["series", "files", "named", "reports", "images", "labels"]
@@ -99,7 +99,8 @@ package final class SharedTables: Sendable {
       """
     + [
       ("series", "central, entry, facets, words, counted, names, terms"), ("named", "id"),
-      ("files", "id, pack, image"), ("reports", "text"), ("images", "id"), ("labels", "id, value"),
+      ("files", "id, place, pack, image"), ("reports", "text"), ("images", "id"),
+      ("labels", "id, value"),
     ].map(withoutStatistics).joined()
 
   /// The planner's statistics keep samples, which no erasure would reach.

@@ -84,16 +84,27 @@ struct ReadCalls: Sendable {
     _ request: FetchImageRequest, to call: ServerCall<FetchImageRequest, FetchImageHeader>
   ) async throws {
     let sealedBytes = Int(clamping: found.record.sealedBytes)
-    guard found.record.packedFile == nil else {
-      throw RPCError(.invalidArgument, "a file of a pack can be fetched only as a whole")
-    }
     guard let range = asked.within(sealedBytes) else {
       throw RPCError(.invalidArgument, "the range is not within the \(sealedBytes) bytes")
     }
     call.context.audit(detail: "\(range.count) bytes of the original")
+    let isPacked = found.record.packedFile != nil
     let memory = try await fetchesInMemory.enter(
-      sizeBytes: FetchPipeline.memoryBytes(for: asked.length), for: call.context.identity)
+      sizeBytes: isPacked ? 2 * sealedBytes : FetchPipeline.memoryBytes(for: asked.length),
+      for: call.context.identity)
     defer { memory.leave() }
+    if isPacked {
+      // A file of a pack has a few megabytes at most.
+      let files = try await fetches.fetch(
+        [found], withImages: true, mayBeOld: request.maximumAgeMilliseconds > 0,
+        within: call.context)
+      guard let file = files.first, let sealed = file.sealed, sealed.count == sealedBytes else {
+        throw RPCError(.notEnoughShadows, "the pack of this file cannot be read")
+      }
+      try await call.send(
+        FetchImageHeader(records: [file.record.visible(to: call.context.identity)]))
+      return try await call.send(bulk: Array(sealed[range]))
+    }
     var header: FetchImageHeader? = FetchImageHeader(
       records: [found.record.visible(to: call.context.identity)])
     try await fetches.fetch(

@@ -52,10 +52,15 @@ struct CaseRoutes {
       "files": .list(
         reply.files.map {
           let tags = $0.tags ?? ImageTags()
-          return [
+          var file: JSONObject = [
             "id": .string($0.imageID.hex),
             "frames": JSONValue(tags.width == 0 ? 0 : max(1, tags.frames)),
           ]
+          if let geometry = tags.frameGeometry {
+            file["frame_order"] = .array(geometry.order.map { JSONValue($0 + 1) })
+            file["middle_frame"] = JSONValue(geometry.middles[0] + 1)
+          }
+          return file
         }),
       "study": .list(study.map { CaseSummary($0).json(at: visit.web, withReport: false) }),
     ])

@@ -60,6 +60,8 @@ struct Route: Sendable {
     Route("POST /api/series") { try await FileRoutes(visit: $0).storeSeries() },
     Route("POST /api/digests") { try await FileRoutes(visit: $0).check() },
     Route("PATCH /api/labels") { try await FileRoutes(visit: $0).label() },
+    Route("POST /api/tables") { try await ReadingRoutes(visit: $0).table() },
+    Route("POST /api/middle") { try await ReadingRoutes(visit: $0).middle() },
     Route("POST /api/export") { try await ExportRoutes(visit: $0).export() },
     Route("POST /api/downloads") { try await ExportRoutes(visit: $0).makeTicket() },
     Route("GET /api/downloads/{id}", open: { try await ExportRoutes.download($1, at: $0) }),

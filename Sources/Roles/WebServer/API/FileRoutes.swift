@@ -13,18 +13,32 @@ struct FileRoutes {
 
   /// Answers when the masters have committed the file.
   func store() async throws -> HTTPResponse {
-    let parameters = try visit.parameters(["name", "label", "collection"])
+    let parameters = try visit.parameters(["name", "label", "collection", "on_medium"])
     guard let name = try parameters.text("name") else { throw Problem(400, "'name' is missing.") }
     let header = StoreImageHeader(
       fileName: name, fileBytes: try visit.fileBytes(isQuery: false), labels: parameters.labels,
       collection: try parameters.text("collection") ?? "")
-    let reply = try await visit.site.send(
-      ImageOwnerMethods.storeImage, header, pieces: visit.request.body.next
-    ) {
+    var first: [UInt8]? = try await start(ofPicture: name, isOnMedium: parameters.flag("on_medium"))
+    let reply = try await visit.site.send(ImageOwnerMethods.storeImage, header) {
+      if let piece = first.take() { piece } else { try await visit.request.body.next() }
+    } _: {
       try await $0.receiveOnly()
     }
     return HTTPResponse(
       status: reply.dropped.isEmpty && !reply.existed ? 201 : 200, json: Self.result(of: reply))
+  }
+
+  /// The first bytes of the body. Throws unless ``FolderRule`` lets the file be stored.
+  private func start(ofPicture name: String, isOnMedium: Bool) async throws -> [UInt8] {
+    var start: [UInt8] = []
+    while start.count < FolderRule.startBytes, let piece = try await visit.request.body.next() {
+      start += piece
+    }
+    switch FolderRule.verdict(name: name, start: start, isOnMedium: isOnMedium) {
+    case .store: return start
+    case .skip(let why): throw RPCError(.notAnImage, why)
+    case .refuse(let why, let advice): throw RPCError(.undecodableImage, "\(why); \(advice)")
+    }
   }
 
   /// The body is a line of JSON that lists the files, followed by their bytes.
@@ -63,10 +77,13 @@ struct FileRoutes {
   }
 
   private static func result(of reply: StoreImageReply) -> JSONObject {
-    let outcome = !reply.dropped.isEmpty ? "dropped" : reply.existed ? "already_stored" : "stored"
+    let outcome =
+      if !reply.dropped.isEmpty { "dropped" } else if reply.damageNote != nil { "damaged" } else {
+        reply.existed ? "already_stored" : "stored"
+      }
     let noCase = reply.tags?.noCase ?? ""
     let remarks = [
-      reply.dropped, reply.staysAtSite,
+      reply.dropped, reply.damageNote ?? "", reply.staysAtSite,
       reply.removedIDs.isEmpty
         ? "" : "it replaces or rejects another copy, which 'sfmedir rm --undo' restores",
       noCase.isEmpty ? "" : "\(noCase), so library and searches leave it out",

@@ -32,13 +32,20 @@ final class Visit: Sendable {
     return id
   }
 
+  /// The whole body. Its memory stays reserved until the request ends.
+  ///
+  /// - Parameter growth: how many times larger the body is when it has been parsed.
+  func bodyBytes(maximum: Int, growth: Int) async throws -> [UInt8] {
+    let sizeBytes = Int(clamping: request.body.sizeBytes ?? UInt64(maximum))
+    guard sizeBytes <= maximum else { throw HTTPError.tooLarge(maximum) }
+    let pass = try await web.bodies.enter(sizeBytes: growth * sizeBytes, for: site.person)
+    memory.withLock { $0 = pass }
+    return try await request.body.collect(maximumBytes: maximum)
+  }
+
   /// The body as a JSON object with no other keys than these.
   func body(keys: [String], maximumBytes: Int = 1 << 20) async throws -> JSONFields {
-    let sizeBytes = Int(clamping: request.body.sizeBytes ?? UInt64(maximumBytes))
-    guard sizeBytes <= maximumBytes else { throw HTTPError.tooLarge(maximumBytes) }
-    let pass = try await web.bodies.enter(sizeBytes: 4 * sizeBytes, for: site.person)
-    memory.withLock { $0 = pass }
-    let bytes = try await request.body.collect(maximumBytes: maximumBytes)
+    let bytes = try await bodyBytes(maximum: maximumBytes, growth: 4)
     // Each parsed value takes far more memory than its text.
     guard bytes.withUnsafeBytes({ Self.separators(in: $0) }) <= Self.maximumValues else {
       throw Problem(413, "The body may have \(Self.maximumValues) values.")

@@ -12,6 +12,8 @@ struct Heads: Sendable {
   private var next: GetImageHeader?
 
   private static let idsPerCall = 1000
+  /// More unreadable files are an outage, which must not look like an answer.
+  private static let maximumUnreadable = 20
 
   var isEmpty: Bool { next == nil }
 
@@ -36,6 +38,32 @@ struct Heads: Sendable {
       if let head = try? DicomObject(prefix: bytes) { try await take(header.imageID, head) }
       try await rest.advance()
     }
+  }
+
+  /// Reads all files that can be read, and returns the number of the others.
+  static func readIntact(
+    of ids: [[UInt8]], _ visit: Visit, _ take: (_ id: [UInt8], DicomObject) -> Void
+  ) async throws -> Int {
+    var rest = ids[...]
+    var unreadable = 0
+    // After a failure, ask for single files until the one that fails is found.
+    var isSearching = false
+    while !rest.isEmpty {
+      let asked = rest.prefix(isSearching ? 1 : rest.count)
+      do {
+        try await Heads(of: Array(asked), visit).read { id, head in
+          take(id, head)
+          if let at = rest.firstIndex(of: id) { rest = rest[(at + 1)...] }
+        }
+        rest = ids[asked.endIndex...]
+      } catch  where !Problem(error).endsRequest && unreadable < maximumUnreadable {
+        isSearching = asked.count > 1
+        if isSearching { continue }
+        unreadable += 1
+        rest = ids[asked.endIndex...]
+      }
+    }
+    return unreadable
   }
 
   private mutating func advance() async throws {

@@ -17,6 +17,8 @@ struct Search {
   private var matches = 0
   /// The series and objects that had to be opened.
   private var opened = 0
+  /// The objects whose attributes could not be read.
+  private var unreadable = 0
 
   /// A candidate, and the object that stands for it.
   private typealias Row = (set: DataSet, instance: Instance)
@@ -53,6 +55,8 @@ struct Search {
       : HTTPResponse(type: Visit.json, text: JSONValue.list(search.results).text)
     let warnings = [
       search.hasMore ? "There are additional results that can be requested." : nil,
+      search.unreadable > 0
+        ? "Attributes or results are missing. Unreadable objects: \(search.unreadable)." : nil,
       query.isFuzzy
         ? "The fuzzymatching parameter is not supported. Only literal matching has been performed."
         : nil,
@@ -138,7 +142,7 @@ struct Search {
     try count(opened: rows.count)
     var found: [[UInt8]: DataSet] = [:]
     let takesAll = query.includesAll && level == .instance
-    try await Heads(of: rows.map(\.instance.id), visit).read { id, head in
+    unreadable += try await Heads.readIntact(of: rows.map(\.instance.id), visit) { id, head in
       let set = head.dataSet.explicit
       // Private attributes and sequences can have megabytes.
       let all = set.elements.filter { takesAll && $0.tag.group % 2 == 0 && $0.tag.vr != .sq }

@@ -20,6 +20,8 @@ const PACK = { files: 512, bytes: 64 << 20, fileBytes: 3 << 20 };
 const MAXIMUM_FILES = 100_000;
 // So many files of a series are tried as the query.
 const QUERY_ATTEMPTS = 5;
+// The server chooses the query by the starts of so many files.
+const HEADERS = { files: 1000, bytes: 16_000_000, fileBytes: 64 << 10 };
 const REDRAW_MILLISECONDS = 300;
 const GROUP_ROWS = 100;
 const OUTCOMES = {
@@ -27,6 +29,7 @@ const OUTCOMES = {
   already_stored: "already stored",
   dropped: "dropped",
   skipped: "not an image",
+  damaged: "damaged",
   failed: "failed",
 };
 
@@ -124,7 +127,7 @@ function offer(all) {
           "p",
           h("b", "Search"),
           h("br"),
-          files.length > 1 && "The middle file is the query. ",
+          files.length > 1 && "The middle slice is the query. ",
           "It does not enter the library. It is kept encrypted for 28 days, so that the link works.",
         ),
         find,
@@ -140,17 +143,32 @@ function offer(all) {
   body.querySelector("button").focus();
 }
 
+// The files to try as the query, the best one first.
+async function middleSlices(all, signal) {
+  if (all.length === 1) return all;
+  const count = Math.min(all.length, HEADERS.files);
+  const files = Array.from({ length: count }, (_, at) => all[Math.floor((at * all.length) / count)]);
+  const parts = [];
+  for (const { open } of files) {
+    const start = (await open()).slice(0, Math.min(HEADERS.fileBytes, HEADERS.bytes / count));
+    const length = new DataView(new ArrayBuffer(4));
+    length.setUint32(0, start.size);
+    parts.push(length, start);
+  }
+  const options = { file: new Blob(parts), signal };
+  const ranked = await patiently(() => request("POST", "middle", options), signal);
+  return ranked.files.slice(0, QUERY_ATTEMPTS).map((at) => files[at]);
+}
+
 async function searchWith(files, node, body) {
   const stop = new AbortController();
   node.addEventListener("close", () => stop.abort());
   fill(body, loading("Sending the query"));
-  const middle = files.length >> 1;
-  const near = (file) => Math.abs(files.indexOf(file) - middle);
-  const tried = files
-    .slice(Math.max(0, middle - QUERY_ATTEMPTS), middle + QUERY_ATTEMPTS)
-    .sort((a, b) => near(a) - near(b))
-    .slice(0, QUERY_ATTEMPTS);
   let problem;
+  const tried = await middleSlices(files, stop.signal).catch((error) => {
+    problem = error;
+    return [];
+  });
   for (const { open } of tried) {
     try {
       const options = { file: await open(), signal: stop.signal };
@@ -176,6 +194,10 @@ async function searchWith(files, node, body) {
 class Upload {
   constructor(files, diagnosis, node, body) {
     Object.assign(this, { files, diagnosis, node, counts: {}, unshown: [] });
+    // The folders that have a DICOMDIR.
+    this.media = files
+      .filter((file) => nameOf(file).toUpperCase() === "DICOMDIR")
+      .map(({ path }) => path.slice(0, path.lastIndexOf("/") + 1));
     this.progress = h("progress", { max: files.length, value: 0, "aria-label": "Progress" });
     [this.summary, this.actions] = [h("p.summary", { role: "status" }), h("div.row")];
     this.table = h("div.outcomes", {
@@ -262,6 +284,7 @@ class Upload {
   async send(file) {
     const { signal } = this.stop;
     const query = new URLSearchParams({ name: nameOf(file), ...this.labels });
+    if (this.media.some((folder) => file.path.startsWith(folder))) query.set("on_medium", true);
     try {
       const body = await file.open();
       // A file that cannot be read would look like a broken network.
@@ -274,11 +297,7 @@ class Upload {
     } catch (error) {
       if (signal.aborted) return;
       file.isTemporary = error.isTemporary || error.status === 401;
-      this.finish(
-        file,
-        error.reason === "NotAnImage" ? "skipped" : "failed",
-        error.reason === "NotAnImage" ? "" : sentences(error),
-      );
+      this.finish(file, error.reason === "NotAnImage" ? "skipped" : "failed", sentences(error));
       // The next files would wait and fail in the same way.
       if (file.isTemporary && error.status !== 502) this.stop.abort();
     }
@@ -299,7 +318,7 @@ class Upload {
   show() {
     const { counts, table } = this;
     for (const { row, outcome } of this.unshown.splice(0)) {
-      if (outcome === "failed") table.prepend(row);
+      if (["failed", "damaged"].includes(outcome)) table.prepend(row);
       else if (this.group?.children.length < GROUP_ROWS) this.group.append(row);
       else table.append((this.group = h("div", row)));
     }

@@ -116,7 +116,7 @@ paths:
       responses:
         <<: *problems
         "200":
-          description: The files are in the order of their instance numbers.
+          description: The files are in anatomical order, volume after volume.
           content:
             application/json:
               schema:
@@ -127,7 +127,14 @@ paths:
                   study: *cases
                   files:
                     type: array
-                    items: {type: object, required: [id, frames], properties: {id: *id, frames: {type: integer}}}
+                    items:
+                      type: object
+                      required: [id, frames]
+                      properties:
+                        id: *id
+                        frames: {type: integer}
+                        frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
+                        middle_frame: {type: integer}
   /api/search:
     post:
       operationId: search
@@ -217,6 +224,8 @@ paths:
       description: It needs the role uploader and the field Content-Length. The answer comes when the file is durable.
       parameters:
         - {name: name, in: query, required: true, schema: {type: string, minLength: 1}}
+        - {name: on_medium, in: query, schema: {type: boolean},
+           description: "A folder above the file has a DICOMDIR, so a PNG or JPEG file is only a copy."}
         - &new_label {name: label, in: query, schema: *texts, description: key=value}
         - &new_collection {name: collection, in: query, schema: {type: string, minLength: 1},
            description: "Default: the owner's rules decide."}
@@ -232,7 +241,7 @@ paths:
                 required: [id, outcome, remarks]
                 properties:
                   id: {type: string, description: Empty if the file was dropped.}
-                  outcome: {enum: [stored, already_stored, dropped]}
+                  outcome: {enum: [stored, already_stored, dropped, damaged]}
                   remarks: &strings {type: array, items: {type: string}}
         "200": *stored
   /api/series:
@@ -285,6 +294,32 @@ paths:
           content:
             application/json:
               schema: {type: object, required: [ids], properties: {ids: {type: array, items: {type: [string, "null"]}}}}
+  /api/middle:
+    post:
+      operationId: chooseQuery
+      summary: Choose the middle slice among files
+      description: >-
+        The body has the first bytes of up to 4,096 files, each after their number as 32 bits in big endian.
+        A part may have 64 KiB, and the body 16 MiB. Nothing is stored.
+      requestBody: {required: true, content: *file}
+      responses:
+        <<: *problems
+        "200":
+          description: The files to try as the query, counted from 0, the best one first.
+          content:
+            application/json:
+              schema: {type: object, required: [files], properties: {files: {type: array, items: {type: integer}}}}
+  /api/tables:
+    post:
+      operationId: readTable
+      summary: Read a CSV file of labels, as 'sfmedir label --import' does
+      description: It may have 16 MiB and 400,000 cells. Nothing is changed. A problem names the wrong line.
+      requestBody: {required: true, content: *file}
+      responses:
+        <<: *problems
+        "200":
+          description: A line of JSON for each row, with target, labels and kind (path, image, case, uid or accession).
+          content: {application/x-ndjson: {}}
   /api/labels:
     patch:
       operationId: changeLabels

@@ -71,10 +71,11 @@ export class Stack {
   // From the answer to GET /api/cases/ID.
   static ofCase({ files }) {
     // A file can claim any number of frames.
-    const all = files.flatMap(({ id, frames }) =>
+    const all = files.flatMap(({ id, frames, frame_order: order, middle_frame: middle }) =>
       Array.from({ length: Math.min(frames, 10_000) }, (_, at) => ({
         source: `files/${id}`,
-        frame: at + 1,
+        frame: order?.[at] ?? at + 1,
+        middle,
       })),
     );
     return new Stack(all);
@@ -83,7 +84,9 @@ export class Stack {
   // The place of a frame, or of the middle frame of its file.
   indexOf({ source, frame }) {
     const own = this.slices.flatMap((slice, index) => (slice.source === source ? [index] : []));
-    return own[frame ? frame - 1 : own.length >> 1] ?? this.slices.length >> 1;
+    const wanted = frame || this.slices[own[0]]?.middle;
+    const found = own.find((index) => this.slices[index].frame === wanted);
+    return found ?? own[own.length >> 1] ?? this.slices.length >> 1;
   }
 
   fetchAround(index) {

@@ -1,0 +1,67 @@
+/// The anatomical plane of a slice (PS3.3 C.7.6.2.1.1 and C.23.3.1.1).
+public enum ImagePlane: String, Sendable, CaseIterable {
+  case axial, coronal, sagittal, oblique
+
+  /// A slice may be tilted by 37 degrees, as the gantry of a CT of the head often is by up to 30.
+  private static let leastCosine = 0.8
+
+  /// Fails if the object states no valid orientation. Of several frames, the middle one counts.
+  init?(of set: DataSet) {
+    guard let axes = SliceAxes(of: set, frame: set.items(.frameGroups).count / 2) else {
+      return nil
+    }
+    self.init(axes)
+  }
+
+  package init(_ axes: SliceAxes) {
+    let axis = axes.normal.firstIndex { abs($0) >= Self.leastCosine }
+    self = axis.map { [.sagittal, .coronal, .axial][$0] } ?? .oblique
+  }
+}
+
+/// How a slice lies in the patient (PS3.3 C.7.6.2.1.1).
+///
+/// Each vector has three values: towards the patient's left, back and head.
+package struct SliceAxes {
+  /// The direction of a row of pixels.
+  package let right: [Double]
+  /// The direction of a column of pixels.
+  package let down: [Double]
+  /// The cross product of both, with the length 1.
+  let normal: [Double]
+  /// The distance of the slice from the patient's origin along the normal.
+  let millimetres: Double?
+
+  /// The orientation of these modalities describes a detector or a probe, not a section.
+  private static let projections: Set = ["CR", "DX", "MG", "RF", "XA", "US"]
+
+  /// Fails if the frame has no valid orientation.
+  package init?(of set: DataSet, frame: Int) {
+    let groups =
+      set.items(.frameGroups).dropFirst(frame).prefix(1) + set.items(.sharedGroups).prefix(1)
+    func numbers(_ tag: DicomTag, inMacro macro: DicomTag) -> [Double] {
+      let holders = groups.compactMap { $0.items(macro).first } + [set]
+      return holders.map { $0.numbers(tag) }.first { !$0.isEmpty } ?? []
+    }
+    let cosines = numbers(DicomTag(0x0020, 0x0037, .ds), inMacro: DicomTag(0x0020, 0x9116, .sq))
+    guard cosines.count == 6, !Self.projections.contains(set.string(.modality) ?? "") else {
+      return nil
+    }
+    let product = (0..<3).map { axis in
+      let (next, last) = ((axis + 1) % 3, (axis + 2) % 3)
+      return cosines[next] * cosines[3 + last] - cosines[last] * cosines[3 + next]
+    }
+    let length = product.reduce(0) { $0 + $1 * $1 }.squareRoot()
+    guard (0.5...2).contains(length) else { return nil }
+    right = Array(cosines[..<3])
+    down = Array(cosines[3...])
+    normal = product.map { $0 / length }
+    let corner = numbers(DicomTag(0x0020, 0x0032, .ds), inMacro: DicomTag(0x0020, 0x9113, .sq))
+    millimetres = corner.count == 3 ? zip(corner, normal).map(*).reduce(0, +) : nil
+  }
+}
+
+extension DicomTag {
+  package static let sharedGroups = DicomTag(0x5200, 0x9229, .sq)
+  package static let frameGroups = DicomTag(0x5200, 0x9230, .sq)
+}

@@ -1,0 +1,44 @@
+/// A picture in which Siemens scanners lay out the slices of a volume as a square grid, row by row.
+package struct Mosaic: Sendable {
+  package let slices: Int
+
+  /// Images in Acquisition. A pseudonymised file has no private attributes, and states them here.
+  static let publicCount = DicomTag(0x0020, 0x1002, .is)
+
+  /// The number of tiles in a row.
+  package var side: Int { Self.side(for: slices) }
+
+  /// Fails unless the object is a mosaic whose grid fits its size.
+  package init?(_ set: DataSet) {
+    guard set.string(.imageType)?.split(separator: "\\").contains("MOSAIC") == true,
+      let rows = set.integer(.rows), let columns = set.integer(.columns)
+    else { return nil }
+    let counts = [
+      Self.privateCount(in: set), set.integer(Self.publicCount),
+      Self.estimate(in: set, pixels: max(rows, columns)),
+    ]
+    let fitting = counts.compactMap { $0 }.first { count in
+      (2...1024).contains(count) && [rows, columns].allSatisfy { $0 % Self.side(for: count) == 0 }
+    }
+    guard let fitting else { return nil }
+    slices = fitting
+  }
+
+  private static func side(for slices: Int) -> Int { Int(Double(slices).squareRoot().rounded(.up)) }
+
+  private static func privateCount(in set: DataSet) -> Int? {
+    let block = (0x10...0xFF as ClosedRange<UInt16>).first {
+      set.string(DicomTag(0x0019, $0, .lo)) == "SIEMENS MR HEADER"
+    }
+    return block.flatMap { set.integer(DicomTag(0x0019, $0 << 8 | 0x0A, .us)) }
+  }
+
+  /// A tile has the size of the Acquisition Matrix, unless the scanner has interpolated.
+  private static func estimate(in set: DataSet, pixels: Int) -> Int? {
+    guard let tile = set.numbers(DicomTag(0x0018, 0x1310, .us)).max(),
+      let side = UInt8(exactly: Double(pixels) / tile).map(Int.init)
+    else { return nil }
+    // The middle of all counts that need this grid.
+    return side * side - side + 1
+  }
+}

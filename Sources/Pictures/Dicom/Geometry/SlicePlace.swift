@@ -1,0 +1,90 @@
+/// What ``SeriesGeometry`` must know about one file or frame.
+///
+/// All values come from attributes that pseudonymisation keeps, so all sites find the same order.
+public struct SlicePlace: Sendable, Equatable {
+  public struct Position: Sendable, Equatable {
+    /// The three components of the normal, each a byte with the value 128 + 100 x.
+    public let normal: UInt32
+    /// The distance from the patient's origin along the normal.
+    public let micrometres: Int32
+
+    public init(normal: UInt32, micrometres: Int32) {
+      self.normal = normal
+      self.micrometres = micrometres
+    }
+
+    /// Fails for a distance beyond two kilometres.
+    public init?(normal: [Double] = [0, 0, 1], millimetres: Double) {
+      guard let micrometres = Int32(exactly: (1000 * millimetres).rounded()) else { return nil }
+      self.init(
+        normal: normal.reduce(0) { $0 << 8 | UInt32(128.5 + 100 * $1) }, micrometres: micrometres)
+    }
+
+    /// Whether the normals differ by less than about two degrees.
+    func isParallel(to other: Position) -> Bool {
+      [0, 8, 16].allSatisfy { (shift: UInt32) in
+        abs(Int(normal >> shift & 255) - Int(other.normal >> shift & 255)) <= 2
+      }
+    }
+  }
+
+  public var position: Position?
+  /// Orders the slices of one position before the instance number does. From the highest bits:
+  /// magnitude, phase, real or imaginary part (2), echo (8), and time or acquisition (22).
+  public var repetition: UInt32
+  public var instanceNumber: UInt32
+
+  /// A file with more frames keeps its own order.
+  public static let maximumFrames = 4096
+
+  public init(position: Position? = nil, repetition: UInt32 = 0, instanceNumber: UInt32 = 0) {
+    self.position = position
+    self.repetition = repetition
+    self.instanceNumber = instanceNumber
+  }
+
+  /// The place of a file among the others of its series, which is the place of its first frame.
+  public init(ofFile set: DataSet) {
+    func number(_ tag: DicomTag, bits: UInt32) -> UInt32? {
+      set.integer(tag).map { min(UInt32(clamping: $0), 1 << bits - 1) }
+    }
+    let type = set.string(.imageType)?.split(separator: "\\").dropFirst(2) ?? []
+    let part = type.lazy.compactMap { Self.complexParts[$0] }.first ?? 0
+    let echo = number(.echoNumber, bits: 8) ?? 0
+    let time = number(.temporalPosition, bits: 22) ?? number(.acquisitionNumber, bits: 22) ?? 0
+    self.init(
+      position: Self.position(ofFrame: 0, in: set), repetition: part << 30 | echo << 22 | time,
+      instanceNumber: UInt32(clamping: set.integer(.instanceNumber) ?? 0))
+  }
+
+  /// A place for each frame of an enhanced object, and otherwise only the place of the file.
+  public static func all(in set: DataSet) -> [SlicePlace] {
+    let file = SlicePlace(ofFile: set)
+    let count = set.items(.frameGroups).count
+    guard file.position != nil, (2...maximumFrames).contains(count),
+      count == set.integer(.numberOfFrames)
+    else { return [file] }
+    return (0..<count).map { frame in
+      var place = file
+      place.position = position(ofFrame: frame, in: set)
+      return place
+    }
+  }
+
+  private static let complexParts: [Substring: UInt32] = [
+    "P": 1, "PHASE": 1, "R": 2, "REAL": 2, "I": 3, "IMAGINARY": 3,
+  ]
+
+  private static func position(ofFrame frame: Int, in set: DataSet) -> Position? {
+    guard let axes = SliceAxes(of: set, frame: frame), let millimetres = axes.millimetres else {
+      return nil
+    }
+    return Position(normal: axes.normal, millimetres: millimetres)
+  }
+}
+
+extension DicomTag {
+  fileprivate static let echoNumber = DicomTag(0x0018, 0x0086, .is)
+  fileprivate static let acquisitionNumber = DicomTag(0x0020, 0x0012, .is)
+  fileprivate static let temporalPosition = DicomTag(0x0020, 0x0100, .is)
+}

@@ -1,0 +1,81 @@
+import Base
+import Dicom
+import HTTP
+import ImagePipeline
+import Messages
+
+/// Reads a client's files by the rules of the command line. These routes store nothing.
+struct ReadingRoutes {
+  let visit: Visit
+
+  private static let maximumBodyBytes = 16 << 20
+  private static let maximumCells = 400_000
+  private static let maximumHeaders = 4096
+  private static let maximumDeflated = 256
+  private static let maximumHeaderBytes = 64 << 10
+
+  /// Answers with one line of JSON for each row of a table of labels.
+  func table() async throws -> HTTPResponse {
+    let bytes = try await visit.bodyBytes(maximum: Self.maximumBodyBytes, growth: 1)
+    // The rows stay in memory while the client reads them.
+    let memory = try await visit.web.files.enter(
+      sizeBytes: min(128 * bytes.count, 128 << 20), for: visit.site.person)
+    let rows = try await compute {
+      do throws(TableError) {
+        return try LabelTable(bytes, maximumCells: Self.maximumCells).rows
+      } catch {
+        throw Problem(400, "Line \(error.line): \(error.rule).", advice: "Correct the table.")
+      }
+    }
+    return HTTPResponse(
+      type: "application/x-ndjson",
+      .stream(sizeBytes: nil) { write in
+        defer { memory.leave() }
+        for start in stride(from: 0, to: rows.count, by: 100) {
+          try await write(rows[start...].prefix(100).flatMap { (Self.json($0).line + "\n").utf8 })
+        }
+      })
+  }
+
+  /// Chooses the query among files. The body has the start of each, after its length (BE32).
+  func middle() async throws -> HTTPResponse {
+    let bytes = try await visit.bodyBytes(maximum: Self.maximumBodyBytes, growth: 2)
+    let ranked = try await compute {
+      var files: [QueryCandidate] = []
+      var offset = 0
+      var deflated = 0
+      while offset < bytes.count {
+        guard let count = UInt32(bigEndian: bytes, at: offset).map(Int.init),
+          count <= min(Self.maximumHeaderBytes, bytes.count - offset - 4),
+          files.count < Self.maximumHeaders
+        else {
+          throw Problem(
+            400, "Send at most \(Self.maximumHeaders) parts of up to 64 KiB, each after its length."
+          )
+        }
+        let start = Array(bytes[(offset + 4)...].prefix(count))
+        // A deflated header can grow to a megabyte.
+        if start[...].firstOffset(of: Array(TransferSyntax.deflated.utf8)) != nil { deflated += 1 }
+        let header = deflated > Self.maximumDeflated ? nil : try? DicomObject(prefix: start)
+        files.append(QueryCandidate(header))
+        offset += 4 + count
+      }
+      return QueryCandidate.ranked(files)
+    }
+    return HTTPResponse(json: ["files": .array(ranked.map { JSONValue($0) })])
+  }
+
+  private static func json(_ row: LabelTable.Row) -> JSONObject {
+    let kind =
+      switch row.target {
+      case .path: "path"
+      case .id: "image"
+      case .series: "case"
+      case .uid: "uid"
+      case .accession: "accession"
+      }
+    var labels = JSONObject()
+    for label in row.labels { labels.append(new: label.key, .string(label.value)) }
+    return ["kind": .string(kind), "target": .string(row.target.text), "labels": .object(labels)]
+  }
+}
