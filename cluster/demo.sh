@@ -145,12 +145,13 @@ store_and_kill() {
   wait "$upload" || status=$?
   cat upload.errors >&2
   grep '"status":"failed"' "$log" | text error >&2 || true
-  # IMAGES may have files that are not images. They are refused.
+  # IMAGES may have files that are refused, such as archives, and damaged ones.
   local refused failed again
-  refused=$(grep -c '"reason":"UndecodableImage"' "$log" || true)
+  refused=$(grep -cE '"reason":"(UndecodableImage|NotAnImage)"' "$log" || true)
   failed=$(grep -c '"status":"failed"' "$log" || true)
   [ "$failed" -eq "$refused" ] || fail "not every image was stored (exit code $status)"
-  [ "$status" -eq 0 ] || [ "$refused" -gt 0 ] || fail "the upload did not end (exit code $status)"
+  [ "$status" -eq 0 ] || [ "$refused" -gt 0 ] || grep -q 'it is damaged' "$log" ||
+    fail "the upload did not end (exit code $status)"
   stored_count=$(stored_files | wc -l)
   [ "$stored_count" -gt 0 ] || fail 'no image was stored'
   printf '%s images stored; %s was killed %s, the leader %s %s\n' \

@@ -23,9 +23,11 @@ import Testing
         "volume.dcm", TestFiles.ct(frames: frames, side: side, number: 1))
       let cut = try cluster.directory.write(
         "cut.dcm", Array(TestFiles.ct(frames: frames, side: side, number: 2).dropLast(9 << 20)))
-      let lines = try await cluster.lines(of: ["upload", volume, cut])
+      let upload = try await cluster.run(["upload", volume, cut])
+      let damaged = upload.lines.filter { $0["remark"]?.text?.contains("damaged") == true }
+      #expect(upload.status == 1 && damaged.map { $0["path"]?.text } == [cut])
       let ids = try [volume, cut].map { path in
-        try #require(lines.first { $0["path"]?.text == path }?["image_id"]?.text)
+        try #require(upload.lines.first { $0["path"]?.text == path }?["image_id"]?.text)
       }
       for (id, path) in zip(ids, [volume, cut]) {
         #expect(try await cluster.get(id, like: path).isIdentical)

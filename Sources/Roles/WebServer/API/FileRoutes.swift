@@ -86,7 +86,8 @@ struct FileRoutes {
       reply.dropped, reply.damageNote ?? "", reply.staysAtSite,
       reply.removedIDs.isEmpty
         ? "" : "it replaces or rejects another copy, which 'sfmedir rm --undo' restores",
-      noCase.isEmpty ? "" : "\(noCase), so library and searches leave it out",
+      noCase.isEmpty || reply.damageNote != nil
+        ? "" : "\(noCase), so library and searches leave it out",
     ].filter { !$0.isEmpty }
     return [
       "id": .string(reply.imageID.hex), "outcome": .string(outcome), "remarks": JSONValue(remarks),

@@ -1,0 +1,33 @@
+"""Folders that a reader drops on the page."""
+
+import numpy as np
+import pydicom
+from PIL import Image
+from playwright.sync_api import expect
+
+from cluster.lab.page.hospital import drop, press, write_ct
+
+
+def test_a_patients_cd_is_stored_without_its_copies_and_searched_by_its_middle(new_hospital):
+    hospital = new_hospital()
+    top = hospital.folder / "cd"
+    # The middle name belongs to the outermost slice.
+    paths = {depth: write_ct(top / f"DICOM/IM{name}", 300, 20 * depth)
+             for name, depth in enumerate([2, 1, 0, 3, 4])}
+    (top / "DICOMDIR").write_bytes(b"an index")
+    (top / "prior.zip").write_bytes(b"PK\3\4" + bytes(8 << 20))
+    (top / "cut.dcm").write_bytes(write_ct(top / "cut.dcm", 301, 0).read_bytes()[:-100])
+    Image.fromarray(np.uint8(pydicom.dcmread(paths[2]).pixel_array // 8)).save(top / "copy.jpg")
+    page = hospital.page()
+    drop(page, top)
+    press(page, "Store")
+    expect(page.locator(".summary")).to_have_text(
+        "5 stored · 2 not an image · 1 damaged · 1 failed")
+    page.screenshot(path=hospital.options.out / "upload-cd.png")
+    press(page, "Done")
+    drop(page, top)
+    with page.expect_response("**/api/queries") as answer:
+        press(page, "Find similar cases")
+    query = {"queries": [{"query": answer.value.json()["id"]}]}
+    [first] = hospital.session(hospital.link()).post("search", json=query).json()["searches"]
+    assert first["results"][0]["slice"] == 3
