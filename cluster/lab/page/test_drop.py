@@ -25,6 +25,8 @@ def test_a_patients_cd_is_stored_without_its_copies_and_searched_by_its_middle(n
         "5 stored · 2 not an image · 1 damaged · 1 failed")
     page.screenshot(path=hospital.options.out / "upload-cd.png")
     press(page, "Done")
+    # The page ignores a drop until the dialog is gone.
+    expect(page.locator("dialog")).to_have_count(0)
     drop(page, top)
     with page.expect_response("**/api/queries") as answer:
         press(page, "Find similar cases")
