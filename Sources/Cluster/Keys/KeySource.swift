@@ -28,6 +28,8 @@ public final class KeySource: Sendable {
   }
 
   private enum Step {
+    /// A refresh has delivered the keys since the caller looked.
+    case arrived
     /// The cluster does not have what is missing.
     case absent
     case tooSoon
@@ -141,6 +143,7 @@ public final class KeySource: Sendable {
       let missing = needs.filter { !known.meets($0) }
       if missing.isEmpty { return known }
       switch step(missing) {
+      case .arrived: continue
       case .absent: return known
       case .tooSoon:
         throw RPCError(
@@ -153,6 +156,7 @@ public final class KeySource: Sendable {
   private func step(_ missing: Set<KeyNeed>) -> Step {
     let now = clock.monotonicNanoseconds()
     return state.withLock { state in
+      if missing.allSatisfy(state.ring.meets) { return .arrived }
       if let refresh = state.refresh { return .wait(refresh) }
       guard now >= state.nextRefreshNanoseconds else {
         return missing.isSubset(of: state.unmet) ? .absent : .tooSoon

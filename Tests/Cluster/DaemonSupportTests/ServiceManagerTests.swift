@@ -50,7 +50,9 @@ private final class NotifySocket: @unchecked Sendable {
     return await blocking { [self] in
       var states: [String] = []
       while states.last != "STOPPING=1", let state = receive() {
-        if states.last != state { states.append(state) }
+        // A repeated heartbeat must not send another signal, which the next test would get.
+        guard states.last != state else { continue }
+        states.append(state)
         react(states)
       }
       return states

@@ -195,7 +195,10 @@ import Testing
 
   @Test func aCallWaitsForAnElection() async throws {
     let cluster = try cluster(leader: nil)
-    let client = try cluster.client(following)
+    // The call must last until this test has named a leader.
+    var patient = following
+    patient.retries.maximumLeaderWaits = 1000
+    let client = try cluster.client(patient)
     async let answer = client.ask(nonIdempotentMethod)
     // The second attempt comes after a delay.
     await eventually { asked.withLock { $0.count } > 1 }
