@@ -22,9 +22,11 @@ struct StandardView: Sendable {
 
   private func middleTile(of image: GrayImage) -> GrayImage {
     guard let mosaic, min(image.width, image.height) >= mosaic.side else { return image }
-    let (width, height) = (image.width / mosaic.side, image.height / mosaic.side)
+    let width = image.width / mosaic.side
+    let height = image.height / mosaic.side
     let (row, column) = (mosaic.slices / 2).quotientAndRemainder(dividingBy: mosaic.side)
-    let (left, top) = (column * image.width / mosaic.side, row * image.height / mosaic.side)
+    let left = column * image.width / mosaic.side
+    let top = row * image.height / mosaic.side
     return GrayImage(
       width: width, height: height, bitsPerSample: image.bitsPerSample,
       samples: (top..<top + height).flatMap {

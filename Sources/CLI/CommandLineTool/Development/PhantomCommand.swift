@@ -43,7 +43,8 @@ struct PhantomCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try Runtime.disk.createDirectories(out, mode: 0o755)
-    var (files, bytes) = (0, 0)
+    var files = 0
+    var bytes = 0
     var labels = CSVWriter.line(["accession", "diagnosis", "report"])
     func write(_ file: [UInt8], as name: String, _ index: Int, _ format: ImageFormat) throws {
       try Task.checkCancellation()

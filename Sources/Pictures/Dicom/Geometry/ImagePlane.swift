@@ -48,7 +48,8 @@ package struct SliceAxes {
       return nil
     }
     let product = (0..<3).map { axis in
-      let (next, last) = ((axis + 1) % 3, (axis + 2) % 3)
+      let next = (axis + 1) % 3
+      let last = (axis + 2) % 3
       return cosines[next] * cosines[3 + last] - cosines[last] * cosines[3 + next]
     }
     let length = product.reduce(0) { $0 + $1 * $1 }.squareRoot()
