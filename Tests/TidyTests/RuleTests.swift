@@ -142,8 +142,8 @@ import Testing
   @Test func eachMethodOfASchemaHasALineInTheTable() throws {
     let schema = try file(
       "Protos/a.proto",
-      "service Store {\n  rpc PutImage(A) returns (B);\n  rpc Get(A) returns (B);\n}")
-    let table = try file("table.swift", "[StoreMethods.putImage.name: [.user]]")
+      "service Store {\n  rpc PutObject(A) returns (B);\n  rpc Get(A) returns (B);\n}")
+    let table = try file("table.swift", "[StoreMethods.putObject.name: [.user]]")
     let problems = PermissionRules.missingMethods(in: [schema], table: table)
     #expect(problems.map(\.line) == [3])
   }

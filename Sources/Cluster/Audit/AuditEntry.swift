@@ -41,7 +41,7 @@ enum JournalEvent: String {
 extension AuditFilter {
   func matches(_ entry: AuditEntry) -> Bool {
     guard entry.timeMilliseconds >= sinceMilliseconds, entry.alarm || !onlyAlarms,
-      imageID.isEmpty || entry.images.contains(where: { $0.starts(with: imageID) })
+      fileID.isEmpty || entry.images.contains(where: { $0.starts(with: fileID) })
     else { return false }
     if person.isEmpty || person == entry.person { return true }
     guard let identity = Identity(uri: entry.person) else { return false }

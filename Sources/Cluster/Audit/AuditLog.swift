@@ -106,7 +106,7 @@ public final class AuditLog: AuditTrail {
   func append(
     _ entry: AuditEntry, images: [[UInt8]], _ durability: AuditJournal.Durability
   ) async -> Bool {
-    var rest = images.filter { $0.count == ImageID.byteCount }[...]
+    var rest = images.filter { $0.count == FileID.byteCount }[...]
     var (entry, isRecorded) = (entry, true)
     repeat {
       entry.images = Array(rest.prefix(AuditEntry.maximumImages))

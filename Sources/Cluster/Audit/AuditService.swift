@@ -30,10 +30,10 @@ private struct AuditService: Sendable {
   func search(_ call: ServerCall<AuditFilter, AuditMatches>) async throws {
     let filter = try await call.receiveMessage()
     call.context.audit(
-      detail: [Array(filter.imageID.prefix(32)).hex, filter.person.harmless(300)]
+      detail: [Array(filter.fileID.prefix(32)).hex, filter.person.harmless(300)]
         .filter { !$0.isEmpty }.joined(separator: " "))
     // Ids cannot be guessed, and a site must see who else has opened its images.
-    let namesImage = 2 * filter.imageID.count >= ImageID.Prefix.shownDigits
+    let namesImage = 2 * filter.fileID.count >= IDPrefix.shownDigits
     let site = namesImage ? nil : limit(of: call.context.identity)
     try await forEachSegment(call.context, newestFirst: true) { segment in
       for reply in await reading.run({ Self.matches(filter, of: site, in: segment) }) {
@@ -92,7 +92,7 @@ private struct AuditService: Sendable {
       guard case .record(let record) = piece, var entry = record.entry, filter.matches(entry),
         site ?? entry.site == entry.site
       else { continue }
-      entry.images.removeAll { !$0.starts(with: filter.imageID) }
+      entry.images.removeAll { !$0.starts(with: filter.fileID) }
       reply.entries.append(entry)
       bytes += record.range.count
       if bytes >= replyBytes {

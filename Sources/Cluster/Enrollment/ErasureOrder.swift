@@ -14,9 +14,8 @@ extension ErasureOrder {
     bulletin.authorityCertificates.contains { $0.publicKey.isValid(signature, for: signedBytes) }
   }
 
-  public func covers(_ imageID: [UInt8], of owner: String) -> Bool {
-    self.owner.isEmpty
-      ? Identity.site(of: owner) == site && imageIDs.contains(imageID) : owner == self.owner
+  public func covers(_ fileID: [UInt8], of site: String) -> Bool {
+    site == self.site && (wholeSite || fileIDs.contains(fileID))
   }
 }
 
@@ -32,8 +31,8 @@ public struct ShadowName: Sendable {
   public let prefix: [UInt8]
   private let mask: UInt32
 
-  public init(imageID: [UInt8], owner: String, slave: String) {
-    let digest = sha256(Array("sfmedir-shadow-name-1\n\(owner)\n\(slave)\n".utf8) + imageID)
+  public init(id: [UInt8], site: String, slave: String) {
+    let digest = sha256(Array("sfmedir-shadow-name-1\n\(site)\n\(slave)\n".utf8) + id)
     prefix = Array(digest.prefix(Self.prefixBytes))
     mask = UInt32(bigEndian: digest, at: Self.prefixBytes) ?? 0
   }

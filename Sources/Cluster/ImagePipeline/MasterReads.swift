@@ -41,26 +41,26 @@ public struct MasterReads: Sendable {
     }
   }
 
-  /// Fetches parts of an encrypted image. After a failure it continues where it was.
+  /// Fetches parts of a file's encrypted content. After a failure it continues where it was.
   ///
   /// - Parameter context: is asked for each part.
   public func source(
-    of imageID: [UInt8], maximumAgeMilliseconds: UInt64 = 0,
+    of fileID: [UInt8], in object: ObjectID? = nil, maximumAgeMilliseconds: UInt64 = 0,
     within context: @escaping @Sendable () -> CallContext
   ) -> SealedSource {
     { range in
       let (rest, context) = (Locked(range), context())
-      let running = Locked<ClientCall<FetchImageRequest, FetchImageHeader>?>(nil)
+      let running = Locked<ClientCall<FetchFilesRequest, FetchFilesHeader>?>(nil)
       @Sendable func open(_ master: ServiceClient) async throws
-        -> ClientCall<FetchImageRequest, FetchImageHeader>
+        -> ClientCall<FetchFilesRequest, FetchFilesHeader>
       {
         if let call = running.withLock({ $0.take() }) { return call }
         let call = try await master.open(
-          MasterCloudMethods.fetchImage, CallOptions(within: context))
+          MasterCloudMethods.fetchFiles, CallOptions(within: context))
         try await call.sendLast(
-          FetchImageRequest(
-            imageIDs: [imageID], maximumAgeMilliseconds: maximumAgeMilliseconds,
-            range: ByteRange(rest.withLock { $0 })))
+          FetchFilesRequest(
+            fileIDs: [fileID], maximumAgeMilliseconds: maximumAgeMilliseconds,
+            range: ByteRange(rest.withLock { $0 }), objectID: object?.bytes ?? []))
         _ = try await call.receiveMessage()
         return call
       }
@@ -68,7 +68,7 @@ public struct MasterReads: Sendable {
         try await ask(maximumAgeMilliseconds: maximumAgeMilliseconds, within: context) { master in
           let call = try await open(master)
           guard case .bulk(let piece) = try await call.receive() else {
-            throw RPCError(.internalError, "the master sent too little of \(imageID.hex)")
+            throw RPCError(.internalError, "the master sent too little of \(fileID.hex)")
           }
           running.withLock { $0 = call }
           rest.withLock { $0 = $0.dropFirst(piece.count) }

@@ -10,21 +10,18 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The file cannot be decoded. Nothing was stored.
   case undecodable(Unreadable)
   /// The file or its encrypted form is larger than the limit.
-  case imageTooLarge(sizeBytes: UInt64, maximumBytes: Int)
+  case fileTooLarge(sizeBytes: UInt64, maximumBytes: Int)
   /// A file name or a label violates its limits.
   case unusableLabels(String)
   /// This node lacks the version of a key, or every version if that is 0.
   case keyMissing(KeyName, version: UInt32)
-  /// The key with that version is not the one that wrapped the image's key, because a key store was
-  /// restored from an old backup.
-  case otherKey(KeyName, version: UInt32)
   /// Authentication failed: the bytes were changed, or this node's K_QIE did not wrap the key.
   /// AES-GCM cannot distinguish these cases. In both, this copy of the image is lost.
   case sealBroken(String)
   /// The masters' record of the image is invalid.
   case malformedRecord(String)
-  /// The masters could not read a file's description from the shadows of its pack.
-  case packUnreadable
+  /// The masters could not read a file's description from the shadows of its object.
+  case objectUnreadable
   /// The record or image belongs to another owner or identifier than the masters claim.
   case foreignRecord(String)
   /// The decrypted file does not have the digest that its owner sealed.
@@ -35,20 +32,17 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   public var description: String {
     switch self {
     case .undecodable(let verdict): verdict.rpcError.message
-    case .imageTooLarge(let size, let maximum):
-      "the image has \(size) bytes; the limit is \(maximum)"
+    case .fileTooLarge(let size, let maximum):
+      "the file has \(size) bytes; the limit is \(maximum)"
     case .unusableLabels(let why): why
     case .keyMissing(let name, 0): "this node has no key \(name)"
     case .keyMissing(let name, let version): "this node has no key \(KeyID(name, version))"
-    case .otherKey(let name, let version):
-      "the image was sealed with another key \(KeyID(name, version)) than this node has: "
-        + "an old key store was restored"
     case .sealBroken(let what):
       "authentication of \(what) failed: the data were changed, or this node's K_QIE is not "
         + "the key that wrapped them"
-    case .malformedRecord(let why): "the image's record is invalid: \(why)"
-    case .foreignRecord(let why): "the master returned the record of another image: \(why)"
-    case .packUnreadable: "too few shadows of its pack can be read now"
+    case .malformedRecord(let why): "the object's record is invalid: \(why)"
+    case .foreignRecord(let why): "the master returned the record of another file: \(why)"
+    case .objectUnreadable: "too few shadows of its object can be read now"
     case .ownAnswer: "it is an answer of SFMedIR, which is never stored"
     case .digestMismatch: "the decrypted file is not the one that its owner stored"
     }
@@ -59,14 +53,13 @@ extension PipelineError: RPCErrorConvertible {
   public var rpcError: RPCError {
     switch self {
     case .undecodable(let verdict): verdict.rpcError
-    case .imageTooLarge: RPCError(.imageTooLarge, description)
+    case .fileTooLarge: RPCError(.fileTooLarge, description)
     case .unusableLabels: RPCError(.unusableLabels, description)
-    case .otherKey: RPCError(.otherKey, description)
     case .keyMissing: RPCError(.keyMissing, description)
     case .sealBroken: RPCError(.sealBroken, description)
     case .malformedRecord: RPCError(.malformedRecord, description)
     case .foreignRecord: RPCError(.foreignRecord, description)
-    case .packUnreadable: RPCError(.notEnoughShadows, description)
+    case .objectUnreadable: RPCError(.notEnoughShadows, description)
     case .ownAnswer: RPCError(.ownAnswer, description)
     case .digestMismatch: RPCError(.digestMismatch, description)
     }

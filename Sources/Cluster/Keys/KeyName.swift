@@ -5,7 +5,7 @@ import RPC
 /// A key, without regard to its versions.
 public struct KeyName: Hashable, Sendable, CustomStringConvertible {
   public let kind: KeyKind
-  /// OWNER:COLLECTION for an image key, the owner for an id secret, otherwise empty.
+  /// SITE:COLLECTION for an image key, the site for an id secret, otherwise empty.
   public let scope: String
 
   public init(_ kind: KeyKind, scope: String = "") { (self.kind, self.scope) = (kind, scope) }
@@ -18,14 +18,14 @@ public struct KeyName: Hashable, Sendable, CustomStringConvertible {
     KeyName(.image, scope: "\(collection)")
   }
 
-  /// The owner's id secret.
-  public static func identity(of owner: String) -> KeyName { KeyName(.identity, scope: owner) }
+  /// The site's id secret.
+  public static func identity(of site: String) -> KeyName { KeyName(.identity, scope: site) }
 
   /// Nil unless this is an image key.
   public var collection: CollectionName? { kind == .image ? CollectionName(scope) : nil }
 
   /// Nil for the keys of the whole cluster.
-  public var owner: String? { kind == .identity ? scope : collection?.owner }
+  public var site: String? { kind == .identity ? scope : collection?.site }
 
   public var description: String { scope.isEmpty ? kind.name : "\(kind.name) of \(scope)" }
 }
@@ -37,33 +37,40 @@ public struct KeyID: Hashable, Sendable, CustomStringConvertible {
 
   public init(_ name: KeyName, _ version: UInt32) { (self.name, self.version) = (name, version) }
 
-  /// "index/2", "image/1 of mo-1:default"
+  /// "index/2", "image/1 of main:default"
   public var description: String {
     "\(name.kind.name)/\(version)" + (name.scope.isEmpty ? "" : " of \(name.scope)")
   }
 }
 
-/// Images of one owner that share a key and its grants.
+/// Series of one site that share a key and its grants.
 public struct CollectionName: Hashable, Sendable, CustomStringConvertible {
-  /// Every owner has this collection. It cannot be granted to other sites.
+  /// Every site has this collection. It cannot be granted to other sites.
   public static let defaultName = "default"
 
-  public let owner: String
+  public let site: String
   public let name: String
 
-  public init(owner: String, name: String = defaultName) { (self.owner, self.name) = (owner, name) }
-
-  /// Reads OWNER:NAME.
-  public init?(_ text: String) {
-    let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
-    guard parts.count == 2, Identity.isNodeName(parts[0]), Identity.isName(parts[1]) else {
-      return nil
-    }
-    self.init(owner: parts[0], name: parts[1])
+  public init(site: String, name: String = defaultName) {
+    self.site = site
+    self.name = name
   }
 
-  public var site: String { Identity.site(of: owner) }
-  public var description: String { "\(owner):\(name)" }
+  /// - Parameter stated: as in a row, which states the default collection as an empty text.
+  public init(site: String, stated: String) {
+    self.init(site: site, name: stated.isEmpty ? Self.defaultName : stated)
+  }
+
+  /// Reads SITE:NAME.
+  public init?(_ text: String) {
+    let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
+    guard parts.count == 2, Identity.isName(parts[0]), Identity.isName(parts[1]) else {
+      return nil
+    }
+    self.init(site: parts[0], name: parts[1])
+  }
+
+  public var description: String { "\(site):\(name)" }
 }
 
 /// The collections that a user's daemon may open: those of its site, and those granted to it.
@@ -89,12 +96,13 @@ public struct CollectionAccess: Sendable {
   }
 }
 
-extension ImageRecord {
-  public var collectionName: CollectionName { CollectionName(owner: owner, name: collection) }
-
-  /// The key of the sealed identity and remainder: a version of the owner's default collection.
-  public var siteKey: KeyID? {
-    UInt32(bigEndian: sealedIdentity, at: 1).map { KeyID(.image(CollectionName(owner: owner)), $0) }
+extension SealedRow {
+  /// The keys that its seals name after their format version.
+  public func keys(at site: String) -> [KeyID] {
+    let own = UInt32(bigEndian: sealed, at: 1).map { KeyID(.image(CollectionName(site: site)), $0) }
+    let collection = CollectionName(site: site, stated: facts?.collection ?? "")
+    let share = UInt32(bigEndian: shared, at: 1).map { KeyID(.image(collection), $0) }
+    return [own, kind == .object ? share : nil].compactMap { $0 }
   }
 }
 

@@ -87,6 +87,9 @@ public final class KeyRing: Sendable {
   /// Whether the cluster has lost or destroyed the key.
   public func lacks(_ id: KeyID) -> Bool { (known[id]?.state ?? .retired) == .retired }
 
+  /// Whether the node belongs to a site. Others never get the key of its default collection.
+  public func isAt(_ site: String) -> Bool { meets(.current(.image(CollectionName(site: site)))) }
+
   public func meets(_ need: KeyNeed) -> Bool {
     switch need {
     case .key(let name, let version): key(name, version: version) != nil

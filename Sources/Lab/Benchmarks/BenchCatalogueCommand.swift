@@ -61,9 +61,9 @@ struct BenchCatalogueCommand: ToolCommand {
       let changes = (first..<min(first + 200, series * files)).map {
         archive.change(series: $0 % series, file: $0 / series)
       }
-      let message = ImageChanges(changes: changes).encoded()
+      let message = ObjectChanges(changes: changes).encoded()
       start += try await clock.measure { [keys = archive.keys] in
-        _ = try await index.apply(ImageChanges(decoding: message), keys: keys)
+        _ = try await index.apply(ObjectChanges(decoding: message), keys: keys)
       }
     }
     start += try await clock.measure { try await index.commit() }

@@ -37,7 +37,7 @@ struct BenchFillCommand: ToolCommand {
     let state = try StateMachine(path: cluster.folder.state("mcs-1") + "/state.sqlite")
     let keys = try await ownersKeys(in: cluster)
     try cluster.stop(cluster.plan.nodes)
-    let ids = try state.imageTable.imageIDs(after: [], limit: 2)
+    let ids = try state.imageTable.fileIDs(after: [], limit: 2)
     guard cluster.plan.nodes(.master).count == 1, ids.count == 1,
       let model = try state.imageTable.image(ids[0]), model.record.isPack,
       var archive = SyntheticArchive(keys: keys)
@@ -70,9 +70,9 @@ struct BenchFillCommand: ToolCommand {
 /// Writes rows like those of the only pack. Through the log, a hospital would take hours.
 private struct SyntheticState {
   let database: Database
-  let model: StoredImage
+  let model: StoredObject
 
-  func fill(toSeries count: Int, with pack: (_ series: Int) -> ImageRecord) throws {
+  func fill(toSeries count: Int, with pack: (_ series: Int) -> ObjectRecord) throws {
     // Sorting at the end is much faster than inserting at random places.
     let indexes = try database.all(
       "SELECT name, sql FROM sqlite_schema WHERE tbl_name = 'files' AND type = 'index'", []
@@ -97,18 +97,18 @@ private struct SyntheticState {
       """)
   }
 
-  private func insert(_ pack: ImageRecord, as number: DatabaseValue) throws {
-    let ids: [DatabaseValue] = [.blob(pack.imageID), .blob(model.record.imageID)]
+  private func insert(_ pack: ObjectRecord, as number: DatabaseValue) throws {
+    let ids: [DatabaseValue] = [.blob(pack.fileID), .blob(model.record.fileID)]
     try database.query("INSERT INTO packs VALUES (?, ?)", [number, ids[0]])
     try database.query(
       """
       INSERT INTO files SELECT ?, number, randomblob(16), randomblob(16), randomblob(16), 0, 0
       FROM files WHERE pack = 1
       """, [number])
-    var pictures = ImageRecord(
+    var pictures = ObjectRecord(
       owner: pack.owner, pictures: pack.pictures, collection: pack.collection, files: pack.files)
     for (at, file) in pack.files.enumerated() {
-      pictures.files[at].imageID =
+      pictures.files[at].fileID =
         try database.first(
           "SELECT image_id FROM files WHERE pack = ? AND number = ?",
           [number, .integer(Int64(file.number))]

@@ -52,7 +52,7 @@ struct BenchVectorsCommand: ToolCommand {
       .init("engine"), .init("filter"), .init("recall", .right), .init("ms", .right),
     ])
     for (filter, labels) in Self.filters {
-      var truth: [Set<ImageID>] = []
+      var truth: [Set<FileID>] = []
       for (index, engine) in zip(indexes, database + ["exact"]).reversed() {
         let (found, milliseconds) = try await search(index, Condition(SeriesFilter(labels: labels)))
         if truth.isEmpty { truth = found }
@@ -81,7 +81,7 @@ struct BenchVectorsCommand: ToolCommand {
         if number % 2 == 0 { cloud.nextPatient() }
         return archive.change(series: number, pictures: (0..<10).map { _ in cloud.nextPicture() })
       }
-      _ = try await index.apply(ImageChanges(changes: changes), keys: archive.keys)
+      _ = try await index.apply(ObjectChanges(changes: changes), keys: archive.keys)
       if memory.isEmpty, first >= series / 10 { memory = [BenchCatalogueCommand.residentMiB()] }
     }
     memory.append(BenchCatalogueCommand.residentMiB())
@@ -98,9 +98,9 @@ struct BenchVectorsCommand: ToolCommand {
 
   /// Returns the best image of the ten nearest patients for each query, and the median time.
   private func search(_ index: ImageIndex, _ condition: Condition) async throws -> (
-    [Set<ImageID>], Double
+    [Set<FileID>], Double
   ) {
-    var (cloud, found, times) = (ClusteredPictures(seed: 2), [Set<ImageID>](), [Duration]())
+    var (cloud, found, times) = (ClusteredPictures(seed: 2), [Set<FileID>](), [Duration]())
     for _ in 0..<queries {
       cloud.nextPatient()
       let (picture, start) = (cloud.nextPicture(), ContinuousClock.now)

@@ -257,7 +257,7 @@ struct FailoverBench: Sendable {
   /// The number of writers whose last acknowledged number is missing on the masters.
   private func lost(_ acknowledged: [UInt64], _ connection: ClusterConnection) async throws -> Int {
     let owners = try await connection.remote(.master).call(
-      MasterCloudMethods.listOwners, Empty(), during: "reading the written quotas")
+      MasterCloudMethods.listSites, Empty(), during: "reading the written quotas")
     let stored = Dictionary(
       owners.owners.map { ($0.owner, $0.maximumBytes) }, uniquingKeysWith: { first, _ in first })
     return acknowledged.enumerated().count { writer, number in

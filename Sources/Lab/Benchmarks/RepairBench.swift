@@ -175,7 +175,7 @@ struct RepairBench: Sendable {
     var ids: [[UInt8]] = []
     for outcome in await uploader.run(items) {
       switch outcome.result {
-      case .stored(let reply): ids.append(reply.imageID)
+      case .stored(let reply): ids.append(reply.fileID)
       case .alreadyStored, .duplicate, .notAnImage: break
       case .failed(let failure): throw failure
       case .notTried: throw CancellationError()
@@ -235,9 +235,9 @@ struct RepairBench: Sendable {
   ) async throws -> [[UInt8]: UInt32] {
     var counts: [[UInt8]: UInt32] = [:]
     for id in ids {
-      let request = ExplainImageRequest(imageID: id, verify: verify)
+      let request = ExplainObjectRequest(fileID: id, verify: verify)
       let reply = try await master.call(
-        MasterCloudMethods.explainImage, request, during: "explaining an image",
+        MasterCloudMethods.explainObject, request, during: "explaining an image",
         seconds: 120)
       counts[id] = UInt32(reply.shadows.count { $0.state == .good })
     }
@@ -246,7 +246,7 @@ struct RepairBench: Sendable {
 
   static func original(of id: [UInt8], over user: Remote) async throws -> [UInt8] {
     try await user.stream(
-      ImageUserMethods.getImage, GetImageRequest(imageID: id), timeout: .seconds(120)
+      ImageUserMethods.getFile, GetFileRequest(fileID: id), timeout: .seconds(120)
     ) { try await $0.receiveBulk(count: $0.receiveHeader().fileBytes, maximum: 1 << 30) }
   }
 

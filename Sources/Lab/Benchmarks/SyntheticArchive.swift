@@ -41,19 +41,19 @@ struct SyntheticArchive {
     (self.keys, version, key) = (keys, current.version, current.key)
   }
 
-  mutating func change(series: Int, file: Int) -> ImageChange {
-    var record = ImageRecord(
+  mutating func change(series: Int, file: Int) -> ObjectChange {
+    var record = ObjectRecord(
       owner: Self.owner,
       pictures: [
         SearchablePicture(code: MaskedCode(codeSpace: Self.codeSpace, indexKeyVersion: 1, bits: 16))
       ], collection: CollectionName.defaultName)
-    seal(ImageIdentity(tags: tags(series: series, file: file)), into: &record)
-    return ImageChange(imageID: record.imageID, record: record)
+    seal(FileIdentity(tags: tags(series: series, file: file)), into: &record)
+    return ObjectChange(fileID: record.fileID, record: record)
   }
 
   /// A series with as many files and key slices as the model. It keeps the ids of the model's
   /// files.
-  mutating func pack(series: Int, like model: ImageRecord) -> ImageRecord {
+  mutating func pack(series: Int, like model: ObjectRecord) -> ObjectRecord {
     var (record, tags) = (model, tags(series: series, file: 0))
     (tags.fileName, tags.fileDigest) = ("", [])
     tags.dicom?.instanceUid = ""
@@ -61,9 +61,9 @@ struct SyntheticArchive {
     tags.instanceNumbers = Array(1...model.fileCount)
     tags.places = SlicePlaces(
       tags.instanceNumbers.map { SlicePlace(position: .init(millimetres: Double($0))) })
-    seal(ImageIdentity(tags: tags, packKey: bytes(32)), into: &record)
+    seal(FileIdentity(tags: tags, packKey: bytes(32)), into: &record)
     func token(_ name: String) -> [UInt8] { Array(sha256(Array(name.utf8)).prefix(16)) }
-    let dicom = tags.dicom ?? DicomTags()
+    let dicom = tags.dicom ?? DicomAttributes()
     record.patientToken = token(dicom.patientID)
     record.tokens = StudyTokens(
       study: token(dicom.studyUid), series: token(dicom.seriesUid),
@@ -74,15 +74,15 @@ struct SyntheticArchive {
   /// A file whose frames have these descriptors and embeddings. Its labels `tenth` and `rare` are
   /// those of 10 % and 0.5 % of the patients.
   mutating func change(series: Int, pictures: [(descriptor: [UInt8], embedding: [UInt8])])
-    -> ImageChange
+    -> ObjectChange
   {
-    var record = ImageRecord(owner: Self.owner, collection: CollectionName.defaultName)
+    var record = ObjectRecord(owner: Self.owner, collection: CollectionName.defaultName)
     var (tags, patient) = (tags(series: series, file: 0), series / 2)
     if patient % 10 == 0 { tags.labels.append(Label(key: "tenth", value: "yes")) }
     if patient % 200 == 1 { tags.labels.append(Label(key: "rare", value: "yes")) }
     tags.frames = UInt32(pictures.count)
-    self.seal(ImageIdentity(tags: tags), into: &record)
-    guard let id = ImageID(record.imageID) else { preconditionFailure("it was just made") }
+    self.seal(FileIdentity(tags: tags), into: &record)
+    guard let id = FileID(record.fileID) else { preconditionFailure("it was just made") }
     func seal(_ text: [UInt8], _ part: SealedDescriptor.Part, _ place: SealedDescriptor.Place)
       -> [UInt8]
     {
@@ -95,12 +95,12 @@ struct SyntheticArchive {
       (sealed.frame, sealed.encoder) = (frame, Self.encoder)
       sealed.sealedDescriptor = seal(
         picture.descriptor + token, .whole,
-        .init(imageID: id, frame: frame, codeSpace: Self.codeSpace))
+        .init(fileID: id, frame: frame, codeSpace: Self.codeSpace))
       sealed.sealedEmbedding = seal(
-        picture.embedding, .embedding, .init(imageID: id, frame: frame, encoder: Self.encoder))
+        picture.embedding, .embedding, .init(fileID: id, frame: frame, encoder: Self.encoder))
       return sealed
     }
-    return ImageChange(imageID: record.imageID, record: record)
+    return ObjectChange(fileID: record.fileID, record: record)
   }
 
   private mutating func bytes(_ count: Int) -> [UInt8] {
@@ -108,9 +108,9 @@ struct SyntheticArchive {
   }
 
   /// Gives the record a new id and key, and its pictures random codes and descriptors.
-  private mutating func seal(_ identity: ImageIdentity, into record: inout ImageRecord) {
-    guard let id = ImageID(bytes(16)) else { preconditionFailure("an id has 16 bytes") }
-    var shared = identity.tags ?? ImageTags()
+  private mutating func seal(_ identity: FileIdentity, into record: inout ObjectRecord) {
+    guard let id = FileID(bytes(16)) else { preconditionFailure("an id has 16 bytes") }
+    var shared = identity.tags ?? FileMetadata()
     shared.labels.removeAll { $0.key != Label.diagnosis }
     let (dataKey, patient) = (SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy), bytes(16))
     for (at, picture) in record.pictures.enumerated() {
@@ -118,26 +118,26 @@ struct SyntheticArchive {
       record.pictures[at].code?.code = random.next() >> (64 - UInt64(code.bits))
       record.pictures[at].sealedDescriptor = SealedDescriptor.seal(
         bytes(Descriptor.byteCount).map { $0 / 2 } + patient, .whole,
-        of: .init(imageID: id, frame: picture.frame, codeSpace: code.codeSpace), owner: Self.owner,
+        of: .init(fileID: id, frame: picture.frame, codeSpace: code.codeSpace), owner: Self.owner,
         under: key, keyVersion: version, entropy: entropy)
     }
-    (record.imageID, record.imageKeyVersion) = (id.bytes, version)
+    (record.fileID, record.imageKeyVersion) = (id.bytes, version)
     record.imageKeyFingerprint = KeyRing.fingerprint(of: key)
     record.wrappedDataKey = DataKeyWrap.wrap(
-      dataKey, under: key, keyVersion: version, imageID: id, entropy: entropy)
+      dataKey, under: key, keyVersion: version, fileID: id, entropy: entropy)
     record.sealedTags = SealedTags.seal(shared.encoded(), dataKey: dataKey, entropy: entropy)
     record.sealedIdentity = SealedIdentity.description.seal(
       identity.encoded(), of: id, under: key, keyVersion: version, entropy: entropy)
   }
 
-  private func tags(series: Int, file: Int) -> ImageTags {
+  private func tags(series: Int, file: Int) -> FileMetadata {
     let study = series / 4
     var random = SplitMix64(seed: UInt64(study))
     func draw(_ range: ClosedRange<Int>) -> Int { Int.random(in: range, using: &random) }
     let (modality, part) = Self.kinds[draw(0...Self.kinds.count - 1)]
     let plane = ["CT", "MR"].contains(modality) ? ["axial", "axial", "coronal", "sagittal"] : nil
     let root = "1.2.826.0.1.3680043.8.498.1234567890123456789.\(study)"
-    let dicom = DicomTags(
+    let dicom = DicomAttributes(
       patientID: "P" + String(10_000_000 + study / 3).dropFirst(), patientName: "NAME^\(study / 3)",
       accession: "A\(study)", studyUid: root, seriesUid: "\(root).\(series % 4)",
       instanceUid: "\(root).\(series % 4).\(file)", classUid: "1.2.840.10008.5.1.4.1.1.2",
@@ -153,7 +153,7 @@ struct SyntheticArchive {
       }
       labels.append(Label(report: words.joined(separator: " ")))
     }
-    return ImageTags(
+    return FileMetadata(
       fileName: "IM\(file).dcm", format: "dicom", width: 512, height: 512, frames: 1,
       fileBytes: 526_000, fileDigest: [UInt8](repeating: 7, count: 32), labels: labels, dicom: dicom
     )

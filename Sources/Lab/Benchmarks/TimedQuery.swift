@@ -20,7 +20,7 @@ struct TimedQuery {
         throw CommandFailure(.unavailable, "an original is missing: \(result.problem)")
       }
       let sink = try OriginalSink(
-        .nowhere, tags: result.tags ?? ImageTags(), imageID: result.imageID)
+        .nowhere, tags: result.tags ?? FileMetadata(), fileID: result.fileID)
       try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
       try sink.finish()
       if results == 0 { firstNanoseconds = clock.monotonicNanoseconds() - start }

@@ -162,7 +162,7 @@ private let keywords: Set = [
   "struct", "switch", "throws", "true", "false", "nil", "var", "where", "while",
 ]
 
-/// Converts `image_id` to `imageID`.
+/// Converts `image_id` to `fileID`.
 func lowerCamel(_ snake: String) -> String {
   let parts = snake.split(separator: "_").map(String.init)
   if keywords.contains(snake) { return "`\(snake)`" }

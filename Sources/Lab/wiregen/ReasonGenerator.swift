@@ -7,7 +7,7 @@ struct ReasonGenerator {
     let meaning: String
     let advice: String
 
-    /// `NoSuchImage` becomes `noSuchImage`, and `TLSFailed` `tlsFailed`.
+    /// `NotStored` becomes `notStored`, and `TLSFailed` `tlsFailed`.
     var label: String {
       let length = max(1, name.prefix(while: \.isUppercase).count - 1)
       return name.prefix(length).lowercased() + name.dropFirst(length)

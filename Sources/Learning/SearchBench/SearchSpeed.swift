@@ -23,10 +23,10 @@ enum SearchSpeed {
     }
     let key = SecretBytes(randomCount: 32, entropy: Runtime.entropy)
     let texts = (0..<sealed).map { _ in
-      guard let id = ImageID(bytes(ImageID.byteCount)) else {
+      guard let id = FileID(bytes(FileID.byteCount)) else {
         preconditionFailure("16 bytes are not an image id")
       }
-      let place = SealedDescriptor.Place(imageID: id, frame: 0, codeSpace: "radiology-1")
+      let place = SealedDescriptor.Place(fileID: id, frame: 0, codeSpace: "radiology-1")
       let parts = [SealedDescriptor.Part.whole, .embedding].map {
         SealedDescriptor.seal(
           bytes($0.textBytes), $0, of: place, owner: "mo-1", under: key, keyVersion: 1,
@@ -47,7 +47,7 @@ enum SearchSpeed {
       else { preconditionFailure("a sealed descriptor cannot be opened") }
       table.insert(
         .init(
-          image: text.place.imageID, frame: UInt32(number), descriptor: descriptor,
+          image: text.place.fileID, frame: UInt32(number), descriptor: descriptor,
           patient: UInt64(number), embedding: embedding))
     }
     report.add(

@@ -241,12 +241,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__audit_entry__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__audit_filter__field_descriptors[4] =
 {
   {
-    "image_id",
+    "file_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__AuditFilter, image_id),
+    offsetof(Sfmedir__V1__AuditFilter, file_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -290,7 +290,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__audit_filter__field_descripto
   },
 };
 static const unsigned sfmedir__v1__audit_filter__field_indices_by_name[] = {
-  0,   /* field[0] = image_id */
+  0,   /* field[0] = file_id */
   3,   /* field[3] = only_alarms */
   1,   /* field[1] = person */
   2,   /* field[2] = since_milliseconds */

@@ -37,40 +37,16 @@ void   sfmedir__v1__searchable_picture__init
   static const Sfmedir__V1__SearchablePicture init_value = SFMEDIR__V1__SEARCHABLE_PICTURE__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__recoded_image__init
-                     (Sfmedir__V1__RecodedImage         *message)
+void   sfmedir__v1__recoded_object__init
+                     (Sfmedir__V1__RecodedObject         *message)
 {
-  static const Sfmedir__V1__RecodedImage init_value = SFMEDIR__V1__RECODED_IMAGE__INIT;
+  static const Sfmedir__V1__RecodedObject init_value = SFMEDIR__V1__RECODED_OBJECT__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__frame_display__init
                      (Sfmedir__V1__FrameDisplay         *message)
 {
   static const Sfmedir__V1__FrameDisplay init_value = SFMEDIR__V1__FRAME_DISPLAY__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__study_tokens__init
-                     (Sfmedir__V1__StudyTokens         *message)
-{
-  static const Sfmedir__V1__StudyTokens init_value = SFMEDIR__V1__STUDY_TOKENS__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__file_description__init
-                     (Sfmedir__V1__FileDescription         *message)
-{
-  static const Sfmedir__V1__FileDescription init_value = SFMEDIR__V1__FILE_DESCRIPTION__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__packed_file__init
-                     (Sfmedir__V1__PackedFile         *message)
-{
-  static const Sfmedir__V1__PackedFile init_value = SFMEDIR__V1__PACKED_FILE__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__image_record__init
-                     (Sfmedir__V1__ImageRecord         *message)
-{
-  static const Sfmedir__V1__ImageRecord init_value = SFMEDIR__V1__IMAGE_RECORD__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__slave_entry__init
@@ -320,11 +296,23 @@ const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__coding__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_descriptors[7] =
 {
   {
-    "frame",
+    "file",
     1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchablePicture, file),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame",
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
@@ -336,7 +324,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_des
   },
   {
     "code",
-    2,
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
@@ -348,7 +336,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_des
   },
   {
     "sealed_descriptor",
-    3,
+    4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
@@ -360,7 +348,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_des
   },
   {
     "sealed_regions",
-    4,
+    5,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
@@ -396,18 +384,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_des
   },
 };
 static const unsigned sfmedir__v1__searchable_picture__field_indices_by_name[] = {
-  1,   /* field[1] = code */
-  5,   /* field[5] = encoder */
-  0,   /* field[0] = frame */
-  2,   /* field[2] = sealed_descriptor */
-  4,   /* field[4] = sealed_embedding */
-  3,   /* field[3] = sealed_regions */
+  2,   /* field[2] = code */
+  6,   /* field[6] = encoder */
+  0,   /* field[0] = file */
+  1,   /* field[1] = frame */
+  3,   /* field[3] = sealed_descriptor */
+  5,   /* field[5] = sealed_embedding */
+  4,   /* field[4] = sealed_regions */
 };
-static const ProtobufCIntRange sfmedir__v1__searchable_picture__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__searchable_picture__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 6, 4 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
 {
@@ -417,22 +405,22 @@ const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
   "Sfmedir__V1__SearchablePicture",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SearchablePicture),
-  6,
+  7,
   sfmedir__v1__searchable_picture__field_descriptors,
   sfmedir__v1__searchable_picture__field_indices_by_name,
-  2,  sfmedir__v1__searchable_picture__number_ranges,
+  1,  sfmedir__v1__searchable_picture__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__searchable_picture__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__recoded_image__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__recoded_object__field_descriptors[3] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RecodedImage, image_id),
+    offsetof(Sfmedir__V1__RecodedObject, object_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -444,7 +432,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__recoded_image__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RecodedImage, previous_digest),
+    offsetof(Sfmedir__V1__RecodedObject, previous_digest),
     NULL,
     NULL,
     0,             /* flags */
@@ -455,37 +443,37 @@ static const ProtobufCFieldDescriptor sfmedir__v1__recoded_image__field_descript
     3,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__RecodedImage, n_pictures),
-    offsetof(Sfmedir__V1__RecodedImage, pictures),
+    offsetof(Sfmedir__V1__RecodedObject, n_pictures),
+    offsetof(Sfmedir__V1__RecodedObject, pictures),
     &sfmedir__v1__searchable_picture__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__recoded_image__field_indices_by_name[] = {
-  0,   /* field[0] = image_id */
+static const unsigned sfmedir__v1__recoded_object__field_indices_by_name[] = {
+  0,   /* field[0] = object_id */
   2,   /* field[2] = pictures */
   1,   /* field[1] = previous_digest */
 };
-static const ProtobufCIntRange sfmedir__v1__recoded_image__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__recoded_object__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__recoded_image__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__recoded_object__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RecodedImage",
-  "RecodedImage",
-  "Sfmedir__V1__RecodedImage",
+  "sfmedir.v1.RecodedObject",
+  "RecodedObject",
+  "Sfmedir__V1__RecodedObject",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__RecodedImage),
+  sizeof(Sfmedir__V1__RecodedObject),
   3,
-  sfmedir__v1__recoded_image__field_descriptors,
-  sfmedir__v1__recoded_image__field_indices_by_name,
-  1,  sfmedir__v1__recoded_image__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__recoded_image__init,
+  sfmedir__v1__recoded_object__field_descriptors,
+  sfmedir__v1__recoded_object__field_indices_by_name,
+  1,  sfmedir__v1__recoded_object__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__recoded_object__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__frame_display__field_descriptors[9] =
@@ -628,600 +616,6 @@ const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor =
   sfmedir__v1__frame_display__field_indices_by_name,
   1,  sfmedir__v1__frame_display__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__frame_display__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__study_tokens__field_descriptors[5] =
-{
-  {
-    "study",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StudyTokens, study),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "series",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StudyTokens, series),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "instance",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StudyTokens, instance),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "accession",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StudyTokens, accession),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "rejected",
-    5,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__StudyTokens, n_rejected),
-    offsetof(Sfmedir__V1__StudyTokens, rejected),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__study_tokens__field_indices_by_name[] = {
-  3,   /* field[3] = accession */
-  2,   /* field[2] = instance */
-  4,   /* field[4] = rejected */
-  1,   /* field[1] = series */
-  0,   /* field[0] = study */
-};
-static const ProtobufCIntRange sfmedir__v1__study_tokens__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 5 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__study_tokens__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.StudyTokens",
-  "StudyTokens",
-  "Sfmedir__V1__StudyTokens",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__StudyTokens),
-  5,
-  sfmedir__v1__study_tokens__field_descriptors,
-  sfmedir__v1__study_tokens__field_indices_by_name,
-  1,  sfmedir__v1__study_tokens__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__study_tokens__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__file_description__field_descriptors[3] =
-{
-  {
-    "sealed_tags",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FileDescription, sealed_tags),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_identity",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FileDescription, sealed_identity),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_remainder",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FileDescription, sealed_remainder),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__file_description__field_indices_by_name[] = {
-  1,   /* field[1] = sealed_identity */
-  2,   /* field[2] = sealed_remainder */
-  0,   /* field[0] = sealed_tags */
-};
-static const ProtobufCIntRange sfmedir__v1__file_description__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__file_description__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.FileDescription",
-  "FileDescription",
-  "Sfmedir__V1__FileDescription",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__FileDescription),
-  3,
-  sfmedir__v1__file_description__field_descriptors,
-  sfmedir__v1__file_description__field_indices_by_name,
-  1,  sfmedir__v1__file_description__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__file_description__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__packed_file__field_descriptors[8] =
-{
-  {
-    "number",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PackedFile, number),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "image_id",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PackedFile, image_id),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "removed_at_milliseconds",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PackedFile, removed_at_milliseconds),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "erased",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PackedFile, erased),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "instance_token",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PackedFile, instance_token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "salt",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PackedFile, salt),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_bytes",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PackedFile, sealed_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PackedFile, sealed),
-    &sfmedir__v1__file_description__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__packed_file__field_indices_by_name[] = {
-  3,   /* field[3] = erased */
-  1,   /* field[1] = image_id */
-  4,   /* field[4] = instance_token */
-  0,   /* field[0] = number */
-  2,   /* field[2] = removed_at_milliseconds */
-  5,   /* field[5] = salt */
-  7,   /* field[7] = sealed */
-  6,   /* field[6] = sealed_bytes */
-};
-static const ProtobufCIntRange sfmedir__v1__packed_file__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 8 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__packed_file__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.PackedFile",
-  "PackedFile",
-  "Sfmedir__V1__PackedFile",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__PackedFile),
-  8,
-  sfmedir__v1__packed_file__field_descriptors,
-  sfmedir__v1__packed_file__field_indices_by_name,
-  1,  sfmedir__v1__packed_file__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__packed_file__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descriptors[22] =
-{
-  {
-    "image_id",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, image_id),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "owner",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, owner),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "pictures",
-    3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ImageRecord, n_pictures),
-    offsetof(Sfmedir__V1__ImageRecord, pictures),
-    &sfmedir__v1__searchable_picture__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "wrapped_data_key",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, wrapped_data_key),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "image_key_version",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, image_key_version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_tags",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, sealed_tags),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_bytes",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, sealed_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_tag",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, sealed_tag),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "stored_at_milliseconds",
-    9,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, stored_at_milliseconds),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "image_key_fingerprint",
-    10,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, image_key_fingerprint),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "collection",
-    11,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, collection),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "patient_token",
-    12,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, patient_token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "withheld",
-    13,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, withheld),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "removed_at_milliseconds",
-    14,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, removed_at_milliseconds),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "alias_token",
-    15,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, alias_token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "tokens",
-    16,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, tokens),
-    &sfmedir__v1__study_tokens__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_identity",
-    17,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, sealed_identity),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_remainder",
-    18,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, sealed_remainder),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "file_count",
-    19,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, file_count),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "part_bytes",
-    20,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_UINT32,
-    offsetof(Sfmedir__V1__ImageRecord, n_part_bytes),
-    offsetof(Sfmedir__V1__ImageRecord, part_bytes),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "files",
-    21,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ImageRecord, n_files),
-    offsetof(Sfmedir__V1__ImageRecord, files),
-    &sfmedir__v1__packed_file__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "pack_id",
-    22,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageRecord, pack_id),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__image_record__field_indices_by_name[] = {
-  14,   /* field[14] = alias_token */
-  10,   /* field[10] = collection */
-  18,   /* field[18] = file_count */
-  20,   /* field[20] = files */
-  0,   /* field[0] = image_id */
-  9,   /* field[9] = image_key_fingerprint */
-  4,   /* field[4] = image_key_version */
-  1,   /* field[1] = owner */
-  21,   /* field[21] = pack_id */
-  19,   /* field[19] = part_bytes */
-  11,   /* field[11] = patient_token */
-  2,   /* field[2] = pictures */
-  13,   /* field[13] = removed_at_milliseconds */
-  6,   /* field[6] = sealed_bytes */
-  16,   /* field[16] = sealed_identity */
-  17,   /* field[17] = sealed_remainder */
-  7,   /* field[7] = sealed_tag */
-  5,   /* field[5] = sealed_tags */
-  8,   /* field[8] = stored_at_milliseconds */
-  15,   /* field[15] = tokens */
-  12,   /* field[12] = withheld */
-  3,   /* field[3] = wrapped_data_key */
-};
-static const ProtobufCIntRange sfmedir__v1__image_record__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 22 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ImageRecord",
-  "ImageRecord",
-  "Sfmedir__V1__ImageRecord",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__ImageRecord),
-  22,
-  sfmedir__v1__image_record__field_descriptors,
-  sfmedir__v1__image_record__field_indices_by_name,
-  1,  sfmedir__v1__image_record__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__image_record__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__slave_entry__field_descriptors[5] =
@@ -1368,12 +762,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__completion_request__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__completion_reply__field_descriptors[1] =
 {
   {
-    "image_ids",
+    "ids",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__CompletionReply, n_image_ids),
-    offsetof(Sfmedir__V1__CompletionReply, image_ids),
+    offsetof(Sfmedir__V1__CompletionReply, n_ids),
+    offsetof(Sfmedir__V1__CompletionReply, ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -1381,7 +775,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__completion_reply__field_descr
   },
 };
 static const unsigned sfmedir__v1__completion_reply__field_indices_by_name[] = {
-  0,   /* field[0] = image_ids */
+  0,   /* field[0] = ids */
 };
 static const ProtobufCIntRange sfmedir__v1__completion_reply__number_ranges[1 + 1] =
 {

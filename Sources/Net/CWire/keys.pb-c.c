@@ -385,12 +385,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_usage__field_descriptors[
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owner",
+    "site",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeyUsage, owner),
+    offsetof(Sfmedir__V1__KeyUsage, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -399,8 +399,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_usage__field_descriptors[
 };
 static const unsigned sfmedir__v1__key_usage__field_indices_by_name[] = {
   0,   /* field[0] = key */
-  2,   /* field[2] = owner */
   1,   /* field[1] = records */
+  2,   /* field[2] = site */
 };
 static const ProtobufCIntRange sfmedir__v1__key_usage__number_ranges[1 + 1] =
 {

@@ -7,28 +7,58 @@
 #endif
 
 #include "mcs.pb-c.h"
-void   sfmedir__v1__put_image_header__init
-                     (Sfmedir__V1__PutImageHeader         *message)
+void   sfmedir__v1__put_object_header__init
+                     (Sfmedir__V1__PutObjectHeader         *message)
 {
-  static const Sfmedir__V1__PutImageHeader init_value = SFMEDIR__V1__PUT_IMAGE_HEADER__INIT;
+  static const Sfmedir__V1__PutObjectHeader init_value = SFMEDIR__V1__PUT_OBJECT_HEADER__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__put_image_reply__init
-                     (Sfmedir__V1__PutImageReply         *message)
+void   sfmedir__v1__put_object_reply__init
+                     (Sfmedir__V1__PutObjectReply         *message)
 {
-  static const Sfmedir__V1__PutImageReply init_value = SFMEDIR__V1__PUT_IMAGE_REPLY__INIT;
+  static const Sfmedir__V1__PutObjectReply init_value = SFMEDIR__V1__PUT_OBJECT_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__has_images_request__init
-                     (Sfmedir__V1__HasImagesRequest         *message)
+void   sfmedir__v1__has_files_request__init
+                     (Sfmedir__V1__HasFilesRequest         *message)
 {
-  static const Sfmedir__V1__HasImagesRequest init_value = SFMEDIR__V1__HAS_IMAGES_REQUEST__INIT;
+  static const Sfmedir__V1__HasFilesRequest init_value = SFMEDIR__V1__HAS_FILES_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__has_images_reply__init
-                     (Sfmedir__V1__HasImagesReply         *message)
+void   sfmedir__v1__has_files_reply__init
+                     (Sfmedir__V1__HasFilesReply         *message)
 {
-  static const Sfmedir__V1__HasImagesReply init_value = SFMEDIR__V1__HAS_IMAGES_REPLY__INIT;
+  static const Sfmedir__V1__HasFilesReply init_value = SFMEDIR__V1__HAS_FILES_REPLY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__lookup_request__init
+                     (Sfmedir__V1__LookupRequest         *message)
+{
+  static const Sfmedir__V1__LookupRequest init_value = SFMEDIR__V1__LOOKUP_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__name_match__init
+                     (Sfmedir__V1__NameMatch         *message)
+{
+  static const Sfmedir__V1__NameMatch init_value = SFMEDIR__V1__NAME_MATCH__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__lookup_reply__init
+                     (Sfmedir__V1__LookupReply         *message)
+{
+  static const Sfmedir__V1__LookupReply init_value = SFMEDIR__V1__LOOKUP_REPLY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__read_rows_request__init
+                     (Sfmedir__V1__ReadRowsRequest         *message)
+{
+  static const Sfmedir__V1__ReadRowsRequest init_value = SFMEDIR__V1__READ_ROWS_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__read_rows_reply__init
+                     (Sfmedir__V1__ReadRowsReply         *message)
+{
+  static const Sfmedir__V1__ReadRowsReply init_value = SFMEDIR__V1__READ_ROWS_REPLY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__check_excluded_request__init
@@ -43,10 +73,10 @@ void   sfmedir__v1__check_excluded_reply__init
   static const Sfmedir__V1__CheckExcludedReply init_value = SFMEDIR__V1__CHECK_EXCLUDED_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__search_images_request__init
-                     (Sfmedir__V1__SearchImagesRequest         *message)
+void   sfmedir__v1__search_codes_request__init
+                     (Sfmedir__V1__SearchCodesRequest         *message)
 {
-  static const Sfmedir__V1__SearchImagesRequest init_value = SFMEDIR__V1__SEARCH_IMAGES_REQUEST__INIT;
+  static const Sfmedir__V1__SearchCodesRequest init_value = SFMEDIR__V1__SEARCH_CODES_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__search_result__init
@@ -55,16 +85,16 @@ void   sfmedir__v1__search_result__init
   static const Sfmedir__V1__SearchResult init_value = SFMEDIR__V1__SEARCH_RESULT__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__fetch_image_request__init
-                     (Sfmedir__V1__FetchImageRequest         *message)
+void   sfmedir__v1__fetch_files_request__init
+                     (Sfmedir__V1__FetchFilesRequest         *message)
 {
-  static const Sfmedir__V1__FetchImageRequest init_value = SFMEDIR__V1__FETCH_IMAGE_REQUEST__INIT;
+  static const Sfmedir__V1__FetchFilesRequest init_value = SFMEDIR__V1__FETCH_FILES_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__fetch_image_header__init
-                     (Sfmedir__V1__FetchImageHeader         *message)
+void   sfmedir__v1__fetch_files_header__init
+                     (Sfmedir__V1__FetchFilesHeader         *message)
 {
-  static const Sfmedir__V1__FetchImageHeader init_value = SFMEDIR__V1__FETCH_IMAGE_HEADER__INIT;
+  static const Sfmedir__V1__FetchFilesHeader init_value = SFMEDIR__V1__FETCH_FILES_HEADER__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__change_position__init
@@ -79,16 +109,16 @@ void   sfmedir__v1__stream_changes_request__init
   static const Sfmedir__V1__StreamChangesRequest init_value = SFMEDIR__V1__STREAM_CHANGES_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__image_change__init
-                     (Sfmedir__V1__ImageChange         *message)
+void   sfmedir__v1__object_change__init
+                     (Sfmedir__V1__ObjectChange         *message)
 {
-  static const Sfmedir__V1__ImageChange init_value = SFMEDIR__V1__IMAGE_CHANGE__INIT;
+  static const Sfmedir__V1__ObjectChange init_value = SFMEDIR__V1__OBJECT_CHANGE__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__image_changes__init
-                     (Sfmedir__V1__ImageChanges         *message)
+void   sfmedir__v1__object_changes__init
+                     (Sfmedir__V1__ObjectChanges         *message)
 {
-  static const Sfmedir__V1__ImageChanges init_value = SFMEDIR__V1__IMAGE_CHANGES__INIT;
+  static const Sfmedir__V1__ObjectChanges init_value = SFMEDIR__V1__OBJECT_CHANGES__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__fetch_regions_request__init
@@ -109,34 +139,16 @@ void   sfmedir__v1__described_regions__init
   static const Sfmedir__V1__DescribedRegions init_value = SFMEDIR__V1__DESCRIBED_REGIONS__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__image_regions__init
-                     (Sfmedir__V1__ImageRegions         *message)
+void   sfmedir__v1__object_regions__init
+                     (Sfmedir__V1__ObjectRegions         *message)
 {
-  static const Sfmedir__V1__ImageRegions init_value = SFMEDIR__V1__IMAGE_REGIONS__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__delete_image_request__init
-                     (Sfmedir__V1__DeleteImageRequest         *message)
-{
-  static const Sfmedir__V1__DeleteImageRequest init_value = SFMEDIR__V1__DELETE_IMAGE_REQUEST__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__delete_image_reply__init
-                     (Sfmedir__V1__DeleteImageReply         *message)
-{
-  static const Sfmedir__V1__DeleteImageReply init_value = SFMEDIR__V1__DELETE_IMAGE_REPLY__INIT;
+  static const Sfmedir__V1__ObjectRegions init_value = SFMEDIR__V1__OBJECT_REGIONS__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__list_records_request__init
                      (Sfmedir__V1__ListRecordsRequest         *message)
 {
   static const Sfmedir__V1__ListRecordsRequest init_value = SFMEDIR__V1__LIST_RECORDS_REQUEST__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__reseal_image_request__init
-                     (Sfmedir__V1__ResealImageRequest         *message)
-{
-  static const Sfmedir__V1__ResealImageRequest init_value = SFMEDIR__V1__RESEAL_IMAGE_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__set_codes_request__init
@@ -163,22 +175,16 @@ void   sfmedir__v1__count_codes_reply__init
   static const Sfmedir__V1__CountCodesReply init_value = SFMEDIR__V1__COUNT_CODES_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__set_withheld_request__init
-                     (Sfmedir__V1__SetWithheldRequest         *message)
+void   sfmedir__v1__list_files_request__init
+                     (Sfmedir__V1__ListFilesRequest         *message)
 {
-  static const Sfmedir__V1__SetWithheldRequest init_value = SFMEDIR__V1__SET_WITHHELD_REQUEST__INIT;
+  static const Sfmedir__V1__ListFilesRequest init_value = SFMEDIR__V1__LIST_FILES_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__list_images_request__init
-                     (Sfmedir__V1__ListImagesRequest         *message)
+void   sfmedir__v1__list_files_reply__init
+                     (Sfmedir__V1__ListFilesReply         *message)
 {
-  static const Sfmedir__V1__ListImagesRequest init_value = SFMEDIR__V1__LIST_IMAGES_REQUEST__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__list_images_reply__init
-                     (Sfmedir__V1__ListImagesReply         *message)
-{
-  static const Sfmedir__V1__ListImagesReply init_value = SFMEDIR__V1__LIST_IMAGES_REPLY__INIT;
+  static const Sfmedir__V1__ListFilesReply init_value = SFMEDIR__V1__LIST_FILES_REPLY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__slave_health__init
@@ -217,10 +223,10 @@ void   sfmedir__v1__list_masters_reply__init
   static const Sfmedir__V1__ListMastersReply init_value = SFMEDIR__V1__LIST_MASTERS_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__explain_image_request__init
-                     (Sfmedir__V1__ExplainImageRequest         *message)
+void   sfmedir__v1__explain_object_request__init
+                     (Sfmedir__V1__ExplainObjectRequest         *message)
 {
-  static const Sfmedir__V1__ExplainImageRequest init_value = SFMEDIR__V1__EXPLAIN_IMAGE_REQUEST__INIT;
+  static const Sfmedir__V1__ExplainObjectRequest init_value = SFMEDIR__V1__EXPLAIN_OBJECT_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__explained_shadow__init
@@ -229,10 +235,10 @@ void   sfmedir__v1__explained_shadow__init
   static const Sfmedir__V1__ExplainedShadow init_value = SFMEDIR__V1__EXPLAINED_SHADOW__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__explain_image_reply__init
-                     (Sfmedir__V1__ExplainImageReply         *message)
+void   sfmedir__v1__explain_object_reply__init
+                     (Sfmedir__V1__ExplainObjectReply         *message)
 {
-  static const Sfmedir__V1__ExplainImageReply init_value = SFMEDIR__V1__EXPLAIN_IMAGE_REPLY__INIT;
+  static const Sfmedir__V1__ExplainObjectReply init_value = SFMEDIR__V1__EXPLAIN_OBJECT_REPLY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__list_endangered_request__init
@@ -241,10 +247,10 @@ void   sfmedir__v1__list_endangered_request__init
   static const Sfmedir__V1__ListEndangeredRequest init_value = SFMEDIR__V1__LIST_ENDANGERED_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__endangered_image__init
-                     (Sfmedir__V1__EndangeredImage         *message)
+void   sfmedir__v1__endangered_object__init
+                     (Sfmedir__V1__EndangeredObject         *message)
 {
-  static const Sfmedir__V1__EndangeredImage init_value = SFMEDIR__V1__ENDANGERED_IMAGE__INIT;
+  static const Sfmedir__V1__EndangeredObject init_value = SFMEDIR__V1__ENDANGERED_OBJECT__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__list_endangered_reply__init
@@ -271,16 +277,16 @@ void   sfmedir__v1__set_quota_request__init
   static const Sfmedir__V1__SetQuotaRequest init_value = SFMEDIR__V1__SET_QUOTA_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__owner_usage__init
-                     (Sfmedir__V1__OwnerUsage         *message)
+void   sfmedir__v1__site_usage__init
+                     (Sfmedir__V1__SiteUsage         *message)
 {
-  static const Sfmedir__V1__OwnerUsage init_value = SFMEDIR__V1__OWNER_USAGE__INIT;
+  static const Sfmedir__V1__SiteUsage init_value = SFMEDIR__V1__SITE_USAGE__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__list_owners_reply__init
-                     (Sfmedir__V1__ListOwnersReply         *message)
+void   sfmedir__v1__list_sites_reply__init
+                     (Sfmedir__V1__ListSitesReply         *message)
 {
-  static const Sfmedir__V1__ListOwnersReply init_value = SFMEDIR__V1__LIST_OWNERS_REPLY__INIT;
+  static const Sfmedir__V1__ListSitesReply init_value = SFMEDIR__V1__LIST_SITES_REPLY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__state_copy_header__init
@@ -289,7 +295,7 @@ void   sfmedir__v1__state_copy_header__init
   static const Sfmedir__V1__StateCopyHeader init_value = SFMEDIR__V1__STATE_COPY_HEADER__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__put_image_header__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_descriptors[3] =
 {
   {
     "record",
@@ -297,59 +303,72 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_image_header__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PutImageHeader, record),
-    &sfmedir__v1__image_record__descriptor,
+    offsetof(Sfmedir__V1__PutObjectHeader, record),
+    &sfmedir__v1__object_record__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "replaces",
+    "commit",
     2,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PutImageHeader, replaces),
-    NULL,
+    offsetof(Sfmedir__V1__PutObjectHeader, commit),
+    &sfmedir__v1__row_commit__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-};
-static const unsigned sfmedir__v1__put_image_header__field_indices_by_name[] = {
-  0,   /* field[0] = record */
-  1,   /* field[1] = replaces */
-};
-static const ProtobufCIntRange sfmedir__v1__put_image_header__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__put_image_header__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.PutImageHeader",
-  "PutImageHeader",
-  "Sfmedir__V1__PutImageHeader",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__PutImageHeader),
-  2,
-  sfmedir__v1__put_image_header__field_descriptors,
-  sfmedir__v1__put_image_header__field_indices_by_name,
-  1,  sfmedir__v1__put_image_header__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__put_image_header__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__put_image_reply__field_descriptors[3] =
-{
   {
-    "existed",
-    1,
+    "overrides_erasure",
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PutImageReply, existed),
+    offsetof(Sfmedir__V1__PutObjectHeader, overrides_erasure),
     NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__put_object_header__field_indices_by_name[] = {
+  1,   /* field[1] = commit */
+  2,   /* field[2] = overrides_erasure */
+  0,   /* field[0] = record */
+};
+static const ProtobufCIntRange sfmedir__v1__put_object_header__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PutObjectHeader",
+  "PutObjectHeader",
+  "Sfmedir__V1__PutObjectHeader",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PutObjectHeader),
+  3,
+  sfmedir__v1__put_object_header__field_descriptors,
+  sfmedir__v1__put_object_header__field_indices_by_name,
+  1,  sfmedir__v1__put_object_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__put_object_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__put_object_reply__field_descriptors[3] =
+{
+  {
+    "commit",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PutObjectReply, commit),
+    &sfmedir__v1__commit_reply__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -360,7 +379,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_image_reply__field_descri
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PutImageReply, shadows),
+    offsetof(Sfmedir__V1__PutObjectReply, shadows),
     NULL,
     NULL,
     0,             /* flags */
@@ -372,151 +391,536 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_image_reply__field_descri
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PutImageReply, shadow_bytes),
+    offsetof(Sfmedir__V1__PutObjectReply, shadow_bytes),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__put_image_reply__field_indices_by_name[] = {
-  0,   /* field[0] = existed */
+static const unsigned sfmedir__v1__put_object_reply__field_indices_by_name[] = {
+  0,   /* field[0] = commit */
   2,   /* field[2] = shadow_bytes */
   1,   /* field[1] = shadows */
 };
-static const ProtobufCIntRange sfmedir__v1__put_image_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__put_object_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__put_image_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__put_object_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.PutImageReply",
-  "PutImageReply",
-  "Sfmedir__V1__PutImageReply",
+  "sfmedir.v1.PutObjectReply",
+  "PutObjectReply",
+  "Sfmedir__V1__PutObjectReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__PutImageReply),
+  sizeof(Sfmedir__V1__PutObjectReply),
   3,
-  sfmedir__v1__put_image_reply__field_descriptors,
-  sfmedir__v1__put_image_reply__field_indices_by_name,
-  1,  sfmedir__v1__put_image_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__put_image_reply__init,
+  sfmedir__v1__put_object_reply__field_descriptors,
+  sfmedir__v1__put_object_reply__field_indices_by_name,
+  1,  sfmedir__v1__put_object_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__put_object_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__has_images_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__has_files_request__field_descriptors[1] =
 {
   {
-    "image_ids",
+    "names",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__HasImagesRequest, n_image_ids),
-    offsetof(Sfmedir__V1__HasImagesRequest, image_ids),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "instance_tokens",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__HasImagesRequest, n_instance_tokens),
-    offsetof(Sfmedir__V1__HasImagesRequest, instance_tokens),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "candidates",
-    3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__HasImagesRequest, n_candidates),
-    offsetof(Sfmedir__V1__HasImagesRequest, candidates),
-    &sfmedir__v1__packed_file__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "study_token",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__HasImagesRequest, study_token),
+    offsetof(Sfmedir__V1__HasFilesRequest, n_names),
+    offsetof(Sfmedir__V1__HasFilesRequest, names),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__has_images_request__field_indices_by_name[] = {
-  2,   /* field[2] = candidates */
-  0,   /* field[0] = image_ids */
-  1,   /* field[1] = instance_tokens */
-  3,   /* field[3] = study_token */
+static const unsigned sfmedir__v1__has_files_request__field_indices_by_name[] = {
+  0,   /* field[0] = names */
 };
-static const ProtobufCIntRange sfmedir__v1__has_images_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__has_files_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__has_images_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__has_files_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.HasImagesRequest",
-  "HasImagesRequest",
-  "Sfmedir__V1__HasImagesRequest",
+  "sfmedir.v1.HasFilesRequest",
+  "HasFilesRequest",
+  "Sfmedir__V1__HasFilesRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__HasImagesRequest),
-  4,
-  sfmedir__v1__has_images_request__field_descriptors,
-  sfmedir__v1__has_images_request__field_indices_by_name,
-  1,  sfmedir__v1__has_images_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__has_images_request__init,
+  sizeof(Sfmedir__V1__HasFilesRequest),
+  1,
+  sfmedir__v1__has_files_request__field_descriptors,
+  sfmedir__v1__has_files_request__field_indices_by_name,
+  1,  sfmedir__v1__has_files_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__has_files_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__has_images_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__has_files_reply__field_descriptors[1] =
 {
   {
     "stored",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BOOL,
-    offsetof(Sfmedir__V1__HasImagesReply, n_stored),
-    offsetof(Sfmedir__V1__HasImagesReply, stored),
+    offsetof(Sfmedir__V1__HasFilesReply, n_stored),
+    offsetof(Sfmedir__V1__HasFilesReply, stored),
     NULL,
     NULL,
     PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__has_images_reply__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__has_files_reply__field_indices_by_name[] = {
   0,   /* field[0] = stored */
 };
-static const ProtobufCIntRange sfmedir__v1__has_images_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__has_files_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__has_images_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__has_files_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.HasImagesReply",
-  "HasImagesReply",
-  "Sfmedir__V1__HasImagesReply",
+  "sfmedir.v1.HasFilesReply",
+  "HasFilesReply",
+  "Sfmedir__V1__HasFilesReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__HasImagesReply),
+  sizeof(Sfmedir__V1__HasFilesReply),
   1,
-  sfmedir__v1__has_images_reply__field_descriptors,
-  sfmedir__v1__has_images_reply__field_indices_by_name,
-  1,  sfmedir__v1__has_images_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__has_images_reply__init,
+  sfmedir__v1__has_files_reply__field_descriptors,
+  sfmedir__v1__has_files_reply__field_indices_by_name,
+  1,  sfmedir__v1__has_files_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__has_files_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__lookup_request__field_descriptors[6] =
+{
+  {
+    "names",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__LookupRequest, n_names),
+    offsetof(Sfmedir__V1__LookupRequest, names),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "samples",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LookupRequest, samples),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_all_files",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LookupRequest, with_all_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_descriptions",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LookupRequest, with_descriptions),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_pictures",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LookupRequest, with_pictures),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_id",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LookupRequest, study_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__lookup_request__field_indices_by_name[] = {
+  0,   /* field[0] = names */
+  1,   /* field[1] = samples */
+  5,   /* field[5] = study_id */
+  2,   /* field[2] = with_all_files */
+  3,   /* field[3] = with_descriptions */
+  4,   /* field[4] = with_pictures */
+};
+static const ProtobufCIntRange sfmedir__v1__lookup_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.LookupRequest",
+  "LookupRequest",
+  "Sfmedir__V1__LookupRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__LookupRequest),
+  6,
+  sfmedir__v1__lookup_request__field_descriptors,
+  sfmedir__v1__lookup_request__field_indices_by_name,
+  1,  sfmedir__v1__lookup_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__lookup_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__name_match__field_descriptors[5] =
+{
+  {
+    "index",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NameMatch, index),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "object_ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__NameMatch, n_object_ids),
+    offsetof(Sfmedir__V1__NameMatch, object_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "counts",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NameMatch, counts),
+    &sfmedir__v1__subject_counts__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "rejected",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NameMatch, rejected),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erased",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NameMatch, erased),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__name_match__field_indices_by_name[] = {
+  2,   /* field[2] = counts */
+  4,   /* field[4] = erased */
+  0,   /* field[0] = index */
+  1,   /* field[1] = object_ids */
+  3,   /* field[3] = rejected */
+};
+static const ProtobufCIntRange sfmedir__v1__name_match__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__name_match__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.NameMatch",
+  "NameMatch",
+  "Sfmedir__V1__NameMatch",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__NameMatch),
+  5,
+  sfmedir__v1__name_match__field_descriptors,
+  sfmedir__v1__name_match__field_indices_by_name,
+  1,  sfmedir__v1__name_match__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__name_match__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__lookup_reply__field_descriptors[3] =
+{
+  {
+    "matches",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LookupReply, n_matches),
+    offsetof(Sfmedir__V1__LookupReply, matches),
+    &sfmedir__v1__name_match__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "records",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LookupReply, n_records),
+    offsetof(Sfmedir__V1__LookupReply, records),
+    &sfmedir__v1__object_record__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "consents",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LookupReply, n_consents),
+    offsetof(Sfmedir__V1__LookupReply, consents),
+    &sfmedir__v1__sealed_row__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__lookup_reply__field_indices_by_name[] = {
+  2,   /* field[2] = consents */
+  0,   /* field[0] = matches */
+  1,   /* field[1] = records */
+};
+static const ProtobufCIntRange sfmedir__v1__lookup_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.LookupReply",
+  "LookupReply",
+  "Sfmedir__V1__LookupReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__LookupReply),
+  3,
+  sfmedir__v1__lookup_reply__field_descriptors,
+  sfmedir__v1__lookup_reply__field_indices_by_name,
+  1,  sfmedir__v1__lookup_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__lookup_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_request__field_descriptors[7] =
+{
+  {
+    "kind",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    offsetof(Sfmedir__V1__ReadRowsRequest, selection_case),
+    offsetof(Sfmedir__V1__ReadRowsRequest, kind),
+    &sfmedir__v1__row_kind__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "outdated",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ReadRowsRequest, selection_case),
+    offsetof(Sfmedir__V1__ReadRowsRequest, outdated),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "history_of",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ReadRowsRequest, selection_case),
+    offsetof(Sfmedir__V1__ReadRowsRequest, history_of),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "command_digits",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ReadRowsRequest, selection_case),
+    offsetof(Sfmedir__V1__ReadRowsRequest, command_digits),
+    NULL,
+    &protobuf_c_empty_string,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "since_milliseconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    offsetof(Sfmedir__V1__ReadRowsRequest, selection_case),
+    offsetof(Sfmedir__V1__ReadRowsRequest, since_milliseconds),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "id",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsRequest, id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "after_kind",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsRequest, after_kind),
+    &sfmedir__v1__row_kind__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__read_rows_request__field_indices_by_name[] = {
+  6,   /* field[6] = after_kind */
+  3,   /* field[3] = command_digits */
+  2,   /* field[2] = history_of */
+  5,   /* field[5] = id */
+  0,   /* field[0] = kind */
+  1,   /* field[1] = outdated */
+  4,   /* field[4] = since_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__read_rows_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReadRowsRequest",
+  "ReadRowsRequest",
+  "Sfmedir__V1__ReadRowsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReadRowsRequest),
+  7,
+  sfmedir__v1__read_rows_request__field_descriptors,
+  sfmedir__v1__read_rows_request__field_indices_by_name,
+  1,  sfmedir__v1__read_rows_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__read_rows_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__read_rows_reply__field_descriptors[2] =
+{
+  {
+    "rows",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ReadRowsReply, n_rows),
+    offsetof(Sfmedir__V1__ReadRowsReply, rows),
+    &sfmedir__v1__sealed_row__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "undo_days",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReadRowsReply, undo_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__read_rows_reply__field_indices_by_name[] = {
+  0,   /* field[0] = rows */
+  1,   /* field[1] = undo_days */
+};
+static const ProtobufCIntRange sfmedir__v1__read_rows_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__read_rows_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReadRowsReply",
+  "ReadRowsReply",
+  "Sfmedir__V1__ReadRowsReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReadRowsReply),
+  2,
+  sfmedir__v1__read_rows_reply__field_descriptors,
+  sfmedir__v1__read_rows_reply__field_indices_by_name,
+  1,  sfmedir__v1__read_rows_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__read_rows_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__check_excluded_request__field_descriptors[1] =
@@ -608,15 +1012,15 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__check_excluded_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__search_images_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__search_codes_request__field_descriptors[3] =
 {
   {
     "codes",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__SearchImagesRequest, n_codes),
-    offsetof(Sfmedir__V1__SearchImagesRequest, codes),
+    offsetof(Sfmedir__V1__SearchCodesRequest, n_codes),
+    offsetof(Sfmedir__V1__SearchCodesRequest, codes),
     &sfmedir__v1__masked_code__descriptor,
     NULL,
     0,             /* flags */
@@ -628,7 +1032,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__search_images_request__field_
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SearchImagesRequest, count),
+    offsetof(Sfmedir__V1__SearchCodesRequest, count),
     NULL,
     NULL,
     0,             /* flags */
@@ -640,36 +1044,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__search_images_request__field_
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SearchImagesRequest, maximum_age_milliseconds),
+    offsetof(Sfmedir__V1__SearchCodesRequest, maximum_age_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__search_images_request__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__search_codes_request__field_indices_by_name[] = {
   0,   /* field[0] = codes */
   1,   /* field[1] = count */
   2,   /* field[2] = maximum_age_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__search_images_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__search_codes_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__search_images_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__search_codes_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.SearchImagesRequest",
-  "SearchImagesRequest",
-  "Sfmedir__V1__SearchImagesRequest",
+  "sfmedir.v1.SearchCodesRequest",
+  "SearchCodesRequest",
+  "Sfmedir__V1__SearchCodesRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__SearchImagesRequest),
+  sizeof(Sfmedir__V1__SearchCodesRequest),
   3,
-  sfmedir__v1__search_images_request__field_descriptors,
-  sfmedir__v1__search_images_request__field_indices_by_name,
-  1,  sfmedir__v1__search_images_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__search_images_request__init,
+  sfmedir__v1__search_codes_request__field_descriptors,
+  sfmedir__v1__search_codes_request__field_indices_by_name,
+  1,  sfmedir__v1__search_codes_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__search_codes_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__search_result__field_descriptors[3] =
@@ -705,7 +1109,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__search_result__field_descript
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__SearchResult, record),
-    &sfmedir__v1__image_record__descriptor,
+    &sfmedir__v1__object_record__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -736,15 +1140,15 @@ const ProtobufCMessageDescriptor sfmedir__v1__search_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__search_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__fetch_files_request__field_descriptors[5] =
 {
   {
-    "image_ids",
+    "file_ids",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__FetchImageRequest, n_image_ids),
-    offsetof(Sfmedir__V1__FetchImageRequest, image_ids),
+    offsetof(Sfmedir__V1__FetchFilesRequest, n_file_ids),
+    offsetof(Sfmedir__V1__FetchFilesRequest, file_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -756,19 +1160,19 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FetchImageRequest, maximum_age_milliseconds),
+    offsetof(Sfmedir__V1__FetchFilesRequest, maximum_age_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "without_image",
+    "without_content",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FetchImageRequest, without_image),
+    offsetof(Sfmedir__V1__FetchFilesRequest, without_content),
     NULL,
     NULL,
     0,             /* flags */
@@ -780,88 +1184,88 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FetchImageRequest, range),
+    offsetof(Sfmedir__V1__FetchFilesRequest, range),
     &sfmedir__v1__byte_range__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "with_remainder",
+    "object_id",
     5,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FetchImageRequest, with_remainder),
+    offsetof(Sfmedir__V1__FetchFilesRequest, object_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__fetch_image_request__field_indices_by_name[] = {
-  0,   /* field[0] = image_ids */
+static const unsigned sfmedir__v1__fetch_files_request__field_indices_by_name[] = {
+  0,   /* field[0] = file_ids */
   1,   /* field[1] = maximum_age_milliseconds */
+  4,   /* field[4] = object_id */
   3,   /* field[3] = range */
-  4,   /* field[4] = with_remainder */
-  2,   /* field[2] = without_image */
+  2,   /* field[2] = without_content */
 };
-static const ProtobufCIntRange sfmedir__v1__fetch_image_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__fetch_files_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 5 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__fetch_files_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.FetchImageRequest",
-  "FetchImageRequest",
-  "Sfmedir__V1__FetchImageRequest",
+  "sfmedir.v1.FetchFilesRequest",
+  "FetchFilesRequest",
+  "Sfmedir__V1__FetchFilesRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__FetchImageRequest),
+  sizeof(Sfmedir__V1__FetchFilesRequest),
   5,
-  sfmedir__v1__fetch_image_request__field_descriptors,
-  sfmedir__v1__fetch_image_request__field_indices_by_name,
-  1,  sfmedir__v1__fetch_image_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__fetch_image_request__init,
+  sfmedir__v1__fetch_files_request__field_descriptors,
+  sfmedir__v1__fetch_files_request__field_indices_by_name,
+  1,  sfmedir__v1__fetch_files_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__fetch_files_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_header__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__fetch_files_header__field_descriptors[1] =
 {
   {
     "records",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__FetchImageHeader, n_records),
-    offsetof(Sfmedir__V1__FetchImageHeader, records),
-    &sfmedir__v1__image_record__descriptor,
+    offsetof(Sfmedir__V1__FetchFilesHeader, n_records),
+    offsetof(Sfmedir__V1__FetchFilesHeader, records),
+    &sfmedir__v1__object_record__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__fetch_image_header__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__fetch_files_header__field_indices_by_name[] = {
   0,   /* field[0] = records */
 };
-static const ProtobufCIntRange sfmedir__v1__fetch_image_header__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__fetch_files_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_header__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__fetch_files_header__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.FetchImageHeader",
-  "FetchImageHeader",
-  "Sfmedir__V1__FetchImageHeader",
+  "sfmedir.v1.FetchFilesHeader",
+  "FetchFilesHeader",
+  "Sfmedir__V1__FetchFilesHeader",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__FetchImageHeader),
+  sizeof(Sfmedir__V1__FetchFilesHeader),
   1,
-  sfmedir__v1__fetch_image_header__field_descriptors,
-  sfmedir__v1__fetch_image_header__field_indices_by_name,
-  1,  sfmedir__v1__fetch_image_header__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__fetch_image_header__init,
+  sfmedir__v1__fetch_files_header__field_descriptors,
+  sfmedir__v1__fetch_files_header__field_indices_by_name,
+  1,  sfmedir__v1__fetch_files_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__fetch_files_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__change_position__field_descriptors[4] =
@@ -992,15 +1396,15 @@ const ProtobufCMessageDescriptor sfmedir__v1__stream_changes_request__descriptor
   (ProtobufCMessageInit) sfmedir__v1__stream_changes_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_change__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__object_change__field_descriptors[2] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageChange, image_id),
+    offsetof(Sfmedir__V1__ObjectChange, object_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -1008,43 +1412,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_change__field_descripto
   },
   {
     "record",
-    6,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageChange, record),
-    &sfmedir__v1__image_record__descriptor,
+    offsetof(Sfmedir__V1__ObjectChange, record),
+    &sfmedir__v1__object_record__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__image_change__field_indices_by_name[] = {
-  0,   /* field[0] = image_id */
+static const unsigned sfmedir__v1__object_change__field_indices_by_name[] = {
+  0,   /* field[0] = object_id */
   1,   /* field[1] = record */
 };
-static const ProtobufCIntRange sfmedir__v1__image_change__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__object_change__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 6, 1 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__image_change__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__object_change__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ImageChange",
-  "ImageChange",
-  "Sfmedir__V1__ImageChange",
+  "sfmedir.v1.ObjectChange",
+  "ObjectChange",
+  "Sfmedir__V1__ObjectChange",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ImageChange),
+  sizeof(Sfmedir__V1__ObjectChange),
   2,
-  sfmedir__v1__image_change__field_descriptors,
-  sfmedir__v1__image_change__field_indices_by_name,
-  2,  sfmedir__v1__image_change__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__image_change__init,
+  sfmedir__v1__object_change__field_descriptors,
+  sfmedir__v1__object_change__field_indices_by_name,
+  1,  sfmedir__v1__object_change__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__object_change__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_changes__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__object_changes__field_descriptors[4] =
 {
   {
     "starts_again",
@@ -1052,7 +1455,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_changes__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageChanges, starts_again),
+    offsetof(Sfmedir__V1__ObjectChanges, starts_again),
     NULL,
     NULL,
     0,             /* flags */
@@ -1063,9 +1466,9 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_changes__field_descript
     2,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ImageChanges, n_changes),
-    offsetof(Sfmedir__V1__ImageChanges, changes),
-    &sfmedir__v1__image_change__descriptor,
+    offsetof(Sfmedir__V1__ObjectChanges, n_changes),
+    offsetof(Sfmedir__V1__ObjectChanges, changes),
+    &sfmedir__v1__object_change__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1076,60 +1479,60 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_changes__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageChanges, position),
+    offsetof(Sfmedir__V1__ObjectChanges, position),
     &sfmedir__v1__change_position__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images",
+    "files",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageChanges, images),
+    offsetof(Sfmedir__V1__ObjectChanges, files),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__image_changes__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__object_changes__field_indices_by_name[] = {
   1,   /* field[1] = changes */
-  3,   /* field[3] = images */
+  3,   /* field[3] = files */
   2,   /* field[2] = position */
   0,   /* field[0] = starts_again */
 };
-static const ProtobufCIntRange sfmedir__v1__image_changes__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__object_changes__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 4 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__image_changes__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__object_changes__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ImageChanges",
-  "ImageChanges",
-  "Sfmedir__V1__ImageChanges",
+  "sfmedir.v1.ObjectChanges",
+  "ObjectChanges",
+  "Sfmedir__V1__ObjectChanges",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ImageChanges),
+  sizeof(Sfmedir__V1__ObjectChanges),
   4,
-  sfmedir__v1__image_changes__field_descriptors,
-  sfmedir__v1__image_changes__field_indices_by_name,
-  1,  sfmedir__v1__image_changes__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__image_changes__init,
+  sfmedir__v1__object_changes__field_descriptors,
+  sfmedir__v1__object_changes__field_indices_by_name,
+  1,  sfmedir__v1__object_changes__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__object_changes__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__fetch_regions_request__field_descriptors[2] =
 {
   {
-    "image_ids",
+    "object_ids",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__FetchRegionsRequest, n_image_ids),
-    offsetof(Sfmedir__V1__FetchRegionsRequest, image_ids),
+    offsetof(Sfmedir__V1__FetchRegionsRequest, n_object_ids),
+    offsetof(Sfmedir__V1__FetchRegionsRequest, object_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -1149,8 +1552,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_regions_request__field_
   },
 };
 static const unsigned sfmedir__v1__fetch_regions_request__field_indices_by_name[] = {
-  0,   /* field[0] = image_ids */
   1,   /* field[1] = maximum_age_milliseconds */
+  0,   /* field[0] = object_ids */
 };
 static const ProtobufCIntRange sfmedir__v1__fetch_regions_request__number_ranges[1 + 1] =
 {
@@ -1175,12 +1578,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_regions_request__descriptor 
 static const ProtobufCFieldDescriptor sfmedir__v1__report_results_request__field_descriptors[1] =
 {
   {
-    "image_ids",
+    "file_ids",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__ReportResultsRequest, n_image_ids),
-    offsetof(Sfmedir__V1__ReportResultsRequest, image_ids),
+    offsetof(Sfmedir__V1__ReportResultsRequest, n_file_ids),
+    offsetof(Sfmedir__V1__ReportResultsRequest, file_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -1188,7 +1591,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__report_results_request__field
   },
 };
 static const unsigned sfmedir__v1__report_results_request__field_indices_by_name[] = {
-  0,   /* field[0] = image_ids */
+  0,   /* field[0] = file_ids */
 };
 static const ProtobufCIntRange sfmedir__v1__report_results_request__number_ranges[1 + 1] =
 {
@@ -1210,15 +1613,27 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_results_request__descriptor
   (ProtobufCMessageInit) sfmedir__v1__report_results_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_descriptors[5] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DescribedRegions, image_id),
+    offsetof(Sfmedir__V1__DescribedRegions, object_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DescribedRegions, file),
     NULL,
     NULL,
     0,             /* flags */
@@ -1226,7 +1641,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_desc
   },
   {
     "frame",
-    2,
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
@@ -1238,7 +1653,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_desc
   },
   {
     "encoder",
-    3,
+    4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
@@ -1250,7 +1665,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_desc
   },
   {
     "sealed_regions",
-    4,
+    5,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
@@ -1260,43 +1675,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "owner",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DescribedRegions, owner),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "collection",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DescribedRegions, collection),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__described_regions__field_indices_by_name[] = {
-  5,   /* field[5] = collection */
-  2,   /* field[2] = encoder */
-  1,   /* field[1] = frame */
-  0,   /* field[0] = image_id */
-  4,   /* field[4] = owner */
-  3,   /* field[3] = sealed_regions */
+  3,   /* field[3] = encoder */
+  1,   /* field[1] = file */
+  2,   /* field[2] = frame */
+  0,   /* field[0] = object_id */
+  4,   /* field[4] = sealed_regions */
 };
 static const ProtobufCIntRange sfmedir__v1__described_regions__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__described_regions__descriptor =
 {
@@ -1306,206 +1696,65 @@ const ProtobufCMessageDescriptor sfmedir__v1__described_regions__descriptor =
   "Sfmedir__V1__DescribedRegions",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DescribedRegions),
-  6,
+  5,
   sfmedir__v1__described_regions__field_descriptors,
   sfmedir__v1__described_regions__field_indices_by_name,
   1,  sfmedir__v1__described_regions__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__described_regions__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_regions__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__object_regions__field_descriptors[2] =
 {
   {
     "regions",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ImageRegions, n_regions),
-    offsetof(Sfmedir__V1__ImageRegions, regions),
+    offsetof(Sfmedir__V1__ObjectRegions, n_regions),
+    offsetof(Sfmedir__V1__ObjectRegions, regions),
     &sfmedir__v1__described_regions__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "keys",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ObjectRegions, n_keys),
+    offsetof(Sfmedir__V1__ObjectRegions, keys),
+    &sfmedir__v1__object_record__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
-static const unsigned sfmedir__v1__image_regions__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__object_regions__field_indices_by_name[] = {
+  1,   /* field[1] = keys */
   0,   /* field[0] = regions */
 };
-static const ProtobufCIntRange sfmedir__v1__image_regions__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__object_regions__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__image_regions__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__object_regions__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ImageRegions",
-  "ImageRegions",
-  "Sfmedir__V1__ImageRegions",
+  "sfmedir.v1.ObjectRegions",
+  "ObjectRegions",
+  "Sfmedir__V1__ObjectRegions",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ImageRegions),
-  1,
-  sfmedir__v1__image_regions__field_descriptors,
-  sfmedir__v1__image_regions__field_indices_by_name,
-  1,  sfmedir__v1__image_regions__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__image_regions__init,
+  sizeof(Sfmedir__V1__ObjectRegions),
+  2,
+  sfmedir__v1__object_regions__field_descriptors,
+  sfmedir__v1__object_regions__field_indices_by_name,
+  1,  sfmedir__v1__object_regions__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__object_regions__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_request__field_descriptors[5] =
-{
-  {
-    "image_id",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImageRequest, image_id),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "client",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImageRequest, client),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sequence",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImageRequest, sequence),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "for_upload",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImageRequest, for_upload),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "replaces",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImageRequest, replaces),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__delete_image_request__field_indices_by_name[] = {
-  1,   /* field[1] = client */
-  3,   /* field[3] = for_upload */
-  0,   /* field[0] = image_id */
-  4,   /* field[4] = replaces */
-  2,   /* field[2] = sequence */
-};
-static const ProtobufCIntRange sfmedir__v1__delete_image_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 5 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__delete_image_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.DeleteImageRequest",
-  "DeleteImageRequest",
-  "Sfmedir__V1__DeleteImageRequest",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__DeleteImageRequest),
-  5,
-  sfmedir__v1__delete_image_request__field_descriptors,
-  sfmedir__v1__delete_image_request__field_indices_by_name,
-  1,  sfmedir__v1__delete_image_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__delete_image_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_reply__field_descriptors[3] =
-{
-  {
-    "existed",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImageReply, existed),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "undo_days",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImageReply, undo_days),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "packed_files",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImageReply, packed_files),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__delete_image_reply__field_indices_by_name[] = {
-  0,   /* field[0] = existed */
-  2,   /* field[2] = packed_files */
-  1,   /* field[1] = undo_days */
-};
-static const ProtobufCIntRange sfmedir__v1__delete_image_reply__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.DeleteImageReply",
-  "DeleteImageReply",
-  "Sfmedir__V1__DeleteImageReply",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__DeleteImageReply),
-  3,
-  sfmedir__v1__delete_image_reply__field_descriptors,
-  sfmedir__v1__delete_image_reply__field_indices_by_name,
-  1,  sfmedir__v1__delete_image_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__delete_image_reply__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_descriptors[5] =
 {
   {
     "after",
@@ -1520,32 +1769,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_id",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
-    offsetof(Sfmedir__V1__ListRecordsRequest, image_id),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "token",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
-    offsetof(Sfmedir__V1__ListRecordsRequest, token),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "outdated",
-    4,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
@@ -1556,20 +1781,20 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "superseded_id",
-    5,
+    "coding",
+    3,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
+    PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
-    offsetof(Sfmedir__V1__ListRecordsRequest, superseded_id),
-    NULL,
+    offsetof(Sfmedir__V1__ListRecordsRequest, coding),
+    &sfmedir__v1__coding__descriptor,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "limit",
-    6,
+    4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
@@ -1580,44 +1805,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "abridged",
-    7,
+    "without_regions",
+    5,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListRecordsRequest, abridged),
+    offsetof(Sfmedir__V1__ListRecordsRequest, without_regions),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "coding",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
-    offsetof(Sfmedir__V1__ListRecordsRequest, coding),
-    &sfmedir__v1__coding__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__list_records_request__field_indices_by_name[] = {
-  6,   /* field[6] = abridged */
   0,   /* field[0] = after */
-  7,   /* field[7] = coding */
-  1,   /* field[1] = image_id */
-  5,   /* field[5] = limit */
-  3,   /* field[3] = outdated */
-  4,   /* field[4] = superseded_id */
-  2,   /* field[2] = token */
+  2,   /* field[2] = coding */
+  3,   /* field[3] = limit */
+  1,   /* field[1] = outdated */
+  4,   /* field[4] = without_regions */
 };
 static const ProtobufCIntRange sfmedir__v1__list_records_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
 {
@@ -1627,81 +1837,30 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
   "Sfmedir__V1__ListRecordsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListRecordsRequest),
-  8,
+  5,
   sfmedir__v1__list_records_request__field_descriptors,
   sfmedir__v1__list_records_request__field_indices_by_name,
   1,  sfmedir__v1__list_records_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_records_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__reseal_image_request__field_descriptors[2] =
-{
-  {
-    "record",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ResealImageRequest, record),
-    &sfmedir__v1__image_record__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "previous_digest",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ResealImageRequest, previous_digest),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__reseal_image_request__field_indices_by_name[] = {
-  1,   /* field[1] = previous_digest */
-  0,   /* field[0] = record */
-};
-static const ProtobufCIntRange sfmedir__v1__reseal_image_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__reseal_image_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ResealImageRequest",
-  "ResealImageRequest",
-  "Sfmedir__V1__ResealImageRequest",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__ResealImageRequest),
-  2,
-  sfmedir__v1__reseal_image_request__field_descriptors,
-  sfmedir__v1__reseal_image_request__field_indices_by_name,
-  1,  sfmedir__v1__reseal_image_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__reseal_image_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCFieldDescriptor sfmedir__v1__set_codes_request__field_descriptors[1] =
 {
   {
-    "images",
+    "objects",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__SetCodesRequest, n_images),
-    offsetof(Sfmedir__V1__SetCodesRequest, images),
-    &sfmedir__v1__recoded_image__descriptor,
+    offsetof(Sfmedir__V1__SetCodesRequest, n_objects),
+    offsetof(Sfmedir__V1__SetCodesRequest, objects),
+    &sfmedir__v1__recoded_object__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__set_codes_request__field_indices_by_name[] = {
-  0,   /* field[0] = images */
+  0,   /* field[0] = objects */
 };
 static const ProtobufCIntRange sfmedir__v1__set_codes_request__number_ranges[1 + 1] =
 {
@@ -1776,12 +1935,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__coding_count__field_descripto
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images",
+    "files",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CodingCount, images),
+    offsetof(Sfmedir__V1__CodingCount, files),
     NULL,
     NULL,
     0,             /* flags */
@@ -1790,7 +1949,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__coding_count__field_descripto
 };
 static const unsigned sfmedir__v1__coding_count__field_indices_by_name[] = {
   0,   /* field[0] = coding */
-  1,   /* field[1] = images */
+  1,   /* field[1] = files */
 };
 static const ProtobufCIntRange sfmedir__v1__coding_count__number_ranges[1 + 1] =
 {
@@ -1850,58 +2009,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__count_codes_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__count_codes_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__set_withheld_request__field_descriptors[2] =
-{
-  {
-    "patient_token",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetWithheldRequest, patient_token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "withheld",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetWithheldRequest, withheld),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__set_withheld_request__field_indices_by_name[] = {
-  0,   /* field[0] = patient_token */
-  1,   /* field[1] = withheld */
-};
-static const ProtobufCIntRange sfmedir__v1__set_withheld_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__set_withheld_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.SetWithheldRequest",
-  "SetWithheldRequest",
-  "Sfmedir__V1__SetWithheldRequest",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__SetWithheldRequest),
-  2,
-  sfmedir__v1__set_withheld_request__field_descriptors,
-  sfmedir__v1__set_withheld_request__field_indices_by_name,
-  1,  sfmedir__v1__set_withheld_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__set_withheld_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_files_request__field_descriptors[6] =
 {
   {
     "after",
@@ -1909,7 +2017,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListImagesRequest, after),
+    offsetof(Sfmedir__V1__ListFilesRequest, after),
     NULL,
     NULL,
     0,             /* flags */
@@ -1921,7 +2029,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListImagesRequest, limit),
+    offsetof(Sfmedir__V1__ListFilesRequest, limit),
     NULL,
     NULL,
     0,             /* flags */
@@ -1933,7 +2041,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListImagesRequest, maximum_age_milliseconds),
+    offsetof(Sfmedir__V1__ListFilesRequest, maximum_age_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
@@ -1945,43 +2053,19 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListImagesRequest, removed),
+    offsetof(Sfmedir__V1__ListFilesRequest, removed),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "study_token",
+    "names",
     5,
-    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListImagesRequest, study_token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "patient_token",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListImagesRequest, patient_token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "pack_id",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListImagesRequest, pack_id),
+    offsetof(Sfmedir__V1__ListFilesRequest, n_names),
+    offsetof(Sfmedir__V1__ListFilesRequest, names),
     NULL,
     NULL,
     0,             /* flags */
@@ -1989,57 +2073,55 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_de
   },
   {
     "with_remainders",
-    8,
+    6,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListImagesRequest, with_remainders),
+    offsetof(Sfmedir__V1__ListFilesRequest, with_remainders),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__list_images_request__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__list_files_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = limit */
   2,   /* field[2] = maximum_age_milliseconds */
-  6,   /* field[6] = pack_id */
-  5,   /* field[5] = patient_token */
+  4,   /* field[4] = names */
   3,   /* field[3] = removed */
-  4,   /* field[4] = study_token */
-  7,   /* field[7] = with_remainders */
+  5,   /* field[5] = with_remainders */
 };
-static const ProtobufCIntRange sfmedir__v1__list_images_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_files_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 6 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__list_files_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ListImagesRequest",
-  "ListImagesRequest",
-  "Sfmedir__V1__ListImagesRequest",
+  "sfmedir.v1.ListFilesRequest",
+  "ListFilesRequest",
+  "Sfmedir__V1__ListFilesRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ListImagesRequest),
-  8,
-  sfmedir__v1__list_images_request__field_descriptors,
-  sfmedir__v1__list_images_request__field_indices_by_name,
-  1,  sfmedir__v1__list_images_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__list_images_request__init,
+  sizeof(Sfmedir__V1__ListFilesRequest),
+  6,
+  sfmedir__v1__list_files_request__field_descriptors,
+  sfmedir__v1__list_files_request__field_indices_by_name,
+  1,  sfmedir__v1__list_files_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_files_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_images_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_files_reply__field_descriptors[2] =
 {
   {
     "records",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ListImagesReply, n_records),
-    offsetof(Sfmedir__V1__ListImagesReply, records),
-    &sfmedir__v1__image_record__descriptor,
+    offsetof(Sfmedir__V1__ListFilesReply, n_records),
+    offsetof(Sfmedir__V1__ListFilesReply, records),
+    &sfmedir__v1__object_record__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2050,35 +2132,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_reply__field_desc
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListImagesReply, more),
+    offsetof(Sfmedir__V1__ListFilesReply, more),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__list_images_reply__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__list_files_reply__field_indices_by_name[] = {
   1,   /* field[1] = more */
   0,   /* field[0] = records */
 };
-static const ProtobufCIntRange sfmedir__v1__list_images_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_files_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__list_images_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__list_files_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ListImagesReply",
-  "ListImagesReply",
-  "Sfmedir__V1__ListImagesReply",
+  "sfmedir.v1.ListFilesReply",
+  "ListFilesReply",
+  "Sfmedir__V1__ListFilesReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ListImagesReply),
+  sizeof(Sfmedir__V1__ListFilesReply),
   2,
-  sfmedir__v1__list_images_reply__field_descriptors,
-  sfmedir__v1__list_images_reply__field_indices_by_name,
-  1,  sfmedir__v1__list_images_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__list_images_reply__init,
+  sfmedir__v1__list_files_reply__field_descriptors,
+  sfmedir__v1__list_files_reply__field_indices_by_name,
+  1,  sfmedir__v1__list_files_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[30] =
@@ -2523,12 +2605,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__repair_status__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "pending_images",
+    "pending_files",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RepairStatus, pending_images),
+    offsetof(Sfmedir__V1__RepairStatus, pending_files),
     NULL,
     NULL,
     0,             /* flags */
@@ -2607,12 +2689,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__repair_status__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "lost_images",
+    "lost_files",
     10,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RepairStatus, lost_images),
+    offsetof(Sfmedir__V1__RepairStatus, lost_files),
     NULL,
     NULL,
     0,             /* flags */
@@ -2724,12 +2806,12 @@ static const unsigned sfmedir__v1__repair_status__field_indices_by_name[] = {
   5,   /* field[5] = failed_attempts */
   8,   /* field[8] = fewest_losses_survived */
   14,   /* field[14] = last_problem */
-  9,   /* field[9] = lost_images */
+  9,   /* field[9] = lost_files */
   16,   /* field[16] = made_bytes */
   15,   /* field[15] = off */
   17,   /* field[17] = passes */
   1,   /* field[1] = pending_bytes */
-  2,   /* field[2] = pending_images */
+  2,   /* field[2] = pending_files */
   0,   /* field[0] = pending_shadows */
   12,   /* field[12] = rebuilt_shadows */
   7,   /* field[7] = seconds_left */
@@ -2755,7 +2837,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__repair_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__repair_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[15] =
 {
   {
     "node",
@@ -2770,24 +2852,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images",
+    "files",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ClusterStatusReply, images),
+    offsetof(Sfmedir__V1__ClusterStatusReply, files),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_bytes",
+    "file_bytes",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ClusterStatusReply, image_bytes),
+    offsetof(Sfmedir__V1__ClusterStatusReply, file_bytes),
     NULL,
     NULL,
     0,             /* flags */
@@ -2878,12 +2960,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "removed_images",
+    "removed_files",
     11,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ClusterStatusReply, removed_images),
+    offsetof(Sfmedir__V1__ClusterStatusReply, removed_files),
     NULL,
     NULL,
     0,             /* flags */
@@ -2901,25 +2983,64 @@ static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "patients",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ClusterStatusReply, patients),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "studies",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ClusterStatusReply, studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ClusterStatusReply, series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[] = {
   6,   /* field[6] = applied_index */
-  2,   /* field[2] = image_bytes */
-  1,   /* field[1] = images */
+  2,   /* field[2] = file_bytes */
+  1,   /* field[1] = files */
   9,   /* field[9] = level */
   11,   /* field[11] = missing_keys */
   0,   /* field[0] = node */
+  12,   /* field[12] = patients */
   5,   /* field[5] = pending_deletions */
   4,   /* field[4] = pending_uploads */
-  10,   /* field[10] = removed_images */
+  10,   /* field[10] = removed_files */
   8,   /* field[8] = repair */
+  14,   /* field[14] = series */
   3,   /* field[3] = shadows */
   7,   /* field[7] = slaves */
+  13,   /* field[13] = studies */
 };
 static const ProtobufCIntRange sfmedir__v1__cluster_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
 {
@@ -2929,7 +3050,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
   "Sfmedir__V1__ClusterStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ClusterStatusReply),
-  12,
+  15,
   sfmedir__v1__cluster_status_reply__field_descriptors,
   sfmedir__v1__cluster_status_reply__field_indices_by_name,
   1,  sfmedir__v1__cluster_status_reply__number_ranges,
@@ -3076,15 +3197,15 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_masters_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_masters_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__explain_object_request__field_descriptors[2] =
 {
   {
-    "image_id",
+    "id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageRequest, image_id),
+    offsetof(Sfmedir__V1__ExplainObjectRequest, id),
     NULL,
     NULL,
     0,             /* flags */
@@ -3096,35 +3217,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_request__field_
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageRequest, verify),
+    offsetof(Sfmedir__V1__ExplainObjectRequest, verify),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__explain_image_request__field_indices_by_name[] = {
-  0,   /* field[0] = image_id */
+static const unsigned sfmedir__v1__explain_object_request__field_indices_by_name[] = {
+  0,   /* field[0] = id */
   1,   /* field[1] = verify */
 };
-static const ProtobufCIntRange sfmedir__v1__explain_image_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__explain_object_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__explain_image_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__explain_object_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ExplainImageRequest",
-  "ExplainImageRequest",
-  "Sfmedir__V1__ExplainImageRequest",
+  "sfmedir.v1.ExplainObjectRequest",
+  "ExplainObjectRequest",
+  "Sfmedir__V1__ExplainObjectRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ExplainImageRequest),
+  sizeof(Sfmedir__V1__ExplainObjectRequest),
   2,
-  sfmedir__v1__explain_image_request__field_descriptors,
-  sfmedir__v1__explain_image_request__field_indices_by_name,
-  1,  sfmedir__v1__explain_image_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__explain_image_request__init,
+  sfmedir__v1__explain_object_request__field_descriptors,
+  sfmedir__v1__explain_object_request__field_indices_by_name,
+  1,  sfmedir__v1__explain_object_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__explain_object_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__explained_shadow__field_descriptors[8] =
@@ -3256,7 +3377,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__explained_shadow__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__explained_shadow__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__explain_object_reply__field_descriptors[13] =
 {
   {
     "record",
@@ -3264,8 +3385,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, record),
-    &sfmedir__v1__image_record__descriptor,
+    offsetof(Sfmedir__V1__ExplainObjectReply, record),
+    &sfmedir__v1__object_record__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -3276,7 +3397,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, epoch),
+    offsetof(Sfmedir__V1__ExplainObjectReply, epoch),
     NULL,
     NULL,
     0,             /* flags */
@@ -3287,8 +3408,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     4,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ExplainImageReply, n_shadows),
-    offsetof(Sfmedir__V1__ExplainImageReply, shadows),
+    offsetof(Sfmedir__V1__ExplainObjectReply, n_shadows),
+    offsetof(Sfmedir__V1__ExplainObjectReply, shadows),
     &sfmedir__v1__explained_shadow__descriptor,
     NULL,
     0,             /* flags */
@@ -3300,7 +3421,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, good),
+    offsetof(Sfmedir__V1__ExplainObjectReply, good),
     NULL,
     NULL,
     0,             /* flags */
@@ -3312,7 +3433,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, losses_survived),
+    offsetof(Sfmedir__V1__ExplainObjectReply, losses_survived),
     NULL,
     NULL,
     0,             /* flags */
@@ -3324,7 +3445,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, most_on_a_host),
+    offsetof(Sfmedir__V1__ExplainObjectReply, most_on_a_host),
     NULL,
     NULL,
     0,             /* flags */
@@ -3336,7 +3457,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, most_in_a_rack),
+    offsetof(Sfmedir__V1__ExplainObjectReply, most_in_a_rack),
     NULL,
     NULL,
     0,             /* flags */
@@ -3348,7 +3469,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, most_in_a_zone),
+    offsetof(Sfmedir__V1__ExplainObjectReply, most_in_a_zone),
     NULL,
     NULL,
     0,             /* flags */
@@ -3360,7 +3481,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, plan),
+    offsetof(Sfmedir__V1__ExplainObjectReply, plan),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -3372,7 +3493,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, last_problem),
+    offsetof(Sfmedir__V1__ExplainObjectReply, last_problem),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -3384,7 +3505,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, verified),
+    offsetof(Sfmedir__V1__ExplainObjectReply, verified),
     NULL,
     NULL,
     0,             /* flags */
@@ -3396,14 +3517,26 @@ static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_reply__field_de
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ExplainImageReply, missing),
+    offsetof(Sfmedir__V1__ExplainObjectReply, missing),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "objects",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ExplainObjectReply, objects),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__explain_image_reply__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__explain_object_reply__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
   3,   /* field[3] = good */
   9,   /* field[9] = last_problem */
@@ -3412,30 +3545,31 @@ static const unsigned sfmedir__v1__explain_image_reply__field_indices_by_name[] 
   6,   /* field[6] = most_in_a_rack */
   7,   /* field[7] = most_in_a_zone */
   5,   /* field[5] = most_on_a_host */
+  12,   /* field[12] = objects */
   8,   /* field[8] = plan */
   0,   /* field[0] = record */
   2,   /* field[2] = shadows */
   10,   /* field[10] = verified */
 };
-static const ProtobufCIntRange sfmedir__v1__explain_image_reply__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__explain_object_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 4, 2 },
-  { 0, 12 }
+  { 0, 13 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__explain_image_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__explain_object_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ExplainImageReply",
-  "ExplainImageReply",
-  "Sfmedir__V1__ExplainImageReply",
+  "sfmedir.v1.ExplainObjectReply",
+  "ExplainObjectReply",
+  "Sfmedir__V1__ExplainObjectReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ExplainImageReply),
-  12,
-  sfmedir__v1__explain_image_reply__field_descriptors,
-  sfmedir__v1__explain_image_reply__field_indices_by_name,
-  2,  sfmedir__v1__explain_image_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__explain_image_reply__init,
+  sizeof(Sfmedir__V1__ExplainObjectReply),
+  13,
+  sfmedir__v1__explain_object_reply__field_descriptors,
+  sfmedir__v1__explain_object_reply__field_indices_by_name,
+  2,  sfmedir__v1__explain_object_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__explain_object_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__list_endangered_request__field_descriptors[3] =
@@ -3502,27 +3636,27 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_endangered_request__descripto
   (ProtobufCMessageInit) sfmedir__v1__list_endangered_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__endangered_object__field_descriptors[9] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EndangeredImage, image_id),
+    offsetof(Sfmedir__V1__EndangeredObject, object_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owner",
+    "site",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EndangeredImage, owner),
+    offsetof(Sfmedir__V1__EndangeredObject, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -3534,7 +3668,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EndangeredImage, shadows),
+    offsetof(Sfmedir__V1__EndangeredObject, shadows),
     NULL,
     NULL,
     0,             /* flags */
@@ -3546,7 +3680,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EndangeredImage, good),
+    offsetof(Sfmedir__V1__EndangeredObject, good),
     NULL,
     NULL,
     0,             /* flags */
@@ -3558,7 +3692,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EndangeredImage, losses_survived),
+    offsetof(Sfmedir__V1__EndangeredObject, losses_survived),
     NULL,
     NULL,
     0,             /* flags */
@@ -3570,7 +3704,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EndangeredImage, missing),
+    offsetof(Sfmedir__V1__EndangeredObject, missing),
     NULL,
     NULL,
     0,             /* flags */
@@ -3582,7 +3716,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EndangeredImage, problem),
+    offsetof(Sfmedir__V1__EndangeredObject, problem),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -3594,53 +3728,66 @@ static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EndangeredImage, files),
+    offsetof(Sfmedir__V1__EndangeredObject, files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_id",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EndangeredObject, series_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__endangered_image__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__endangered_object__field_indices_by_name[] = {
   7,   /* field[7] = files */
   3,   /* field[3] = good */
-  0,   /* field[0] = image_id */
   4,   /* field[4] = losses_survived */
   5,   /* field[5] = missing */
-  1,   /* field[1] = owner */
+  0,   /* field[0] = object_id */
   6,   /* field[6] = problem */
+  8,   /* field[8] = series_id */
   2,   /* field[2] = shadows */
+  1,   /* field[1] = site */
 };
-static const ProtobufCIntRange sfmedir__v1__endangered_image__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__endangered_object__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__endangered_image__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__endangered_object__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.EndangeredImage",
-  "EndangeredImage",
-  "Sfmedir__V1__EndangeredImage",
+  "sfmedir.v1.EndangeredObject",
+  "EndangeredObject",
+  "Sfmedir__V1__EndangeredObject",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__EndangeredImage),
-  8,
-  sfmedir__v1__endangered_image__field_descriptors,
-  sfmedir__v1__endangered_image__field_indices_by_name,
-  1,  sfmedir__v1__endangered_image__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__endangered_image__init,
+  sizeof(Sfmedir__V1__EndangeredObject),
+  9,
+  sfmedir__v1__endangered_object__field_descriptors,
+  sfmedir__v1__endangered_object__field_indices_by_name,
+  1,  sfmedir__v1__endangered_object__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__endangered_object__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__list_endangered_reply__field_descriptors[3] =
 {
   {
-    "images",
+    "objects",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ListEndangeredReply, n_images),
-    offsetof(Sfmedir__V1__ListEndangeredReply, images),
-    &sfmedir__v1__endangered_image__descriptor,
+    offsetof(Sfmedir__V1__ListEndangeredReply, n_objects),
+    offsetof(Sfmedir__V1__ListEndangeredReply, objects),
+    &sfmedir__v1__endangered_object__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -3671,8 +3818,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_endangered_reply__field_
   },
 };
 static const unsigned sfmedir__v1__list_endangered_reply__field_indices_by_name[] = {
-  0,   /* field[0] = images */
   1,   /* field[1] = more */
+  0,   /* field[0] = objects */
   2,   /* field[2] = scanned_through */
 };
 static const ProtobufCIntRange sfmedir__v1__list_endangered_reply__number_ranges[1 + 1] =
@@ -3800,12 +3947,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__remove_slave_request__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__set_quota_request__field_descriptors[3] =
 {
   {
-    "owner",
+    "site",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetQuotaRequest, owner),
+    offsetof(Sfmedir__V1__SetQuotaRequest, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -3824,12 +3971,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__set_quota_request__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "maximum_images",
+    "maximum_files",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetQuotaRequest, maximum_images),
+    offsetof(Sfmedir__V1__SetQuotaRequest, maximum_files),
     NULL,
     NULL,
     0,             /* flags */
@@ -3838,8 +3985,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__set_quota_request__field_desc
 };
 static const unsigned sfmedir__v1__set_quota_request__field_indices_by_name[] = {
   1,   /* field[1] = maximum_bytes */
-  2,   /* field[2] = maximum_images */
-  0,   /* field[0] = owner */
+  2,   /* field[2] = maximum_files */
+  0,   /* field[0] = site */
 };
 static const ProtobufCIntRange sfmedir__v1__set_quota_request__number_ranges[1 + 1] =
 {
@@ -3861,27 +4008,27 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_quota_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__set_quota_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__owner_usage__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__site_usage__field_descriptors[7] =
 {
   {
-    "owner",
+    "site",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnerUsage, owner),
+    offsetof(Sfmedir__V1__SiteUsage, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images",
+    "files",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnerUsage, images),
+    offsetof(Sfmedir__V1__SiteUsage, files),
     NULL,
     NULL,
     0,             /* flags */
@@ -3893,7 +4040,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__owner_usage__field_descriptor
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnerUsage, bytes),
+    offsetof(Sfmedir__V1__SiteUsage, bytes),
     NULL,
     NULL,
     0,             /* flags */
@@ -3905,7 +4052,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__owner_usage__field_descriptor
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnerUsage, pending_bytes),
+    offsetof(Sfmedir__V1__SiteUsage, pending_bytes),
     NULL,
     NULL,
     0,             /* flags */
@@ -3917,102 +4064,102 @@ static const ProtobufCFieldDescriptor sfmedir__v1__owner_usage__field_descriptor
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnerUsage, maximum_bytes),
+    offsetof(Sfmedir__V1__SiteUsage, maximum_bytes),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "maximum_images",
+    "maximum_files",
     6,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnerUsage, maximum_images),
+    offsetof(Sfmedir__V1__SiteUsage, maximum_files),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "pending_images",
+    "pending_files",
     7,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnerUsage, pending_images),
+    offsetof(Sfmedir__V1__SiteUsage, pending_files),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__owner_usage__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__site_usage__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
-  1,   /* field[1] = images */
+  1,   /* field[1] = files */
   4,   /* field[4] = maximum_bytes */
-  5,   /* field[5] = maximum_images */
-  0,   /* field[0] = owner */
+  5,   /* field[5] = maximum_files */
   3,   /* field[3] = pending_bytes */
-  6,   /* field[6] = pending_images */
+  6,   /* field[6] = pending_files */
+  0,   /* field[0] = site */
 };
-static const ProtobufCIntRange sfmedir__v1__owner_usage__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__site_usage__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 7 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__owner_usage__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__site_usage__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.OwnerUsage",
-  "OwnerUsage",
-  "Sfmedir__V1__OwnerUsage",
+  "sfmedir.v1.SiteUsage",
+  "SiteUsage",
+  "Sfmedir__V1__SiteUsage",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__OwnerUsage),
+  sizeof(Sfmedir__V1__SiteUsage),
   7,
-  sfmedir__v1__owner_usage__field_descriptors,
-  sfmedir__v1__owner_usage__field_indices_by_name,
-  1,  sfmedir__v1__owner_usage__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__owner_usage__init,
+  sfmedir__v1__site_usage__field_descriptors,
+  sfmedir__v1__site_usage__field_indices_by_name,
+  1,  sfmedir__v1__site_usage__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__site_usage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_owners_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_sites_reply__field_descriptors[1] =
 {
   {
-    "owners",
+    "sites",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ListOwnersReply, n_owners),
-    offsetof(Sfmedir__V1__ListOwnersReply, owners),
-    &sfmedir__v1__owner_usage__descriptor,
+    offsetof(Sfmedir__V1__ListSitesReply, n_sites),
+    offsetof(Sfmedir__V1__ListSitesReply, sites),
+    &sfmedir__v1__site_usage__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__list_owners_reply__field_indices_by_name[] = {
-  0,   /* field[0] = owners */
+static const unsigned sfmedir__v1__list_sites_reply__field_indices_by_name[] = {
+  0,   /* field[0] = sites */
 };
-static const ProtobufCIntRange sfmedir__v1__list_owners_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_sites_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__list_owners_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__list_sites_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ListOwnersReply",
-  "ListOwnersReply",
-  "Sfmedir__V1__ListOwnersReply",
+  "sfmedir.v1.ListSitesReply",
+  "ListSitesReply",
+  "Sfmedir__V1__ListSitesReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ListOwnersReply),
+  sizeof(Sfmedir__V1__ListSitesReply),
   1,
-  sfmedir__v1__list_owners_reply__field_descriptors,
-  sfmedir__v1__list_owners_reply__field_indices_by_name,
-  1,  sfmedir__v1__list_owners_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__list_owners_reply__init,
+  sfmedir__v1__list_sites_reply__field_descriptors,
+  sfmedir__v1__list_sites_reply__field_indices_by_name,
+  1,  sfmedir__v1__list_sites_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_sites_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_descriptors[6] =
@@ -4054,12 +4201,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images",
+    "files",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StateCopyHeader, images),
+    offsetof(Sfmedir__V1__StateCopyHeader, files),
     NULL,
     NULL,
     0,             /* flags */
@@ -4093,7 +4240,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_desc
 static const unsigned sfmedir__v1__state_copy_header__field_indices_by_name[] = {
   2,   /* field[2] = applied_index */
   1,   /* field[1] = digest */
-  3,   /* field[3] = images */
+  3,   /* field[3] = files */
   5,   /* field[5] = missing_keys */
   0,   /* field[0] = size_bytes */
   4,   /* field[4] = unneeded_keys */
@@ -4156,27 +4303,26 @@ const ProtobufCEnumDescriptor sfmedir__v1__shadow_state__descriptor =
   sfmedir__v1__shadow_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[29] =
+static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[28] =
 {
-  { "PutImage", &sfmedir__v1__put_image_header__descriptor, &sfmedir__v1__put_image_reply__descriptor },
-  { "HasImages", &sfmedir__v1__has_images_request__descriptor, &sfmedir__v1__has_images_reply__descriptor },
-  { "SearchImages", &sfmedir__v1__search_images_request__descriptor, &sfmedir__v1__search_result__descriptor },
-  { "FetchImage", &sfmedir__v1__fetch_image_request__descriptor, &sfmedir__v1__fetch_image_header__descriptor },
-  { "StreamChanges", &sfmedir__v1__stream_changes_request__descriptor, &sfmedir__v1__image_changes__descriptor },
-  { "FetchRegions", &sfmedir__v1__fetch_regions_request__descriptor, &sfmedir__v1__image_regions__descriptor },
+  { "PutObject", &sfmedir__v1__put_object_header__descriptor, &sfmedir__v1__put_object_reply__descriptor },
+  { "HasFiles", &sfmedir__v1__has_files_request__descriptor, &sfmedir__v1__has_files_reply__descriptor },
+  { "SearchCodes", &sfmedir__v1__search_codes_request__descriptor, &sfmedir__v1__search_result__descriptor },
+  { "FetchFiles", &sfmedir__v1__fetch_files_request__descriptor, &sfmedir__v1__fetch_files_header__descriptor },
+  { "StreamChanges", &sfmedir__v1__stream_changes_request__descriptor, &sfmedir__v1__object_changes__descriptor },
+  { "FetchRegions", &sfmedir__v1__fetch_regions_request__descriptor, &sfmedir__v1__object_regions__descriptor },
   { "ReportResults", &sfmedir__v1__report_results_request__descriptor, &sfmedir__v1__empty__descriptor },
-  { "DeleteImage", &sfmedir__v1__delete_image_request__descriptor, &sfmedir__v1__delete_image_reply__descriptor },
-  { "RestoreImage", &sfmedir__v1__delete_image_request__descriptor, &sfmedir__v1__delete_image_reply__descriptor },
-  { "ListRecords", &sfmedir__v1__list_records_request__descriptor, &sfmedir__v1__list_images_reply__descriptor },
-  { "ResealImage", &sfmedir__v1__reseal_image_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "Commit", &sfmedir__v1__row_commit__descriptor, &sfmedir__v1__commit_reply__descriptor },
+  { "Lookup", &sfmedir__v1__lookup_request__descriptor, &sfmedir__v1__lookup_reply__descriptor },
+  { "ReadRows", &sfmedir__v1__read_rows_request__descriptor, &sfmedir__v1__read_rows_reply__descriptor },
+  { "ListRecords", &sfmedir__v1__list_records_request__descriptor, &sfmedir__v1__list_files_reply__descriptor },
   { "CheckExcluded", &sfmedir__v1__check_excluded_request__descriptor, &sfmedir__v1__check_excluded_reply__descriptor },
   { "SetCodes", &sfmedir__v1__set_codes_request__descriptor, &sfmedir__v1__set_codes_reply__descriptor },
   { "CountCodes", &sfmedir__v1__empty__descriptor, &sfmedir__v1__count_codes_reply__descriptor },
-  { "SetWithheld", &sfmedir__v1__set_withheld_request__descriptor, &sfmedir__v1__empty__descriptor },
-  { "ListImages", &sfmedir__v1__list_images_request__descriptor, &sfmedir__v1__list_images_reply__descriptor },
+  { "ListFiles", &sfmedir__v1__list_files_request__descriptor, &sfmedir__v1__list_files_reply__descriptor },
   { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
   { "ClusterStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__cluster_status_reply__descriptor },
-  { "ExplainImage", &sfmedir__v1__explain_image_request__descriptor, &sfmedir__v1__explain_image_reply__descriptor },
+  { "ExplainObject", &sfmedir__v1__explain_object_request__descriptor, &sfmedir__v1__explain_object_reply__descriptor },
   { "ListEndangered", &sfmedir__v1__list_endangered_request__descriptor, &sfmedir__v1__list_endangered_reply__descriptor },
   { "SetSlaveCondition", &sfmedir__v1__set_slave_condition_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "AddSlave", &sfmedir__v1__slave_entry__descriptor, &sfmedir__v1__empty__descriptor },
@@ -4186,38 +4332,37 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "CopyState", &sfmedir__v1__empty__descriptor, &sfmedir__v1__state_copy_header__descriptor },
   { "ListMasters", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_masters_reply__descriptor },
   { "UpgradeCluster", &sfmedir__v1__empty__descriptor, &sfmedir__v1__upgrade_cluster_reply__descriptor },
-  { "ListOwners", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_owners_reply__descriptor },
+  { "ListSites", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_sites_reply__descriptor },
 };
 const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
-  24,        /* AcceptState */
-  21,        /* AddSlave */
+  23,        /* AcceptState */
+  20,        /* AddSlave */
   11,        /* CheckExcluded */
-  17,        /* ClusterStatus */
-  16,        /* CompleteID */
-  25,        /* CopyState */
+  16,        /* ClusterStatus */
+  7,        /* Commit */
+  15,        /* CompleteID */
+  24,        /* CopyState */
   13,        /* CountCodes */
-  7,        /* DeleteImage */
-  18,        /* ExplainImage */
-  3,        /* FetchImage */
+  17,        /* ExplainObject */
+  3,        /* FetchFiles */
   5,        /* FetchRegions */
-  1,        /* HasImages */
-  19,        /* ListEndangered */
-  15,        /* ListImages */
-  26,        /* ListMasters */
-  28,        /* ListOwners */
-  9,        /* ListRecords */
-  0,        /* PutImage */
-  22,        /* RemoveSlave */
+  1,        /* HasFiles */
+  18,        /* ListEndangered */
+  14,        /* ListFiles */
+  25,        /* ListMasters */
+  10,        /* ListRecords */
+  27,        /* ListSites */
+  8,        /* Lookup */
+  0,        /* PutObject */
+  9,        /* ReadRows */
+  21,        /* RemoveSlave */
   6,        /* ReportResults */
-  10,        /* ResealImage */
-  8,        /* RestoreImage */
-  2,        /* SearchImages */
+  2,        /* SearchCodes */
   12,        /* SetCodes */
-  23,        /* SetQuota */
-  20,        /* SetSlaveCondition */
-  14,        /* SetWithheld */
+  22,        /* SetQuota */
+  19,        /* SetSlaveCondition */
   4,        /* StreamChanges */
-  27         /* UpgradeCluster */
+  26         /* UpgradeCluster */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
 {
@@ -4226,7 +4371,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
   "MasterCloud",
   "Sfmedir__V1__MasterCloud",
   "sfmedir.v1",
-  29,
+  28,
   sfmedir__v1__master_cloud__method_descriptors,
   sfmedir__v1__master_cloud__method_indices_by_name
 };

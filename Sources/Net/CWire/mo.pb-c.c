@@ -7,22 +7,16 @@
 #endif
 
 #include "mo.pb-c.h"
-void   sfmedir__v1__label__init
-                     (Sfmedir__V1__Label         *message)
+void   sfmedir__v1__dicom_attributes__init
+                     (Sfmedir__V1__DicomAttributes         *message)
 {
-  static const Sfmedir__V1__Label init_value = SFMEDIR__V1__LABEL__INIT;
+  static const Sfmedir__V1__DicomAttributes init_value = SFMEDIR__V1__DICOM_ATTRIBUTES__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__dicom_tags__init
-                     (Sfmedir__V1__DicomTags         *message)
+void   sfmedir__v1__object_summary__init
+                     (Sfmedir__V1__ObjectSummary         *message)
 {
-  static const Sfmedir__V1__DicomTags init_value = SFMEDIR__V1__DICOM_TAGS__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__file_labels__init
-                     (Sfmedir__V1__FileLabels         *message)
-{
-  static const Sfmedir__V1__FileLabels init_value = SFMEDIR__V1__FILE_LABELS__INIT;
+  static const Sfmedir__V1__ObjectSummary init_value = SFMEDIR__V1__OBJECT_SUMMARY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__slice_places__init
@@ -31,58 +25,46 @@ void   sfmedir__v1__slice_places__init
   static const Sfmedir__V1__SlicePlaces init_value = SFMEDIR__V1__SLICE_PLACES__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__image_tags__init
-                     (Sfmedir__V1__ImageTags         *message)
+void   sfmedir__v1__file_metadata__init
+                     (Sfmedir__V1__FileMetadata         *message)
 {
-  static const Sfmedir__V1__ImageTags init_value = SFMEDIR__V1__IMAGE_TAGS__INIT;
+  static const Sfmedir__V1__FileMetadata init_value = SFMEDIR__V1__FILE_METADATA__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__image_identity__init
-                     (Sfmedir__V1__ImageIdentity         *message)
+void   sfmedir__v1__file_identity__init
+                     (Sfmedir__V1__FileIdentity         *message)
 {
-  static const Sfmedir__V1__ImageIdentity init_value = SFMEDIR__V1__IMAGE_IDENTITY__INIT;
+  static const Sfmedir__V1__FileIdentity init_value = SFMEDIR__V1__FILE_IDENTITY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__store_image_header__init
-                     (Sfmedir__V1__StoreImageHeader         *message)
+void   sfmedir__v1__store_header__init
+                     (Sfmedir__V1__StoreHeader         *message)
 {
-  static const Sfmedir__V1__StoreImageHeader init_value = SFMEDIR__V1__STORE_IMAGE_HEADER__INIT;
+  static const Sfmedir__V1__StoreHeader init_value = SFMEDIR__V1__STORE_HEADER__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__store_image_reply__init
-                     (Sfmedir__V1__StoreImageReply         *message)
+void   sfmedir__v1__item_failure__init
+                     (Sfmedir__V1__ItemFailure         *message)
 {
-  static const Sfmedir__V1__StoreImageReply init_value = SFMEDIR__V1__STORE_IMAGE_REPLY__INIT;
+  static const Sfmedir__V1__ItemFailure init_value = SFMEDIR__V1__ITEM_FAILURE__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__series_file__init
-                     (Sfmedir__V1__SeriesFile         *message)
+void   sfmedir__v1__store_reply__init
+                     (Sfmedir__V1__StoreReply         *message)
 {
-  static const Sfmedir__V1__SeriesFile init_value = SFMEDIR__V1__SERIES_FILE__INIT;
+  static const Sfmedir__V1__StoreReply init_value = SFMEDIR__V1__STORE_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__store_series_header__init
-                     (Sfmedir__V1__StoreSeriesHeader         *message)
+void   sfmedir__v1__check_files_request__init
+                     (Sfmedir__V1__CheckFilesRequest         *message)
 {
-  static const Sfmedir__V1__StoreSeriesHeader init_value = SFMEDIR__V1__STORE_SERIES_HEADER__INIT;
+  static const Sfmedir__V1__CheckFilesRequest init_value = SFMEDIR__V1__CHECK_FILES_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__stored_series_file__init
-                     (Sfmedir__V1__StoredSeriesFile         *message)
+void   sfmedir__v1__check_files_reply__init
+                     (Sfmedir__V1__CheckFilesReply         *message)
 {
-  static const Sfmedir__V1__StoredSeriesFile init_value = SFMEDIR__V1__STORED_SERIES_FILE__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__check_images_request__init
-                     (Sfmedir__V1__CheckImagesRequest         *message)
-{
-  static const Sfmedir__V1__CheckImagesRequest init_value = SFMEDIR__V1__CHECK_IMAGES_REQUEST__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__check_images_reply__init
-                     (Sfmedir__V1__CheckImagesReply         *message)
-{
-  static const Sfmedir__V1__CheckImagesReply init_value = SFMEDIR__V1__CHECK_IMAGES_REPLY__INIT;
+  static const Sfmedir__V1__CheckFilesReply init_value = SFMEDIR__V1__CHECK_FILES_REPLY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__check_instances_request__init
@@ -103,40 +85,46 @@ void   sfmedir__v1__instance_state__init
   static const Sfmedir__V1__InstanceState init_value = SFMEDIR__V1__INSTANCE_STATE__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__label_images_request__init
-                     (Sfmedir__V1__LabelImagesRequest         *message)
+void   sfmedir__v1__subject_target__init
+                     (Sfmedir__V1__SubjectTarget         *message)
 {
-  static const Sfmedir__V1__LabelImagesRequest init_value = SFMEDIR__V1__LABEL_IMAGES_REQUEST__INIT;
+  static const Sfmedir__V1__SubjectTarget init_value = SFMEDIR__V1__SUBJECT_TARGET__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__label_images_reply__init
-                     (Sfmedir__V1__LabelImagesReply         *message)
+void   sfmedir__v1__label_change__init
+                     (Sfmedir__V1__LabelChange         *message)
 {
-  static const Sfmedir__V1__LabelImagesReply init_value = SFMEDIR__V1__LABEL_IMAGES_REPLY__INIT;
+  static const Sfmedir__V1__LabelChange init_value = SFMEDIR__V1__LABEL_CHANGE__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__remove_image_request__init
-                     (Sfmedir__V1__RemoveImageRequest         *message)
+void   sfmedir__v1__label_request__init
+                     (Sfmedir__V1__LabelRequest         *message)
 {
-  static const Sfmedir__V1__RemoveImageRequest init_value = SFMEDIR__V1__REMOVE_IMAGE_REQUEST__INIT;
+  static const Sfmedir__V1__LabelRequest init_value = SFMEDIR__V1__LABEL_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__remove_image_reply__init
-                     (Sfmedir__V1__RemoveImageReply         *message)
+void   sfmedir__v1__target_outcome__init
+                     (Sfmedir__V1__TargetOutcome         *message)
 {
-  static const Sfmedir__V1__RemoveImageReply init_value = SFMEDIR__V1__REMOVE_IMAGE_REPLY__INIT;
+  static const Sfmedir__V1__TargetOutcome init_value = SFMEDIR__V1__TARGET_OUTCOME__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__move_image_request__init
-                     (Sfmedir__V1__MoveImageRequest         *message)
+void   sfmedir__v1__change_reply__init
+                     (Sfmedir__V1__ChangeReply         *message)
 {
-  static const Sfmedir__V1__MoveImageRequest init_value = SFMEDIR__V1__MOVE_IMAGE_REQUEST__INIT;
+  static const Sfmedir__V1__ChangeReply init_value = SFMEDIR__V1__CHANGE_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__move_image_reply__init
-                     (Sfmedir__V1__MoveImageReply         *message)
+void   sfmedir__v1__remove_request__init
+                     (Sfmedir__V1__RemoveRequest         *message)
 {
-  static const Sfmedir__V1__MoveImageReply init_value = SFMEDIR__V1__MOVE_IMAGE_REPLY__INIT;
+  static const Sfmedir__V1__RemoveRequest init_value = SFMEDIR__V1__REMOVE_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__move_request__init
+                     (Sfmedir__V1__MoveRequest         *message)
+{
+  static const Sfmedir__V1__MoveRequest init_value = SFMEDIR__V1__MOVE_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__withhold_request__init
@@ -145,28 +133,52 @@ void   sfmedir__v1__withhold_request__init
   static const Sfmedir__V1__WithholdRequest init_value = SFMEDIR__V1__WITHHOLD_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__withhold_reply__init
-                     (Sfmedir__V1__WithholdReply         *message)
+void   sfmedir__v1__objections__init
+                     (Sfmedir__V1__Objections         *message)
 {
-  static const Sfmedir__V1__WithholdReply init_value = SFMEDIR__V1__WITHHOLD_REPLY__INIT;
+  static const Sfmedir__V1__Objections init_value = SFMEDIR__V1__OBJECTIONS__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__list_own_images_request__init
-                     (Sfmedir__V1__ListOwnImagesRequest         *message)
+void   sfmedir__v1__change_selection__init
+                     (Sfmedir__V1__ChangeSelection         *message)
 {
-  static const Sfmedir__V1__ListOwnImagesRequest init_value = SFMEDIR__V1__LIST_OWN_IMAGES_REQUEST__INIT;
+  static const Sfmedir__V1__ChangeSelection init_value = SFMEDIR__V1__CHANGE_SELECTION__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__own_image__init
-                     (Sfmedir__V1__OwnImage         *message)
+void   sfmedir__v1__history_entry__init
+                     (Sfmedir__V1__HistoryEntry         *message)
 {
-  static const Sfmedir__V1__OwnImage init_value = SFMEDIR__V1__OWN_IMAGE__INIT;
+  static const Sfmedir__V1__HistoryEntry init_value = SFMEDIR__V1__HISTORY_ENTRY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__list_own_images_reply__init
-                     (Sfmedir__V1__ListOwnImagesReply         *message)
+void   sfmedir__v1__history_reply__init
+                     (Sfmedir__V1__HistoryReply         *message)
 {
-  static const Sfmedir__V1__ListOwnImagesReply init_value = SFMEDIR__V1__LIST_OWN_IMAGES_REPLY__INIT;
+  static const Sfmedir__V1__HistoryReply init_value = SFMEDIR__V1__HISTORY_REPLY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__undo_request__init
+                     (Sfmedir__V1__UndoRequest         *message)
+{
+  static const Sfmedir__V1__UndoRequest init_value = SFMEDIR__V1__UNDO_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__list_entries_request__init
+                     (Sfmedir__V1__ListEntriesRequest         *message)
+{
+  static const Sfmedir__V1__ListEntriesRequest init_value = SFMEDIR__V1__LIST_ENTRIES_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__file_entry__init
+                     (Sfmedir__V1__FileEntry         *message)
+{
+  static const Sfmedir__V1__FileEntry init_value = SFMEDIR__V1__FILE_ENTRY__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__list_entries_reply__init
+                     (Sfmedir__V1__ListEntriesReply         *message)
+{
+  static const Sfmedir__V1__ListEntriesReply init_value = SFMEDIR__V1__LIST_ENTRIES_REPLY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__head_status__init
@@ -217,71 +229,7 @@ void   sfmedir__v1__training_answer__init
   static const Sfmedir__V1__TrainingAnswer init_value = SFMEDIR__V1__TRAINING_ANSWER__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__label__field_descriptors[3] =
-{
-  {
-    "key",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__Label, key),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "value",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__Label, value),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "of_study",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__Label, of_study),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__label__field_indices_by_name[] = {
-  0,   /* field[0] = key */
-  2,   /* field[2] = of_study */
-  1,   /* field[1] = value */
-};
-static const ProtobufCIntRange sfmedir__v1__label__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.Label",
-  "Label",
-  "Sfmedir__V1__Label",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__Label),
-  3,
-  sfmedir__v1__label__field_descriptors,
-  sfmedir__v1__label__field_indices_by_name,
-  1,  sfmedir__v1__label__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__label__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors[22] =
+static const ProtobufCFieldDescriptor sfmedir__v1__dicom_attributes__field_descriptors[22] =
 {
   {
     "patient_id",
@@ -289,7 +237,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, patient_id),
+    offsetof(Sfmedir__V1__DicomAttributes, patient_id),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -301,7 +249,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, patient_name),
+    offsetof(Sfmedir__V1__DicomAttributes, patient_name),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -313,7 +261,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, accession),
+    offsetof(Sfmedir__V1__DicomAttributes, accession),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -325,7 +273,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, study_uid),
+    offsetof(Sfmedir__V1__DicomAttributes, study_uid),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -337,7 +285,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, series_uid),
+    offsetof(Sfmedir__V1__DicomAttributes, series_uid),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -349,7 +297,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, instance_uid),
+    offsetof(Sfmedir__V1__DicomAttributes, instance_uid),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -361,7 +309,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, class_uid),
+    offsetof(Sfmedir__V1__DicomAttributes, class_uid),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -373,7 +321,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, transfer_syntax),
+    offsetof(Sfmedir__V1__DicomAttributes, transfer_syntax),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -385,7 +333,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, modality),
+    offsetof(Sfmedir__V1__DicomAttributes, modality),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -397,7 +345,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, body_part),
+    offsetof(Sfmedir__V1__DicomAttributes, body_part),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -409,7 +357,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, age),
+    offsetof(Sfmedir__V1__DicomAttributes, age),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -421,7 +369,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, sex),
+    offsetof(Sfmedir__V1__DicomAttributes, sex),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -433,7 +381,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, study_date),
+    offsetof(Sfmedir__V1__DicomAttributes, study_date),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -445,7 +393,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, series_description),
+    offsetof(Sfmedir__V1__DicomAttributes, series_description),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -457,7 +405,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, instance_number),
+    offsetof(Sfmedir__V1__DicomAttributes, instance_number),
     NULL,
     NULL,
     0,             /* flags */
@@ -469,7 +417,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, plane),
+    offsetof(Sfmedir__V1__DicomAttributes, plane),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -481,7 +429,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, study_description),
+    offsetof(Sfmedir__V1__DicomAttributes, study_description),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -493,7 +441,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, birth_date),
+    offsetof(Sfmedir__V1__DicomAttributes, birth_date),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -505,7 +453,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, study_time),
+    offsetof(Sfmedir__V1__DicomAttributes, study_time),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -517,7 +465,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, study_id),
+    offsetof(Sfmedir__V1__DicomAttributes, study_id),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -529,7 +477,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, referring_physician),
+    offsetof(Sfmedir__V1__DicomAttributes, referring_physician),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -541,14 +489,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DicomTags, series_number),
+    offsetof(Sfmedir__V1__DicomAttributes, series_number),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__dicom_tags__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__dicom_attributes__field_indices_by_name[] = {
   2,   /* field[2] = accession */
   10,   /* field[10] = age */
   17,   /* field[17] = birth_date */
@@ -572,75 +520,88 @@ static const unsigned sfmedir__v1__dicom_tags__field_indices_by_name[] = {
   3,   /* field[3] = study_uid */
   7,   /* field[7] = transfer_syntax */
 };
-static const ProtobufCIntRange sfmedir__v1__dicom_tags__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__dicom_attributes__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 22 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.DicomTags",
-  "DicomTags",
-  "Sfmedir__V1__DicomTags",
+  "sfmedir.v1.DicomAttributes",
+  "DicomAttributes",
+  "Sfmedir__V1__DicomAttributes",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__DicomTags),
+  sizeof(Sfmedir__V1__DicomAttributes),
   22,
-  sfmedir__v1__dicom_tags__field_descriptors,
-  sfmedir__v1__dicom_tags__field_indices_by_name,
-  1,  sfmedir__v1__dicom_tags__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__dicom_tags__init,
+  sfmedir__v1__dicom_attributes__field_descriptors,
+  sfmedir__v1__dicom_attributes__field_indices_by_name,
+  1,  sfmedir__v1__dicom_attributes__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__dicom_attributes__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__file_labels__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__object_summary__field_descriptors[3] =
 {
   {
-    "numbers",
+    "common",
     1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSummary, common),
+    &sfmedir__v1__file_metadata__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_numbers",
+    2,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_UINT32,
-    offsetof(Sfmedir__V1__FileLabels, n_numbers),
-    offsetof(Sfmedir__V1__FileLabels, numbers),
+    offsetof(Sfmedir__V1__ObjectSummary, n_instance_numbers),
+    offsetof(Sfmedir__V1__ObjectSummary, instance_numbers),
     NULL,
     NULL,
     PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "labels",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
+    "places",
+    3,
+    PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__FileLabels, n_labels),
-    offsetof(Sfmedir__V1__FileLabels, labels),
-    &sfmedir__v1__label__descriptor,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSummary, places),
+    &sfmedir__v1__slice_places__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__file_labels__field_indices_by_name[] = {
-  1,   /* field[1] = labels */
-  0,   /* field[0] = numbers */
+static const unsigned sfmedir__v1__object_summary__field_indices_by_name[] = {
+  0,   /* field[0] = common */
+  1,   /* field[1] = instance_numbers */
+  2,   /* field[2] = places */
 };
-static const ProtobufCIntRange sfmedir__v1__file_labels__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__object_summary__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__file_labels__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__object_summary__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.FileLabels",
-  "FileLabels",
-  "Sfmedir__V1__FileLabels",
+  "sfmedir.v1.ObjectSummary",
+  "ObjectSummary",
+  "Sfmedir__V1__ObjectSummary",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__FileLabels),
-  2,
-  sfmedir__v1__file_labels__field_descriptors,
-  sfmedir__v1__file_labels__field_indices_by_name,
-  1,  sfmedir__v1__file_labels__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__file_labels__init,
+  sizeof(Sfmedir__V1__ObjectSummary),
+  3,
+  sfmedir__v1__object_summary__field_descriptors,
+  sfmedir__v1__object_summary__field_indices_by_name,
+  1,  sfmedir__v1__object_summary__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__object_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__slice_places__field_descriptors[4] =
@@ -720,7 +681,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slice_places__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slice_places__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[21] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_metadata__field_descriptors[19] =
 {
   {
     "file_name",
@@ -728,7 +689,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, file_name),
+    offsetof(Sfmedir__V1__FileMetadata, file_name),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -740,7 +701,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, format),
+    offsetof(Sfmedir__V1__FileMetadata, format),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -752,7 +713,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, width),
+    offsetof(Sfmedir__V1__FileMetadata, width),
     NULL,
     NULL,
     0,             /* flags */
@@ -764,7 +725,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, height),
+    offsetof(Sfmedir__V1__FileMetadata, height),
     NULL,
     NULL,
     0,             /* flags */
@@ -776,7 +737,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, frames),
+    offsetof(Sfmedir__V1__FileMetadata, frames),
     NULL,
     NULL,
     0,             /* flags */
@@ -788,7 +749,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, file_bytes),
+    offsetof(Sfmedir__V1__FileMetadata, file_bytes),
     NULL,
     NULL,
     0,             /* flags */
@@ -800,7 +761,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, file_digest),
+    offsetof(Sfmedir__V1__FileMetadata, file_digest),
     NULL,
     NULL,
     0,             /* flags */
@@ -811,8 +772,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     8,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ImageTags, n_labels),
-    offsetof(Sfmedir__V1__ImageTags, labels),
+    offsetof(Sfmedir__V1__FileMetadata, n_labels),
+    offsetof(Sfmedir__V1__FileMetadata, labels),
     &sfmedir__v1__label__descriptor,
     NULL,
     0,             /* flags */
@@ -824,8 +785,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, dicom),
-    &sfmedir__v1__dicom_tags__descriptor,
+    offsetof(Sfmedir__V1__FileMetadata, dicom),
+    &sfmedir__v1__dicom_attributes__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -836,7 +797,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, pseudonymised),
+    offsetof(Sfmedir__V1__FileMetadata, pseudonymised),
     NULL,
     NULL,
     0,             /* flags */
@@ -848,7 +809,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, stays_at_site),
+    offsetof(Sfmedir__V1__FileMetadata, stays_at_site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -860,7 +821,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, burnt_in_text),
+    offsetof(Sfmedir__V1__FileMetadata, burnt_in_text),
     NULL,
     NULL,
     0,             /* flags */
@@ -872,7 +833,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, no_case),
+    offsetof(Sfmedir__V1__FileMetadata, no_case),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -884,7 +845,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, frame_spacing_micrometres),
+    offsetof(Sfmedir__V1__FileMetadata, frame_spacing_micrometres),
     NULL,
     NULL,
     0,             /* flags */
@@ -896,32 +857,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, may_show_face),
+    offsetof(Sfmedir__V1__FileMetadata, may_show_face),
     NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "instance_numbers",
-    21,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_UINT32,
-    offsetof(Sfmedir__V1__ImageTags, n_instance_numbers),
-    offsetof(Sfmedir__V1__ImageTags, instance_numbers),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "file_labels",
-    23,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ImageTags, n_file_labels),
-    offsetof(Sfmedir__V1__ImageTags, file_labels),
-    &sfmedir__v1__file_labels__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -932,7 +869,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, damage),
+    offsetof(Sfmedir__V1__FileMetadata, damage),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -944,19 +881,19 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, attached_bytes),
+    offsetof(Sfmedir__V1__FileMetadata, attached_bytes),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "head",
+    "header",
     26,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, head),
+    offsetof(Sfmedir__V1__FileMetadata, header),
     NULL,
     NULL,
     0,             /* flags */
@@ -968,70 +905,68 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, places),
+    offsetof(Sfmedir__V1__FileMetadata, places),
     &sfmedir__v1__slice_places__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
-  18,   /* field[18] = attached_bytes */
+static const unsigned sfmedir__v1__file_metadata__field_indices_by_name[] = {
+  16,   /* field[16] = attached_bytes */
   11,   /* field[11] = burnt_in_text */
-  17,   /* field[17] = damage */
+  15,   /* field[15] = damage */
   8,   /* field[8] = dicom */
   5,   /* field[5] = file_bytes */
   6,   /* field[6] = file_digest */
-  16,   /* field[16] = file_labels */
   0,   /* field[0] = file_name */
   1,   /* field[1] = format */
   13,   /* field[13] = frame_spacing_micrometres */
   4,   /* field[4] = frames */
-  19,   /* field[19] = head */
+  17,   /* field[17] = header */
   3,   /* field[3] = height */
-  15,   /* field[15] = instance_numbers */
   7,   /* field[7] = labels */
   14,   /* field[14] = may_show_face */
   12,   /* field[12] = no_case */
-  20,   /* field[20] = places */
+  18,   /* field[18] = places */
   9,   /* field[9] = pseudonymised */
   10,   /* field[10] = stays_at_site */
   2,   /* field[2] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[5 + 1] =
+static const ProtobufCIntRange sfmedir__v1__file_metadata__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 11, 9 },
   { 16, 13 },
   { 20, 14 },
-  { 23, 16 },
-  { 0, 21 }
+  { 24, 15 },
+  { 0, 19 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ImageTags",
-  "ImageTags",
-  "Sfmedir__V1__ImageTags",
+  "sfmedir.v1.FileMetadata",
+  "FileMetadata",
+  "Sfmedir__V1__FileMetadata",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ImageTags),
-  21,
-  sfmedir__v1__image_tags__field_descriptors,
-  sfmedir__v1__image_tags__field_indices_by_name,
-  5,  sfmedir__v1__image_tags__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__image_tags__init,
+  sizeof(Sfmedir__V1__FileMetadata),
+  19,
+  sfmedir__v1__file_metadata__field_descriptors,
+  sfmedir__v1__file_metadata__field_indices_by_name,
+  5,  sfmedir__v1__file_metadata__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__file_metadata__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_identity__field_descriptors[4] =
 {
   {
-    "tags",
+    "metadata",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageIdentity, tags),
-    &sfmedir__v1__image_tags__descriptor,
+    offsetof(Sfmedir__V1__FileIdentity, metadata),
+    &sfmedir__v1__file_metadata__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1042,7 +977,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descrip
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageIdentity, content_digest),
+    offsetof(Sfmedir__V1__FileIdentity, content_digest),
     NULL,
     NULL,
     0,             /* flags */
@@ -1054,7 +989,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descrip
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageIdentity, subject_digest),
+    offsetof(Sfmedir__V1__FileIdentity, subject_digest),
     NULL,
     NULL,
     0,             /* flags */
@@ -1066,54 +1001,40 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descrip
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageIdentity, lossy),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "pack_key",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageIdentity, pack_key),
+    offsetof(Sfmedir__V1__FileIdentity, lossy),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__image_identity__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__file_identity__field_indices_by_name[] = {
   1,   /* field[1] = content_digest */
   3,   /* field[3] = lossy */
-  4,   /* field[4] = pack_key */
+  0,   /* field[0] = metadata */
   2,   /* field[2] = subject_digest */
-  0,   /* field[0] = tags */
 };
-static const ProtobufCIntRange sfmedir__v1__image_identity__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__file_identity__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 6, 4 },
-  { 0, 5 }
+  { 0, 4 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ImageIdentity",
-  "ImageIdentity",
-  "Sfmedir__V1__ImageIdentity",
+  "sfmedir.v1.FileIdentity",
+  "FileIdentity",
+  "Sfmedir__V1__FileIdentity",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ImageIdentity),
-  5,
-  sfmedir__v1__image_identity__field_descriptors,
-  sfmedir__v1__image_identity__field_indices_by_name,
-  2,  sfmedir__v1__image_identity__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__image_identity__init,
+  sizeof(Sfmedir__V1__FileIdentity),
+  4,
+  sfmedir__v1__file_identity__field_descriptors,
+  sfmedir__v1__file_identity__field_indices_by_name,
+  1,  sfmedir__v1__file_identity__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__file_identity__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descriptors[6] =
 {
   {
     "file_name",
@@ -1121,7 +1042,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_des
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageHeader, file_name),
+    offsetof(Sfmedir__V1__StoreHeader, file_name),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -1133,7 +1054,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_des
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageHeader, file_bytes),
+    offsetof(Sfmedir__V1__StoreHeader, file_bytes),
     NULL,
     NULL,
     0,             /* flags */
@@ -1144,8 +1065,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_des
     3,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__StoreImageHeader, n_labels),
-    offsetof(Sfmedir__V1__StoreImageHeader, labels),
+    offsetof(Sfmedir__V1__StoreHeader, n_labels),
+    offsetof(Sfmedir__V1__StoreHeader, labels),
     &sfmedir__v1__label__descriptor,
     NULL,
     0,             /* flags */
@@ -1157,7 +1078,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_des
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageHeader, collection),
+    offsetof(Sfmedir__V1__StoreHeader, collection),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -1169,298 +1090,118 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_des
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageHeader, only_intact),
+    offsetof(Sfmedir__V1__StoreHeader, only_intact),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "command",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreHeader, command),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__store_image_header__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__store_header__field_indices_by_name[] = {
   3,   /* field[3] = collection */
+  5,   /* field[5] = command */
   1,   /* field[1] = file_bytes */
   0,   /* field[0] = file_name */
   2,   /* field[2] = labels */
   4,   /* field[4] = only_intact */
 };
-static const ProtobufCIntRange sfmedir__v1__store_image_header__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__store_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__store_header__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.StoreImageHeader",
-  "StoreImageHeader",
-  "Sfmedir__V1__StoreImageHeader",
+  "sfmedir.v1.StoreHeader",
+  "StoreHeader",
+  "Sfmedir__V1__StoreHeader",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__StoreImageHeader),
-  5,
-  sfmedir__v1__store_image_header__field_descriptors,
-  sfmedir__v1__store_image_header__field_indices_by_name,
-  1,  sfmedir__v1__store_image_header__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__store_image_header__init,
+  sizeof(Sfmedir__V1__StoreHeader),
+  6,
+  sfmedir__v1__store_header__field_descriptors,
+  sfmedir__v1__store_header__field_indices_by_name,
+  1,  sfmedir__v1__store_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__store_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_image_reply__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__item_failure__field_descriptors[3] =
 {
   {
-    "image_id",
+    "status",
     1,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
+    PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageReply, image_id),
+    offsetof(Sfmedir__V1__ItemFailure, status),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "existed",
+    "reason_name",
     2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageReply, existed),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_bytes",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageReply, sealed_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "shadow_bytes",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageReply, shadow_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "tags",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageReply, tags),
-    &sfmedir__v1__image_tags__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "remarks",
-    6,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_ENUM,
-    offsetof(Sfmedir__V1__StoreImageReply, n_remarks),
-    offsetof(Sfmedir__V1__StoreImageReply, remarks),
-    &sfmedir__v1__picture_remark__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "dropped",
-    7,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageReply, dropped),
+    offsetof(Sfmedir__V1__ItemFailure, reason_name),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "stays_at_site",
-    8,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreImageReply, stays_at_site),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "removed_ids",
-    9,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__StoreImageReply, n_removed_ids),
-    offsetof(Sfmedir__V1__StoreImageReply, removed_ids),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__store_image_reply__field_indices_by_name[] = {
-  6,   /* field[6] = dropped */
-  1,   /* field[1] = existed */
-  0,   /* field[0] = image_id */
-  5,   /* field[5] = remarks */
-  8,   /* field[8] = removed_ids */
-  2,   /* field[2] = sealed_bytes */
-  3,   /* field[3] = shadow_bytes */
-  7,   /* field[7] = stays_at_site */
-  4,   /* field[4] = tags */
-};
-static const ProtobufCIntRange sfmedir__v1__store_image_reply__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 9 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__store_image_reply__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.StoreImageReply",
-  "StoreImageReply",
-  "Sfmedir__V1__StoreImageReply",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__StoreImageReply),
-  9,
-  sfmedir__v1__store_image_reply__field_descriptors,
-  sfmedir__v1__store_image_reply__field_indices_by_name,
-  1,  sfmedir__v1__store_image_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__store_image_reply__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__series_file__field_descriptors[2] =
-{
-  {
-    "file_name",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SeriesFile, file_name),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "file_bytes",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SeriesFile, file_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__series_file__field_indices_by_name[] = {
-  1,   /* field[1] = file_bytes */
-  0,   /* field[0] = file_name */
-};
-static const ProtobufCIntRange sfmedir__v1__series_file__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__series_file__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.SeriesFile",
-  "SeriesFile",
-  "Sfmedir__V1__SeriesFile",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__SeriesFile),
-  2,
-  sfmedir__v1__series_file__field_descriptors,
-  sfmedir__v1__series_file__field_indices_by_name,
-  1,  sfmedir__v1__series_file__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__series_file__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__store_series_header__field_descriptors[3] =
-{
-  {
-    "files",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__StoreSeriesHeader, n_files),
-    offsetof(Sfmedir__V1__StoreSeriesHeader, files),
-    &sfmedir__v1__series_file__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "labels",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__StoreSeriesHeader, n_labels),
-    offsetof(Sfmedir__V1__StoreSeriesHeader, labels),
-    &sfmedir__v1__label__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "collection",
+    "message",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoreSeriesHeader, collection),
+    offsetof(Sfmedir__V1__ItemFailure, message),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__store_series_header__field_indices_by_name[] = {
-  2,   /* field[2] = collection */
-  0,   /* field[0] = files */
-  1,   /* field[1] = labels */
+static const unsigned sfmedir__v1__item_failure__field_indices_by_name[] = {
+  2,   /* field[2] = message */
+  1,   /* field[1] = reason_name */
+  0,   /* field[0] = status */
 };
-static const ProtobufCIntRange sfmedir__v1__store_series_header__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__item_failure__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__store_series_header__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__item_failure__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.StoreSeriesHeader",
-  "StoreSeriesHeader",
-  "Sfmedir__V1__StoreSeriesHeader",
+  "sfmedir.v1.ItemFailure",
+  "ItemFailure",
+  "Sfmedir__V1__ItemFailure",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__StoreSeriesHeader),
+  sizeof(Sfmedir__V1__ItemFailure),
   3,
-  sfmedir__v1__store_series_header__field_descriptors,
-  sfmedir__v1__store_series_header__field_indices_by_name,
-  1,  sfmedir__v1__store_series_header__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__store_series_header__init,
+  sfmedir__v1__item_failure__field_descriptors,
+  sfmedir__v1__item_failure__field_indices_by_name,
+  1,  sfmedir__v1__item_failure__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__item_failure__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__stored_series_file__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_reply__field_descriptors[16] =
 {
   {
     "index",
@@ -1468,136 +1209,305 @@ static const ProtobufCFieldDescriptor sfmedir__v1__stored_series_file__field_des
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoredSeriesFile, index),
+    offsetof(Sfmedir__V1__StoreReply, index),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "reply",
+    "inner_path",
     2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, inner_path),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "failure",
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoredSeriesFile, reply),
-    &sfmedir__v1__store_image_reply__descriptor,
+    offsetof(Sfmedir__V1__StoreReply, failure),
+    &sfmedir__v1__item_failure__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "dropped",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, dropped),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unpacked",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, unpacked),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_id",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, file_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_id",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, series_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_id",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, study_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_id",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, patient_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "existed",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, existed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sealed_bytes",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, sealed_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "shadow_bytes",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, shadow_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "metadata",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, metadata),
+    &sfmedir__v1__file_metadata__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "remarks",
+    14,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_ENUM,
+    offsetof(Sfmedir__V1__StoreReply, n_remarks),
+    offsetof(Sfmedir__V1__StoreReply, remarks),
+    &sfmedir__v1__picture_remark__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "stays_at_site",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreReply, stays_at_site),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_ids",
+    16,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__StoreReply, n_removed_ids),
+    offsetof(Sfmedir__V1__StoreReply, removed_ids),
+    NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__stored_series_file__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__store_reply__field_indices_by_name[] = {
+  3,   /* field[3] = dropped */
+  9,   /* field[9] = existed */
+  2,   /* field[2] = failure */
+  5,   /* field[5] = file_id */
   0,   /* field[0] = index */
-  1,   /* field[1] = reply */
+  1,   /* field[1] = inner_path */
+  12,   /* field[12] = metadata */
+  8,   /* field[8] = patient_id */
+  13,   /* field[13] = remarks */
+  15,   /* field[15] = removed_ids */
+  10,   /* field[10] = sealed_bytes */
+  6,   /* field[6] = series_id */
+  11,   /* field[11] = shadow_bytes */
+  14,   /* field[14] = stays_at_site */
+  7,   /* field[7] = study_id */
+  4,   /* field[4] = unpacked */
 };
-static const ProtobufCIntRange sfmedir__v1__stored_series_file__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__store_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 16 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__stored_series_file__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__store_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.StoredSeriesFile",
-  "StoredSeriesFile",
-  "Sfmedir__V1__StoredSeriesFile",
+  "sfmedir.v1.StoreReply",
+  "StoreReply",
+  "Sfmedir__V1__StoreReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__StoredSeriesFile),
-  2,
-  sfmedir__v1__stored_series_file__field_descriptors,
-  sfmedir__v1__stored_series_file__field_indices_by_name,
-  1,  sfmedir__v1__stored_series_file__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__stored_series_file__init,
+  sizeof(Sfmedir__V1__StoreReply),
+  16,
+  sfmedir__v1__store_reply__field_descriptors,
+  sfmedir__v1__store_reply__field_indices_by_name,
+  1,  sfmedir__v1__store_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__store_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_images_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_files_request__field_descriptors[1] =
 {
   {
     "file_digests",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__CheckImagesRequest, n_file_digests),
-    offsetof(Sfmedir__V1__CheckImagesRequest, file_digests),
+    offsetof(Sfmedir__V1__CheckFilesRequest, n_file_digests),
+    offsetof(Sfmedir__V1__CheckFilesRequest, file_digests),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__check_images_request__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__check_files_request__field_indices_by_name[] = {
   0,   /* field[0] = file_digests */
 };
-static const ProtobufCIntRange sfmedir__v1__check_images_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_files_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__check_images_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__check_files_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.CheckImagesRequest",
-  "CheckImagesRequest",
-  "Sfmedir__V1__CheckImagesRequest",
+  "sfmedir.v1.CheckFilesRequest",
+  "CheckFilesRequest",
+  "Sfmedir__V1__CheckFilesRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__CheckImagesRequest),
+  sizeof(Sfmedir__V1__CheckFilesRequest),
   1,
-  sfmedir__v1__check_images_request__field_descriptors,
-  sfmedir__v1__check_images_request__field_indices_by_name,
-  1,  sfmedir__v1__check_images_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__check_images_request__init,
+  sfmedir__v1__check_files_request__field_descriptors,
+  sfmedir__v1__check_files_request__field_indices_by_name,
+  1,  sfmedir__v1__check_files_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_files_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_images_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_files_reply__field_descriptors[1] =
 {
   {
-    "stored",
+    "files",
     1,
     PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BOOL,
-    offsetof(Sfmedir__V1__CheckImagesReply, n_stored),
-    offsetof(Sfmedir__V1__CheckImagesReply, stored),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "image_ids",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__CheckImagesReply, n_image_ids),
-    offsetof(Sfmedir__V1__CheckImagesReply, image_ids),
-    NULL,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckFilesReply, n_files),
+    offsetof(Sfmedir__V1__CheckFilesReply, files),
+    &sfmedir__v1__store_reply__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__check_images_reply__field_indices_by_name[] = {
-  1,   /* field[1] = image_ids */
-  0,   /* field[0] = stored */
+static const unsigned sfmedir__v1__check_files_reply__field_indices_by_name[] = {
+  0,   /* field[0] = files */
 };
-static const ProtobufCIntRange sfmedir__v1__check_images_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_files_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__check_images_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.CheckImagesReply",
-  "CheckImagesReply",
-  "Sfmedir__V1__CheckImagesReply",
+  "sfmedir.v1.CheckFilesReply",
+  "CheckFilesReply",
+  "Sfmedir__V1__CheckFilesReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__CheckImagesReply),
-  2,
-  sfmedir__v1__check_images_reply__field_descriptors,
-  sfmedir__v1__check_images_reply__field_indices_by_name,
-  1,  sfmedir__v1__check_images_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__check_images_reply__init,
+  sizeof(Sfmedir__V1__CheckFilesReply),
+  1,
+  sfmedir__v1__check_files_reply__field_descriptors,
+  sfmedir__v1__check_files_reply__field_indices_by_name,
+  1,  sfmedir__v1__check_files_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_files_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[1] =
@@ -1740,15 +1650,15 @@ const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__instance_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__subject_target__field_descriptors[7] =
 {
   {
-    "image_id",
+    "id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
-    offsetof(Sfmedir__V1__LabelImagesRequest, image_id),
+    offsetof(Sfmedir__V1__SubjectTarget, name_case),
+    offsetof(Sfmedir__V1__SubjectTarget, id),
     NULL,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
@@ -1759,8 +1669,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_d
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
-    offsetof(Sfmedir__V1__LabelImagesRequest, file_digest),
+    offsetof(Sfmedir__V1__SubjectTarget, name_case),
+    offsetof(Sfmedir__V1__SubjectTarget, file_digest),
     NULL,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
@@ -1771,8 +1681,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_d
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
-    offsetof(Sfmedir__V1__LabelImagesRequest, uid),
+    offsetof(Sfmedir__V1__SubjectTarget, name_case),
+    offsetof(Sfmedir__V1__SubjectTarget, uid),
     NULL,
     &protobuf_c_empty_string,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
@@ -1783,364 +1693,505 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_d
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
-    offsetof(Sfmedir__V1__LabelImagesRequest, accession),
+    offsetof(Sfmedir__V1__SubjectTarget, name_case),
+    offsetof(Sfmedir__V1__SubjectTarget, accession),
     NULL,
     &protobuf_c_empty_string,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "labels",
+    "patient",
     5,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__LabelImagesRequest, n_labels),
-    offsetof(Sfmedir__V1__LabelImagesRequest, labels),
-    &sfmedir__v1__label__descriptor,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SubjectTarget, name_case),
+    offsetof(Sfmedir__V1__SubjectTarget, patient),
+    NULL,
+    &protobuf_c_empty_string,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "widened_to",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SubjectTarget, widened_to),
+    &sfmedir__v1__subject_level__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "patient_ids",
-    6,
+    7,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__LabelImagesRequest, n_patient_ids),
-    offsetof(Sfmedir__V1__LabelImagesRequest, patient_ids),
+    offsetof(Sfmedir__V1__SubjectTarget, n_patient_ids),
+    offsetof(Sfmedir__V1__SubjectTarget, patient_ids),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "series_of",
-    7,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
-    offsetof(Sfmedir__V1__LabelImagesRequest, series_of),
-    NULL,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
-static const unsigned sfmedir__v1__label_images_request__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__subject_target__field_indices_by_name[] = {
   3,   /* field[3] = accession */
   1,   /* field[1] = file_digest */
-  0,   /* field[0] = image_id */
-  4,   /* field[4] = labels */
-  5,   /* field[5] = patient_ids */
-  6,   /* field[6] = series_of */
+  0,   /* field[0] = id */
+  4,   /* field[4] = patient */
+  6,   /* field[6] = patient_ids */
   2,   /* field[2] = uid */
+  5,   /* field[5] = widened_to */
 };
-static const ProtobufCIntRange sfmedir__v1__label_images_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__subject_target__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 7 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__label_images_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.LabelImagesRequest",
-  "LabelImagesRequest",
-  "Sfmedir__V1__LabelImagesRequest",
+  "sfmedir.v1.SubjectTarget",
+  "SubjectTarget",
+  "Sfmedir__V1__SubjectTarget",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__LabelImagesRequest),
+  sizeof(Sfmedir__V1__SubjectTarget),
   7,
-  sfmedir__v1__label_images_request__field_descriptors,
-  sfmedir__v1__label_images_request__field_indices_by_name,
-  1,  sfmedir__v1__label_images_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__label_images_request__init,
+  sfmedir__v1__subject_target__field_descriptors,
+  sfmedir__v1__subject_target__field_indices_by_name,
+  1,  sfmedir__v1__subject_target__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__subject_target__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_images_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_change__field_descriptors[2] =
 {
   {
-    "images",
+    "target",
     1,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__LabelImagesReply, images),
+    offsetof(Sfmedir__V1__LabelChange, target),
+    &sfmedir__v1__subject_target__descriptor,
     NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "labels",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LabelChange, n_labels),
+    offsetof(Sfmedir__V1__LabelChange, labels),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__label_change__field_indices_by_name[] = {
+  1,   /* field[1] = labels */
+  0,   /* field[0] = target */
+};
+static const ProtobufCIntRange sfmedir__v1__label_change__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.LabelChange",
+  "LabelChange",
+  "Sfmedir__V1__LabelChange",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__LabelChange),
+  2,
+  sfmedir__v1__label_change__field_descriptors,
+  sfmedir__v1__label_change__field_indices_by_name,
+  1,  sfmedir__v1__label_change__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__label_change__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__label_request__field_descriptors[3] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LabelRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "changes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LabelRequest, n_changes),
+    offsetof(Sfmedir__V1__LabelRequest, changes),
+    &sfmedir__v1__label_change__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "verbatim",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LabelRequest, verbatim),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__label_request__field_indices_by_name[] = {
+  1,   /* field[1] = changes */
+  0,   /* field[0] = command */
+  2,   /* field[2] = verbatim */
+};
+static const ProtobufCIntRange sfmedir__v1__label_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.LabelRequest",
+  "LabelRequest",
+  "Sfmedir__V1__LabelRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__LabelRequest),
+  3,
+  sfmedir__v1__label_request__field_descriptors,
+  sfmedir__v1__label_request__field_indices_by_name,
+  1,  sfmedir__v1__label_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__label_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__target_outcome__field_descriptors[5] =
+{
+  {
+    "failure",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TargetOutcome, failure),
+    &sfmedir__v1__item_failure__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__TargetOutcome, n_ids),
+    offsetof(Sfmedir__V1__TargetOutcome, ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "counts",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__TargetOutcome, counts),
+    &sfmedir__v1__subject_counts__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "changed",
-    2,
+    4,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
+    PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__LabelImagesReply, changed),
+    offsetof(Sfmedir__V1__TargetOutcome, changed),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "outranked",
-    3,
+    "remark",
+    5,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
+    PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__LabelImagesReply, outranked),
+    offsetof(Sfmedir__V1__TargetOutcome, remark),
     NULL,
-    NULL,
+    &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__label_images_reply__field_indices_by_name[] = {
-  1,   /* field[1] = changed */
-  0,   /* field[0] = images */
-  2,   /* field[2] = outranked */
+static const unsigned sfmedir__v1__target_outcome__field_indices_by_name[] = {
+  3,   /* field[3] = changed */
+  2,   /* field[2] = counts */
+  0,   /* field[0] = failure */
+  1,   /* field[1] = ids */
+  4,   /* field[4] = remark */
 };
-static const ProtobufCIntRange sfmedir__v1__label_images_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__target_outcome__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 5 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__label_images_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.LabelImagesReply",
-  "LabelImagesReply",
-  "Sfmedir__V1__LabelImagesReply",
+  "sfmedir.v1.TargetOutcome",
+  "TargetOutcome",
+  "Sfmedir__V1__TargetOutcome",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__LabelImagesReply),
-  3,
-  sfmedir__v1__label_images_reply__field_descriptors,
-  sfmedir__v1__label_images_reply__field_indices_by_name,
-  1,  sfmedir__v1__label_images_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__label_images_reply__init,
+  sizeof(Sfmedir__V1__TargetOutcome),
+  5,
+  sfmedir__v1__target_outcome__field_descriptors,
+  sfmedir__v1__target_outcome__field_indices_by_name,
+  1,  sfmedir__v1__target_outcome__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__target_outcome__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_reply__field_descriptors[3] =
 {
   {
-    "image_id",
+    "command",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RemoveImageRequest, image_id),
+    offsetof(Sfmedir__V1__ChangeReply, command),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-};
-static const unsigned sfmedir__v1__remove_image_request__field_indices_by_name[] = {
-  0,   /* field[0] = image_id */
-};
-static const ProtobufCIntRange sfmedir__v1__remove_image_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__remove_image_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RemoveImageRequest",
-  "RemoveImageRequest",
-  "Sfmedir__V1__RemoveImageRequest",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__RemoveImageRequest),
-  1,
-  sfmedir__v1__remove_image_request__field_descriptors,
-  sfmedir__v1__remove_image_request__field_indices_by_name,
-  1,  sfmedir__v1__remove_image_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__remove_image_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_reply__field_descriptors[3] =
-{
   {
-    "existed",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RemoveImageReply, existed),
-    NULL,
+    "outcomes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ChangeReply, n_outcomes),
+    offsetof(Sfmedir__V1__ChangeReply, outcomes),
+    &sfmedir__v1__target_outcome__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "undo_days",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RemoveImageReply, undo_days),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "packed_files",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RemoveImageReply, packed_files),
+    offsetof(Sfmedir__V1__ChangeReply, undo_days),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__remove_image_reply__field_indices_by_name[] = {
-  0,   /* field[0] = existed */
-  2,   /* field[2] = packed_files */
-  1,   /* field[1] = undo_days */
+static const unsigned sfmedir__v1__change_reply__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  1,   /* field[1] = outcomes */
+  2,   /* field[2] = undo_days */
 };
-static const ProtobufCIntRange sfmedir__v1__remove_image_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__change_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__change_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RemoveImageReply",
-  "RemoveImageReply",
-  "Sfmedir__V1__RemoveImageReply",
+  "sfmedir.v1.ChangeReply",
+  "ChangeReply",
+  "Sfmedir__V1__ChangeReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__RemoveImageReply),
+  sizeof(Sfmedir__V1__ChangeReply),
   3,
-  sfmedir__v1__remove_image_reply__field_descriptors,
-  sfmedir__v1__remove_image_reply__field_indices_by_name,
-  1,  sfmedir__v1__remove_image_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__remove_image_reply__init,
+  sfmedir__v1__change_reply__field_descriptors,
+  sfmedir__v1__change_reply__field_indices_by_name,
+  1,  sfmedir__v1__change_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__change_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__move_image_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__remove_request__field_descriptors[3] =
 {
   {
-    "image_id",
+    "command",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MoveImageRequest, image_id),
+    offsetof(Sfmedir__V1__RemoveRequest, command),
     NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "targets",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RemoveRequest, n_targets),
+    offsetof(Sfmedir__V1__RemoveRequest, targets),
+    &sfmedir__v1__subject_target__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "restores",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RemoveRequest, restores),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__remove_request__field_indices_by_name[] = {
+  0,   /* field[0] = command */
+  2,   /* field[2] = restores */
+  1,   /* field[1] = targets */
+};
+static const ProtobufCIntRange sfmedir__v1__remove_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__remove_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RemoveRequest",
+  "RemoveRequest",
+  "Sfmedir__V1__RemoveRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RemoveRequest),
+  3,
+  sfmedir__v1__remove_request__field_descriptors,
+  sfmedir__v1__remove_request__field_indices_by_name,
+  1,  sfmedir__v1__remove_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__remove_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__move_request__field_descriptors[3] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MoveRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "targets",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__MoveRequest, n_targets),
+    offsetof(Sfmedir__V1__MoveRequest, targets),
+    &sfmedir__v1__subject_target__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "collection",
-    2,
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MoveImageRequest, collection),
+    offsetof(Sfmedir__V1__MoveRequest, collection),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "named",
-    3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__MoveImageRequest, n_named),
-    offsetof(Sfmedir__V1__MoveImageRequest, named),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
-static const unsigned sfmedir__v1__move_image_request__field_indices_by_name[] = {
-  1,   /* field[1] = collection */
-  0,   /* field[0] = image_id */
-  2,   /* field[2] = named */
+static const unsigned sfmedir__v1__move_request__field_indices_by_name[] = {
+  2,   /* field[2] = collection */
+  0,   /* field[0] = command */
+  1,   /* field[1] = targets */
 };
-static const ProtobufCIntRange sfmedir__v1__move_image_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__move_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__move_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.MoveImageRequest",
-  "MoveImageRequest",
-  "Sfmedir__V1__MoveImageRequest",
+  "sfmedir.v1.MoveRequest",
+  "MoveRequest",
+  "Sfmedir__V1__MoveRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__MoveImageRequest),
+  sizeof(Sfmedir__V1__MoveRequest),
   3,
-  sfmedir__v1__move_image_request__field_descriptors,
-  sfmedir__v1__move_image_request__field_indices_by_name,
-  1,  sfmedir__v1__move_image_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__move_image_request__init,
+  sfmedir__v1__move_request__field_descriptors,
+  sfmedir__v1__move_request__field_indices_by_name,
+  1,  sfmedir__v1__move_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__move_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__move_image_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__withhold_request__field_descriptors[3] =
 {
   {
-    "files",
+    "command",
     1,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MoveImageReply, files),
+    offsetof(Sfmedir__V1__WithholdRequest, command),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-};
-static const unsigned sfmedir__v1__move_image_reply__field_indices_by_name[] = {
-  0,   /* field[0] = files */
-};
-static const ProtobufCIntRange sfmedir__v1__move_image_reply__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__move_image_reply__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.MoveImageReply",
-  "MoveImageReply",
-  "Sfmedir__V1__MoveImageReply",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__MoveImageReply),
-  1,
-  sfmedir__v1__move_image_reply__field_descriptors,
-  sfmedir__v1__move_image_reply__field_indices_by_name,
-  1,  sfmedir__v1__move_image_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__move_image_reply__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__withhold_request__field_descriptors[2] =
-{
   {
-    "patient",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__WithholdRequest, patient),
+    "targets",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__WithholdRequest, n_targets),
+    offsetof(Sfmedir__V1__WithholdRequest, targets),
+    &sfmedir__v1__subject_target__descriptor,
     NULL,
-    &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "withheld",
-    2,
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
@@ -2152,13 +2203,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__withhold_request__field_descr
   },
 };
 static const unsigned sfmedir__v1__withhold_request__field_indices_by_name[] = {
-  0,   /* field[0] = patient */
-  1,   /* field[1] = withheld */
+  0,   /* field[0] = command */
+  1,   /* field[1] = targets */
+  2,   /* field[2] = withheld */
 };
 static const ProtobufCIntRange sfmedir__v1__withhold_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor =
 {
@@ -2168,52 +2220,386 @@ const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor =
   "Sfmedir__V1__WithholdRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WithholdRequest),
-  2,
+  3,
   sfmedir__v1__withhold_request__field_descriptors,
   sfmedir__v1__withhold_request__field_indices_by_name,
   1,  sfmedir__v1__withhold_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__withhold_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__withhold_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__objections__field_descriptors[1] =
 {
   {
-    "images",
+    "patients",
     1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__Objections, n_patients),
+    offsetof(Sfmedir__V1__Objections, patients),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__objections__field_indices_by_name[] = {
+  0,   /* field[0] = patients */
+};
+static const ProtobufCIntRange sfmedir__v1__objections__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Objections",
+  "Objections",
+  "Sfmedir__V1__Objections",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__Objections),
+  1,
+  sfmedir__v1__objections__field_descriptors,
+  sfmedir__v1__objections__field_indices_by_name,
+  1,  sfmedir__v1__objections__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__objections__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__change_selection__field_descriptors[4] =
+{
+  {
+    "target",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeSelection, target),
+    &sfmedir__v1__subject_target__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "command_digits",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeSelection, command_digits),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "since_milliseconds",
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__WithholdReply, images),
+    offsetof(Sfmedir__V1__ChangeSelection, since_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "person",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeSelection, person),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__change_selection__field_indices_by_name[] = {
+  1,   /* field[1] = command_digits */
+  3,   /* field[3] = person */
+  2,   /* field[2] = since_milliseconds */
+  0,   /* field[0] = target */
+};
+static const ProtobufCIntRange sfmedir__v1__change_selection__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__change_selection__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ChangeSelection",
+  "ChangeSelection",
+  "Sfmedir__V1__ChangeSelection",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ChangeSelection),
+  4,
+  sfmedir__v1__change_selection__field_descriptors,
+  sfmedir__v1__change_selection__field_indices_by_name,
+  1,  sfmedir__v1__change_selection__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__change_selection__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__history_entry__field_descriptors[8] =
+{
+  {
+    "command",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "person",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, person),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "time_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, time_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "action",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, action),
+    &sfmedir__v1__row_action__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "subject",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, subject),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "change",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, change),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "obstacle",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, obstacle),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_kept",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryEntry, is_kept),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__withhold_reply__field_indices_by_name[] = {
-  0,   /* field[0] = images */
+static const unsigned sfmedir__v1__history_entry__field_indices_by_name[] = {
+  3,   /* field[3] = action */
+  5,   /* field[5] = change */
+  0,   /* field[0] = command */
+  7,   /* field[7] = is_kept */
+  6,   /* field[6] = obstacle */
+  1,   /* field[1] = person */
+  4,   /* field[4] = subject */
+  2,   /* field[2] = time_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__withhold_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__history_entry__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 8 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__withhold_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__history_entry__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.WithholdReply",
-  "WithholdReply",
-  "Sfmedir__V1__WithholdReply",
+  "sfmedir.v1.HistoryEntry",
+  "HistoryEntry",
+  "Sfmedir__V1__HistoryEntry",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__WithholdReply),
-  1,
-  sfmedir__v1__withhold_reply__field_descriptors,
-  sfmedir__v1__withhold_reply__field_indices_by_name,
-  1,  sfmedir__v1__withhold_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__withhold_reply__init,
+  sizeof(Sfmedir__V1__HistoryEntry),
+  8,
+  sfmedir__v1__history_entry__field_descriptors,
+  sfmedir__v1__history_entry__field_indices_by_name,
+  1,  sfmedir__v1__history_entry__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__history_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__history_reply__field_descriptors[4] =
+{
+  {
+    "entries",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__HistoryReply, n_entries),
+    offsetof(Sfmedir__V1__HistoryReply, entries),
+    &sfmedir__v1__history_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "undo_days",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryReply, undo_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "plan",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryReply, plan),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "command",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HistoryReply, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__history_reply__field_indices_by_name[] = {
+  3,   /* field[3] = command */
+  0,   /* field[0] = entries */
+  2,   /* field[2] = plan */
+  1,   /* field[1] = undo_days */
+};
+static const ProtobufCIntRange sfmedir__v1__history_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__history_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.HistoryReply",
+  "HistoryReply",
+  "Sfmedir__V1__HistoryReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__HistoryReply),
+  4,
+  sfmedir__v1__history_reply__field_descriptors,
+  sfmedir__v1__history_reply__field_indices_by_name,
+  1,  sfmedir__v1__history_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__history_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__undo_request__field_descriptors[2] =
+{
+  {
+    "selection",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UndoRequest, selection),
+    &sfmedir__v1__change_selection__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "plan",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UndoRequest, plan),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__undo_request__field_indices_by_name[] = {
+  1,   /* field[1] = plan */
+  0,   /* field[0] = selection */
+};
+static const ProtobufCIntRange sfmedir__v1__undo_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__undo_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.UndoRequest",
+  "UndoRequest",
+  "Sfmedir__V1__UndoRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__UndoRequest),
+  2,
+  sfmedir__v1__undo_request__field_descriptors,
+  sfmedir__v1__undo_request__field_indices_by_name,
+  1,  sfmedir__v1__undo_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__undo_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[6] =
 {
   {
     "after",
@@ -2221,7 +2607,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__fiel
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListOwnImagesRequest, after),
+    offsetof(Sfmedir__V1__ListEntriesRequest, after),
     NULL,
     NULL,
     0,             /* flags */
@@ -2233,7 +2619,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__fiel
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListOwnImagesRequest, limit),
+    offsetof(Sfmedir__V1__ListEntriesRequest, limit),
     NULL,
     NULL,
     0,             /* flags */
@@ -2245,7 +2631,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__fiel
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListOwnImagesRequest, maximum_age_milliseconds),
+    offsetof(Sfmedir__V1__ListEntriesRequest, maximum_age_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
@@ -2257,99 +2643,99 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__fiel
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListOwnImagesRequest, removed),
+    offsetof(Sfmedir__V1__ListEntriesRequest, removed),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "study_uid",
+    "target",
     5,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListOwnImagesRequest, study_uid),
+    offsetof(Sfmedir__V1__ListEntriesRequest, target),
+    &sfmedir__v1__subject_target__descriptor,
     NULL,
-    &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "patient",
+    "with_stored_labels",
     6,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
+    PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListOwnImagesRequest, patient),
+    offsetof(Sfmedir__V1__ListEntriesRequest, with_stored_labels),
     NULL,
-    &protobuf_c_empty_string,
+    NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__list_own_images_request__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__list_entries_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = limit */
   2,   /* field[2] = maximum_age_milliseconds */
-  5,   /* field[5] = patient */
   3,   /* field[3] = removed */
-  4,   /* field[4] = study_uid */
+  4,   /* field[4] = target */
+  5,   /* field[5] = with_stored_labels */
 };
-static const ProtobufCIntRange sfmedir__v1__list_own_images_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 6 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ListOwnImagesRequest",
-  "ListOwnImagesRequest",
-  "Sfmedir__V1__ListOwnImagesRequest",
+  "sfmedir.v1.ListEntriesRequest",
+  "ListEntriesRequest",
+  "Sfmedir__V1__ListEntriesRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ListOwnImagesRequest),
+  sizeof(Sfmedir__V1__ListEntriesRequest),
   6,
-  sfmedir__v1__list_own_images_request__field_descriptors,
-  sfmedir__v1__list_own_images_request__field_indices_by_name,
-  1,  sfmedir__v1__list_own_images_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__list_own_images_request__init,
+  sfmedir__v1__list_entries_request__field_descriptors,
+  sfmedir__v1__list_entries_request__field_indices_by_name,
+  1,  sfmedir__v1__list_entries_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_entries_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors[14] =
 {
   {
-    "image_id",
+    "file_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, image_id),
+    offsetof(Sfmedir__V1__FileEntry, file_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owner",
+    "site",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, owner),
+    offsetof(Sfmedir__V1__FileEntry, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "tags",
+    "metadata",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, tags),
-    &sfmedir__v1__image_tags__descriptor,
+    offsetof(Sfmedir__V1__FileEntry, metadata),
+    &sfmedir__v1__file_metadata__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2360,7 +2746,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, sealed_bytes),
+    offsetof(Sfmedir__V1__FileEntry, sealed_bytes),
     NULL,
     NULL,
     0,             /* flags */
@@ -2372,7 +2758,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, stored_at_milliseconds),
+    offsetof(Sfmedir__V1__FileEntry, stored_at_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
@@ -2384,7 +2770,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, problem),
+    offsetof(Sfmedir__V1__FileEntry, problem),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -2396,7 +2782,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, collection),
+    offsetof(Sfmedir__V1__FileEntry, collection),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -2408,7 +2794,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, withheld),
+    offsetof(Sfmedir__V1__FileEntry, withheld),
     NULL,
     NULL,
     0,             /* flags */
@@ -2420,7 +2806,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, removed_at_milliseconds),
+    offsetof(Sfmedir__V1__FileEntry, removed_at_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
@@ -2432,68 +2818,107 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, position),
+    offsetof(Sfmedir__V1__FileEntry, position),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "pack_is_unreadable",
+    "is_unreadable",
     11,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OwnImage, pack_is_unreadable),
+    offsetof(Sfmedir__V1__FileEntry, is_unreadable),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_id",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileEntry, series_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_id",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileEntry, study_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_id",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileEntry, patient_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__own_image__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__file_entry__field_indices_by_name[] = {
   6,   /* field[6] = collection */
-  0,   /* field[0] = image_id */
-  1,   /* field[1] = owner */
-  10,   /* field[10] = pack_is_unreadable */
+  0,   /* field[0] = file_id */
+  10,   /* field[10] = is_unreadable */
+  2,   /* field[2] = metadata */
+  13,   /* field[13] = patient_id */
   9,   /* field[9] = position */
   5,   /* field[5] = problem */
   8,   /* field[8] = removed_at_milliseconds */
   3,   /* field[3] = sealed_bytes */
+  11,   /* field[11] = series_id */
+  1,   /* field[1] = site */
   4,   /* field[4] = stored_at_milliseconds */
-  2,   /* field[2] = tags */
+  12,   /* field[12] = study_id */
   7,   /* field[7] = withheld */
 };
-static const ProtobufCIntRange sfmedir__v1__own_image__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__file_entry__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 14 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.OwnImage",
-  "OwnImage",
-  "Sfmedir__V1__OwnImage",
+  "sfmedir.v1.FileEntry",
+  "FileEntry",
+  "Sfmedir__V1__FileEntry",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__OwnImage),
-  11,
-  sfmedir__v1__own_image__field_descriptors,
-  sfmedir__v1__own_image__field_indices_by_name,
-  1,  sfmedir__v1__own_image__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__own_image__init,
+  sizeof(Sfmedir__V1__FileEntry),
+  14,
+  sfmedir__v1__file_entry__field_descriptors,
+  sfmedir__v1__file_entry__field_indices_by_name,
+  1,  sfmedir__v1__file_entry__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__file_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[2] =
 {
   {
-    "images",
+    "files",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ListOwnImagesReply, n_images),
-    offsetof(Sfmedir__V1__ListOwnImagesReply, images),
-    &sfmedir__v1__own_image__descriptor,
+    offsetof(Sfmedir__V1__ListEntriesReply, n_files),
+    offsetof(Sfmedir__V1__ListEntriesReply, files),
+    &sfmedir__v1__file_entry__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2504,35 +2929,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_reply__field_
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListOwnImagesReply, more),
+    offsetof(Sfmedir__V1__ListEntriesReply, more),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__list_own_images_reply__field_indices_by_name[] = {
-  0,   /* field[0] = images */
+static const unsigned sfmedir__v1__list_entries_reply__field_indices_by_name[] = {
+  0,   /* field[0] = files */
   1,   /* field[1] = more */
 };
-static const ProtobufCIntRange sfmedir__v1__list_own_images_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_entries_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ListOwnImagesReply",
-  "ListOwnImagesReply",
-  "Sfmedir__V1__ListOwnImagesReply",
+  "sfmedir.v1.ListEntriesReply",
+  "ListEntriesReply",
+  "Sfmedir__V1__ListEntriesReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ListOwnImagesReply),
+  sizeof(Sfmedir__V1__ListEntriesReply),
   2,
-  sfmedir__v1__list_own_images_reply__field_descriptors,
-  sfmedir__v1__list_own_images_reply__field_indices_by_name,
-  1,  sfmedir__v1__list_own_images_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__list_own_images_reply__init,
+  sfmedir__v1__list_entries_reply__field_descriptors,
+  sfmedir__v1__list_entries_reply__field_indices_by_name,
+  1,  sfmedir__v1__list_entries_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_entries_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__head_status__field_descriptors[8] =
@@ -2775,24 +3200,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "indexed_images",
+    "indexed_files",
     10,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__NodeStatusReply, indexed_images),
+    offsetof(Sfmedir__V1__NodeStatusReply, indexed_files),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "stored_images",
+    "stored_files",
     11,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__NodeStatusReply, stored_images),
+    offsetof(Sfmedir__V1__NodeStatusReply, stored_files),
     NULL,
     NULL,
     0,             /* flags */
@@ -2847,12 +3272,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images_to_embed",
+    "files_to_embed",
     16,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__NodeStatusReply, images_to_embed),
+    offsetof(Sfmedir__V1__NodeStatusReply, files_to_embed),
     NULL,
     NULL,
     0,             /* flags */
@@ -2871,12 +3296,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images_to_recode",
+    "files_to_recode",
     18,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__NodeStatusReply, images_to_recode),
+    offsetof(Sfmedir__V1__NodeStatusReply, files_to_recode),
     NULL,
     NULL,
     0,             /* flags */
@@ -2888,20 +3313,20 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
   8,   /* field[8] = code_space */
   13,   /* field[13] = encoder_name */
   14,   /* field[14] = encoder_version */
+  15,   /* field[15] = files_to_embed */
+  17,   /* field[17] = files_to_recode */
   16,   /* field[16] = heads */
   3,   /* field[3] = image_key_version */
-  15,   /* field[15] = images_to_embed */
-  17,   /* field[17] = images_to_recode */
   11,   /* field[11] = index_complete_milliseconds */
   4,   /* field[4] = index_key_version */
   12,   /* field[12] = index_problem */
-  9,   /* field[9] = indexed_images */
+  9,   /* field[9] = indexed_files */
   6,   /* field[6] = master */
   2,   /* field[2] = model_version */
   0,   /* field[0] = node */
   7,   /* field[7] = problem */
   1,   /* field[1] = role */
-  10,   /* field[10] = stored_images */
+  10,   /* field[10] = stored_files */
 };
 static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[1 + 1] =
 {
@@ -3437,36 +3862,38 @@ const ProtobufCMessageDescriptor sfmedir__v1__training_answer__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__training_answer__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[13] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[14] =
 {
-  { "StoreImage", &sfmedir__v1__store_image_header__descriptor, &sfmedir__v1__store_image_reply__descriptor },
-  { "StoreSeries", &sfmedir__v1__store_series_header__descriptor, &sfmedir__v1__stored_series_file__descriptor },
-  { "CheckImages", &sfmedir__v1__check_images_request__descriptor, &sfmedir__v1__check_images_reply__descriptor },
+  { "Store", &sfmedir__v1__store_header__descriptor, &sfmedir__v1__store_reply__descriptor },
+  { "CheckFiles", &sfmedir__v1__check_files_request__descriptor, &sfmedir__v1__check_files_reply__descriptor },
   { "CheckInstances", &sfmedir__v1__check_instances_request__descriptor, &sfmedir__v1__check_instances_reply__descriptor },
-  { "RemoveImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
-  { "RestoreImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
-  { "MoveImage", &sfmedir__v1__move_image_request__descriptor, &sfmedir__v1__move_image_reply__descriptor },
-  { "WithholdPatient", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__withhold_reply__descriptor },
-  { "LabelImages", &sfmedir__v1__label_images_request__descriptor, &sfmedir__v1__label_images_reply__descriptor },
-  { "ListOwnImages", &sfmedir__v1__list_own_images_request__descriptor, &sfmedir__v1__list_own_images_reply__descriptor },
+  { "Remove", &sfmedir__v1__remove_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "Move", &sfmedir__v1__move_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "Withhold", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "ListObjections", &sfmedir__v1__empty__descriptor, &sfmedir__v1__objections__descriptor },
+  { "SetLabels", &sfmedir__v1__label_request__descriptor, &sfmedir__v1__change_reply__descriptor },
+  { "History", &sfmedir__v1__change_selection__descriptor, &sfmedir__v1__history_reply__descriptor },
+  { "Undo", &sfmedir__v1__undo_request__descriptor, &sfmedir__v1__history_reply__descriptor },
+  { "ListEntries", &sfmedir__v1__list_entries_request__descriptor, &sfmedir__v1__list_entries_reply__descriptor },
   { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
   { "SupportTraining", &sfmedir__v1__training_question__descriptor, &sfmedir__v1__training_answer__descriptor },
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
-  2,        /* CheckImages */
-  3,        /* CheckInstances */
-  10,        /* CompleteID */
-  8,        /* LabelImages */
-  9,        /* ListOwnImages */
-  6,        /* MoveImage */
-  12,        /* OwnerStatus */
-  4,        /* RemoveImage */
-  5,        /* RestoreImage */
-  0,        /* StoreImage */
-  1,        /* StoreSeries */
-  11,        /* SupportTraining */
-  7         /* WithholdPatient */
+  1,        /* CheckFiles */
+  2,        /* CheckInstances */
+  11,        /* CompleteID */
+  8,        /* History */
+  10,        /* ListEntries */
+  6,        /* ListObjections */
+  4,        /* Move */
+  13,        /* OwnerStatus */
+  3,        /* Remove */
+  7,        /* SetLabels */
+  0,        /* Store */
+  12,        /* SupportTraining */
+  9,        /* Undo */
+  5         /* Withhold */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
 {
@@ -3475,7 +3902,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  13,
+  14,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };

@@ -7,12 +7,6 @@
 #endif
 
 #include "mu.pb-c.h"
-void   sfmedir__v1__picture_region__init
-                     (Sfmedir__V1__PictureRegion         *message)
-{
-  static const Sfmedir__V1__PictureRegion init_value = SFMEDIR__V1__PICTURE_REGION__INIT;
-  *message = init_value;
-}
 void   sfmedir__v1__age_range__init
                      (Sfmedir__V1__AgeRange         *message)
 {
@@ -91,16 +85,16 @@ void   sfmedir__v1__query_result__init
   static const Sfmedir__V1__QueryResult init_value = SFMEDIR__V1__QUERY_RESULT__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__get_image_request__init
-                     (Sfmedir__V1__GetImageRequest         *message)
+void   sfmedir__v1__get_file_request__init
+                     (Sfmedir__V1__GetFileRequest         *message)
 {
-  static const Sfmedir__V1__GetImageRequest init_value = SFMEDIR__V1__GET_IMAGE_REQUEST__INIT;
+  static const Sfmedir__V1__GetFileRequest init_value = SFMEDIR__V1__GET_FILE_REQUEST__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__get_heads_request__init
-                     (Sfmedir__V1__GetHeadsRequest         *message)
+void   sfmedir__v1__get_headers_request__init
+                     (Sfmedir__V1__GetHeadersRequest         *message)
 {
-  static const Sfmedir__V1__GetHeadsRequest init_value = SFMEDIR__V1__GET_HEADS_REQUEST__INIT;
+  static const Sfmedir__V1__GetHeadersRequest init_value = SFMEDIR__V1__GET_HEADERS_REQUEST__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__get_pixels_request__init
@@ -115,10 +109,10 @@ void   sfmedir__v1__pixels_header__init
   static const Sfmedir__V1__PixelsHeader init_value = SFMEDIR__V1__PIXELS_HEADER__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__get_image_header__init
-                     (Sfmedir__V1__GetImageHeader         *message)
+void   sfmedir__v1__get_file_header__init
+                     (Sfmedir__V1__GetFileHeader         *message)
 {
-  static const Sfmedir__V1__GetImageHeader init_value = SFMEDIR__V1__GET_IMAGE_HEADER__INIT;
+  static const Sfmedir__V1__GetFileHeader init_value = SFMEDIR__V1__GET_FILE_HEADER__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__similar_header__init
@@ -175,83 +169,18 @@ void   sfmedir__v1__change_list_request__init
   static const Sfmedir__V1__ChangeListRequest init_value = SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__picture_region__field_descriptors[4] =
+void   sfmedir__v1__site_setting__init
+                     (Sfmedir__V1__SiteSetting         *message)
 {
-  {
-    "x",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PictureRegion, x),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "y",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PictureRegion, y),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "width",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PictureRegion, width),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "height",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PictureRegion, height),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__picture_region__field_indices_by_name[] = {
-  3,   /* field[3] = height */
-  2,   /* field[2] = width */
-  0,   /* field[0] = x */
-  1,   /* field[1] = y */
-};
-static const ProtobufCIntRange sfmedir__v1__picture_region__number_ranges[1 + 1] =
+  static const Sfmedir__V1__SiteSetting init_value = SFMEDIR__V1__SITE_SETTING__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__site_settings__init
+                     (Sfmedir__V1__SiteSettings         *message)
 {
-  { 1, 0 },
-  { 0, 4 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__picture_region__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.PictureRegion",
-  "PictureRegion",
-  "Sfmedir__V1__PictureRegion",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__PictureRegion),
-  4,
-  sfmedir__v1__picture_region__field_descriptors,
-  sfmedir__v1__picture_region__field_indices_by_name,
-  1,  sfmedir__v1__picture_region__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__picture_region__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
+  static const Sfmedir__V1__SiteSettings init_value = SFMEDIR__V1__SITE_SETTINGS__INIT;
+  *message = init_value;
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__age_range__field_descriptors[2] =
 {
   {
@@ -303,7 +232,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__age_range__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[17] =
 {
   {
     "modalities",
@@ -354,12 +283,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owners",
+    "sites",
     5,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__SeriesFilter, n_owners),
-    offsetof(Sfmedir__V1__SeriesFilter, owners),
+    offsetof(Sfmedir__V1__SeriesFilter, n_sites),
+    offsetof(Sfmedir__V1__SeriesFilter, sites),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -497,6 +426,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "ids",
+    17,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__SeriesFilter, n_ids),
+    offsetof(Sfmedir__V1__SeriesFilter, ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   9,   /* field[9] = ages */
@@ -504,22 +445,23 @@ static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   5,   /* field[5] = collections */
   13,   /* field[13] = consented */
   15,   /* field[15] = fragments */
+  16,   /* field[16] = ids */
   8,   /* field[8] = labels */
   0,   /* field[0] = modalities */
   7,   /* field[7] = names */
-  4,   /* field[4] = owners */
   6,   /* field[6] = patients */
   1,   /* field[1] = planes */
   14,   /* field[14] = searchable */
   3,   /* field[3] = sexes */
   10,   /* field[10] = since */
+  4,   /* field[4] = sites */
   12,   /* field[12] = text */
   11,   /* field[11] = until */
 };
 static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 16 }
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
 {
@@ -529,7 +471,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
   "Sfmedir__V1__SeriesFilter",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesFilter),
-  16,
+  17,
   sfmedir__v1__series_filter__field_descriptors,
   sfmedir__v1__series_filter__field_indices_by_name,
   1,  sfmedir__v1__series_filter__number_ranges,
@@ -673,7 +615,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__SeriesEntry, central),
-    &sfmedir__v1__own_image__descriptor,
+    &sfmedir__v1__file_entry__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -842,12 +784,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_ids",
+    "ids",
     7,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__ListSeriesRequest, n_image_ids),
-    offsetof(Sfmedir__V1__ListSeriesRequest, image_ids),
+    offsetof(Sfmedir__V1__ListSeriesRequest, n_ids),
+    offsetof(Sfmedir__V1__ListSeriesRequest, ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -857,7 +799,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
   0,   /* field[0] = filter */
-  6,   /* field[6] = image_ids */
+  6,   /* field[6] = ids */
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
   5,   /* field[5] = with_counts */
@@ -904,7 +846,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__listed_item__field_descriptor
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__ListedItem, item_case),
     offsetof(Sfmedir__V1__ListedItem, file),
-    &sfmedir__v1__own_image__descriptor,
+    &sfmedir__v1__file_entry__descriptor,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -934,7 +876,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[4] =
 {
   {
     "items",
@@ -972,16 +914,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "listed",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, listed),
+    &sfmedir__v1__subject_counts__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
   2,   /* field[2] = counts */
   0,   /* field[0] = items */
+  3,   /* field[3] = listed */
   1,   /* field[1] = next */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -991,7 +946,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  3,
+  4,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
   1,  sfmedir__v1__list_series_reply__number_ranges,
@@ -1077,12 +1032,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "with_images",
+    "with_files",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QueryImagesHeader, with_images),
+    offsetof(Sfmedir__V1__QueryImagesHeader, with_files),
     NULL,
     NULL,
     0,             /* flags */
@@ -1173,12 +1128,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_id",
+    "id",
     10,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     offsetof(Sfmedir__V1__QueryImagesHeader, stored_case),
-    offsetof(Sfmedir__V1__QueryImagesHeader, image_id),
+    offsetof(Sfmedir__V1__QueryImagesHeader, id),
     NULL,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
@@ -1290,14 +1245,14 @@ static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] 
   7,   /* field[7] = filter */
   11,   /* field[11] = frame_number */
   15,   /* field[15] = head */
-  9,   /* field[9] = image_id */
+  9,   /* field[9] = id */
   3,   /* field[3] = maximum_age_milliseconds */
   17,   /* field[17] = other_patients */
   16,   /* field[16] = query_id */
   5,   /* field[5] = region */
   13,   /* field[13] = robust */
   10,   /* field[10] = series_uid */
-  1,   /* field[1] = with_images */
+  1,   /* field[1] = with_files */
   12,   /* field[12] = with_previews */
   14,   /* field[14] = without_head */
 };
@@ -1360,36 +1315,36 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images_to_embed",
+    "files_to_embed",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QuerySummary, images_to_embed),
+    offsetof(Sfmedir__V1__QuerySummary, files_to_embed),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "ranked_images",
+    "ranked_files",
     5,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QuerySummary, ranked_images),
+    offsetof(Sfmedir__V1__QuerySummary, ranked_files),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "stored_images",
+    "stored_files",
     6,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QuerySummary, stored_images),
+    offsetof(Sfmedir__V1__QuerySummary, stored_files),
     NULL,
     NULL,
     0,             /* flags */
@@ -1438,7 +1393,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__QuerySummary, query),
-    &sfmedir__v1__image_tags__descriptor,
+    &sfmedir__v1__file_metadata__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1468,24 +1423,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_id",
+    "file_id",
     13,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QuerySummary, image_id),
+    offsetof(Sfmedir__V1__QuerySummary, file_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images_to_recode",
+    "files_to_recode",
     14,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QuerySummary, images_to_recode),
+    offsetof(Sfmedir__V1__QuerySummary, files_to_recode),
     NULL,
     NULL,
     0,             /* flags */
@@ -1495,17 +1450,17 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
 static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   0,   /* field[0] = by_code */
   11,   /* field[11] = encoder */
+  12,   /* field[12] = file_id */
+  3,   /* field[3] = files_to_embed */
+  13,   /* field[13] = files_to_recode */
   2,   /* field[2] = head */
-  12,   /* field[12] = image_id */
-  3,   /* field[3] = images_to_embed */
-  13,   /* field[13] = images_to_recode */
   8,   /* field[8] = own_kind */
   10,   /* field[10] = preview */
   7,   /* field[7] = problem */
   9,   /* field[9] = query */
-  4,   /* field[4] = ranked_images */
+  4,   /* field[4] = ranked_files */
   1,   /* field[1] = remarks */
-  5,   /* field[5] = stored_images */
+  5,   /* field[5] = stored_files */
   6,   /* field[6] = unreadable_pictures */
 };
 static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[1 + 1] =
@@ -1579,7 +1534,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[17] =
 {
   {
     "rank",
@@ -1606,37 +1561,37 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descripto
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_id",
+    "file_id",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QueryResult, image_id),
+    offsetof(Sfmedir__V1__QueryResult, file_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owner",
+    "site",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QueryResult, owner),
+    offsetof(Sfmedir__V1__QueryResult, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "tags",
+    "metadata",
     5,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QueryResult, tags),
-    &sfmedir__v1__image_tags__descriptor,
+    offsetof(Sfmedir__V1__QueryResult, metadata),
+    &sfmedir__v1__file_metadata__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1654,12 +1609,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descripto
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_status",
+    "file_status",
     7,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QueryResult, image_status),
+    offsetof(Sfmedir__V1__QueryResult, file_status),
     NULL,
     NULL,
     0,             /* flags */
@@ -1749,27 +1704,66 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "series_id",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, series_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_id",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, study_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_id",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, patient_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
   1,   /* field[1] = distance */
   5,   /* field[5] = file_bytes */
+  2,   /* field[2] = file_id */
+  6,   /* field[6] = file_status */
   10,   /* field[10] = frame */
-  2,   /* field[2] = image_id */
-  6,   /* field[6] = image_status */
   8,   /* field[8] = likeness */
-  3,   /* field[3] = owner */
+  4,   /* field[4] = metadata */
+  16,   /* field[16] = patient_id */
   13,   /* field[13] = preview */
   7,   /* field[7] = problem */
   0,   /* field[0] = rank */
   11,   /* field[11] = series */
+  14,   /* field[14] = series_id */
   9,   /* field[9] = similarity */
+  3,   /* field[3] = site */
   12,   /* field[12] = slice */
-  4,   /* field[4] = tags */
+  15,   /* field[15] = study_id */
 };
 static const ProtobufCIntRange sfmedir__v1__query_result__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 14 }
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
 {
@@ -1779,22 +1773,22 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   "Sfmedir__V1__QueryResult",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryResult),
-  14,
+  17,
   sfmedir__v1__query_result__field_descriptors,
   sfmedir__v1__query_result__field_indices_by_name,
   1,  sfmedir__v1__query_result__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[4] =
 {
   {
-    "image_id",
+    "file_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetImageRequest, image_id),
+    offsetof(Sfmedir__V1__GetFileRequest, file_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -1806,7 +1800,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_desc
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetImageRequest, maximum_age_milliseconds),
+    offsetof(Sfmedir__V1__GetFileRequest, maximum_age_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
@@ -1817,8 +1811,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_desc
     3,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__GetImageRequest, n_further_ids),
-    offsetof(Sfmedir__V1__GetImageRequest, further_ids),
+    offsetof(Sfmedir__V1__GetFileRequest, n_further_ids),
+    offsetof(Sfmedir__V1__GetFileRequest, further_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -1830,48 +1824,48 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_desc
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetImageRequest, uncompressed),
+    offsetof(Sfmedir__V1__GetFileRequest, uncompressed),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__get_image_request__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__get_file_request__field_indices_by_name[] = {
+  0,   /* field[0] = file_id */
   2,   /* field[2] = further_ids */
-  0,   /* field[0] = image_id */
   1,   /* field[1] = maximum_age_milliseconds */
   3,   /* field[3] = uncompressed */
 };
-static const ProtobufCIntRange sfmedir__v1__get_image_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 4 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.GetImageRequest",
-  "GetImageRequest",
-  "Sfmedir__V1__GetImageRequest",
+  "sfmedir.v1.GetFileRequest",
+  "GetFileRequest",
+  "Sfmedir__V1__GetFileRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__GetImageRequest),
+  sizeof(Sfmedir__V1__GetFileRequest),
   4,
-  sfmedir__v1__get_image_request__field_descriptors,
-  sfmedir__v1__get_image_request__field_indices_by_name,
-  1,  sfmedir__v1__get_image_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__get_image_request__init,
+  sfmedir__v1__get_file_request__field_descriptors,
+  sfmedir__v1__get_file_request__field_indices_by_name,
+  1,  sfmedir__v1__get_file_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__get_file_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_heads_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_headers_request__field_descriptors[2] =
 {
   {
-    "image_ids",
+    "file_ids",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__GetHeadsRequest, n_image_ids),
-    offsetof(Sfmedir__V1__GetHeadsRequest, image_ids),
+    offsetof(Sfmedir__V1__GetHeadersRequest, n_file_ids),
+    offsetof(Sfmedir__V1__GetHeadersRequest, file_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -1883,46 +1877,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_heads_request__field_desc
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetHeadsRequest, whole_series),
+    offsetof(Sfmedir__V1__GetHeadersRequest, whole_series),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__get_heads_request__field_indices_by_name[] = {
-  0,   /* field[0] = image_ids */
+static const unsigned sfmedir__v1__get_headers_request__field_indices_by_name[] = {
+  0,   /* field[0] = file_ids */
   1,   /* field[1] = whole_series */
 };
-static const ProtobufCIntRange sfmedir__v1__get_heads_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_headers_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__get_heads_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__get_headers_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.GetHeadsRequest",
-  "GetHeadsRequest",
-  "Sfmedir__V1__GetHeadsRequest",
+  "sfmedir.v1.GetHeadersRequest",
+  "GetHeadersRequest",
+  "Sfmedir__V1__GetHeadersRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__GetHeadsRequest),
+  sizeof(Sfmedir__V1__GetHeadersRequest),
   2,
-  sfmedir__v1__get_heads_request__field_descriptors,
-  sfmedir__v1__get_heads_request__field_indices_by_name,
-  1,  sfmedir__v1__get_heads_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__get_heads_request__init,
+  sfmedir__v1__get_headers_request__field_descriptors,
+  sfmedir__v1__get_headers_request__field_indices_by_name,
+  1,  sfmedir__v1__get_headers_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__get_headers_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__get_pixels_request__field_descriptors[3] =
 {
   {
-    "image_id",
+    "file_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetPixelsRequest, image_id),
+    offsetof(Sfmedir__V1__GetPixelsRequest, file_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -1954,8 +1948,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_pixels_request__field_des
   },
 };
 static const unsigned sfmedir__v1__get_pixels_request__field_indices_by_name[] = {
+  0,   /* field[0] = file_id */
   1,   /* field[1] = frame_numbers */
-  0,   /* field[0] = image_id */
   2,   /* field[2] = uncompressed */
 };
 static const ProtobufCIntRange sfmedir__v1__get_pixels_request__number_ranges[1 + 1] =
@@ -2029,40 +2023,40 @@ const ProtobufCMessageDescriptor sfmedir__v1__pixels_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pixels_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_image_header__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_header__field_descriptors[4] =
 {
   {
-    "image_id",
+    "file_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetImageHeader, image_id),
+    offsetof(Sfmedir__V1__GetFileHeader, file_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owner",
+    "site",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetImageHeader, owner),
+    offsetof(Sfmedir__V1__GetFileHeader, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "tags",
+    "metadata",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetImageHeader, tags),
-    &sfmedir__v1__image_tags__descriptor,
+    offsetof(Sfmedir__V1__GetFileHeader, metadata),
+    &sfmedir__v1__file_metadata__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2073,37 +2067,37 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_image_header__field_descr
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetImageHeader, file_bytes),
+    offsetof(Sfmedir__V1__GetFileHeader, file_bytes),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__get_image_header__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__get_file_header__field_indices_by_name[] = {
   3,   /* field[3] = file_bytes */
-  0,   /* field[0] = image_id */
-  1,   /* field[1] = owner */
-  2,   /* field[2] = tags */
+  0,   /* field[0] = file_id */
+  2,   /* field[2] = metadata */
+  1,   /* field[1] = site */
 };
-static const ProtobufCIntRange sfmedir__v1__get_image_header__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_file_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 4 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__get_image_header__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__get_file_header__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.GetImageHeader",
-  "GetImageHeader",
-  "Sfmedir__V1__GetImageHeader",
+  "sfmedir.v1.GetFileHeader",
+  "GetFileHeader",
+  "Sfmedir__V1__GetFileHeader",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__GetImageHeader),
+  sizeof(Sfmedir__V1__GetFileHeader),
   4,
-  sfmedir__v1__get_image_header__field_descriptors,
-  sfmedir__v1__get_image_header__field_indices_by_name,
-  1,  sfmedir__v1__get_image_header__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__get_image_header__init,
+  sfmedir__v1__get_file_header__field_descriptors,
+  sfmedir__v1__get_file_header__field_indices_by_name,
+  1,  sfmedir__v1__get_file_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__get_file_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__similar_header__field_descriptors[1] =
@@ -2223,12 +2217,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[9] =
 {
   {
-    "image_id",
+    "id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     offsetof(Sfmedir__V1__GetFrameRequest, picture_case),
-    offsetof(Sfmedir__V1__GetFrameRequest, image_id),
+    offsetof(Sfmedir__V1__GetFrameRequest, id),
     NULL,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
@@ -2334,7 +2328,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_desc
 static const unsigned sfmedir__v1__get_frame_request__field_indices_by_name[] = {
   5,   /* field[5] = as_png */
   2,   /* field[2] = frame_number */
-  0,   /* field[0] = image_id */
+  0,   /* field[0] = id */
   6,   /* field[6] = quality */
   1,   /* field[1] = query_id */
   3,   /* field[3] = side */
@@ -2520,12 +2514,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__case_list_entry__field_descriptors[4] =
 {
   {
-    "image_id",
+    "file_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CaseListEntry, image_id),
+    offsetof(Sfmedir__V1__CaseListEntry, file_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -2569,8 +2563,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__case_list_entry__field_descri
   },
 };
 static const unsigned sfmedir__v1__case_list_entry__field_indices_by_name[] = {
+  0,   /* field[0] = file_id */
   1,   /* field[1] = frame_number */
-  0,   /* field[0] = image_id */
   2,   /* field[2] = label */
   3,   /* field[3] = note */
 };
@@ -2684,7 +2678,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__case_list__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_lists_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_lists_request__field_descriptors[2] =
 {
   {
     "list_id",
@@ -2698,14 +2692,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_lists_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "of_site",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetListsRequest, of_site),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_lists_request__field_indices_by_name[] = {
   0,   /* field[0] = list_id */
+  1,   /* field[1] = of_site */
 };
 static const ProtobufCIntRange sfmedir__v1__get_lists_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor =
 {
@@ -2715,14 +2722,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor =
   "Sfmedir__V1__GetListsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetListsRequest),
-  1,
+  2,
   sfmedir__v1__get_lists_request__field_descriptors,
   sfmedir__v1__get_lists_request__field_indices_by_name,
   1,  sfmedir__v1__get_lists_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_lists_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_descriptors[7] =
 {
   {
     "list_id",
@@ -2796,8 +2803,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "author",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeListRequest, author),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__change_list_request__field_indices_by_name[] = {
+  6,   /* field[6] = author */
   1,   /* field[1] = create */
   2,   /* field[2] = delete_list */
   0,   /* field[0] = list_id */
@@ -2808,7 +2828,7 @@ static const unsigned sfmedir__v1__change_list_request__field_indices_by_name[] 
 static const ProtobufCIntRange sfmedir__v1__change_list_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
 {
@@ -2818,11 +2838,100 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
   "Sfmedir__V1__ChangeListRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ChangeListRequest),
-  6,
+  7,
   sfmedir__v1__change_list_request__field_descriptors,
   sfmedir__v1__change_list_request__field_indices_by_name,
   1,  sfmedir__v1__change_list_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__change_list_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__site_setting__field_descriptors[2] =
+{
+  {
+    "id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SiteSetting, id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "value",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SiteSetting, value),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__site_setting__field_indices_by_name[] = {
+  0,   /* field[0] = id */
+  1,   /* field[1] = value */
+};
+static const ProtobufCIntRange sfmedir__v1__site_setting__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__site_setting__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SiteSetting",
+  "SiteSetting",
+  "Sfmedir__V1__SiteSetting",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SiteSetting),
+  2,
+  sfmedir__v1__site_setting__field_descriptors,
+  sfmedir__v1__site_setting__field_indices_by_name,
+  1,  sfmedir__v1__site_setting__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__site_setting__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__site_settings__field_descriptors[1] =
+{
+  {
+    "settings",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SiteSettings, n_settings),
+    offsetof(Sfmedir__V1__SiteSettings, settings),
+    &sfmedir__v1__site_setting__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__site_settings__field_indices_by_name[] = {
+  0,   /* field[0] = settings */
+};
+static const ProtobufCIntRange sfmedir__v1__site_settings__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__site_settings__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SiteSettings",
+  "SiteSettings",
+  "Sfmedir__V1__SiteSettings",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SiteSettings),
+  1,
+  sfmedir__v1__site_settings__field_descriptors,
+  sfmedir__v1__site_settings__field_indices_by_name,
+  1,  sfmedir__v1__site_settings__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__site_settings__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCEnumValue sfmedir__v1__likeness__enum_values_by_number[5] =
@@ -2859,16 +2968,17 @@ const ProtobufCEnumDescriptor sfmedir__v1__likeness__descriptor =
   sfmedir__v1__likeness__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[13] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[14] =
 {
+  { "SyncSettings", &sfmedir__v1__site_settings__descriptor, &sfmedir__v1__site_settings__descriptor },
   { "KeepQuery", &sfmedir__v1__keep_query_header__descriptor, &sfmedir__v1__kept_query__descriptor },
   { "GetFrame", &sfmedir__v1__get_frame_request__descriptor, &sfmedir__v1__frame_reply__descriptor },
   { "GetLists", &sfmedir__v1__get_lists_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "ChangeList", &sfmedir__v1__change_list_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
-  { "GetImage", &sfmedir__v1__get_image_request__descriptor, &sfmedir__v1__get_image_header__descriptor },
-  { "GetHeads", &sfmedir__v1__get_heads_request__descriptor, &sfmedir__v1__get_image_header__descriptor },
+  { "GetFile", &sfmedir__v1__get_file_request__descriptor, &sfmedir__v1__get_file_header__descriptor },
+  { "GetHeaders", &sfmedir__v1__get_headers_request__descriptor, &sfmedir__v1__get_file_header__descriptor },
   { "GetPixels", &sfmedir__v1__get_pixels_request__descriptor, &sfmedir__v1__pixels_header__descriptor },
   { "ListSeries", &sfmedir__v1__list_series_request__descriptor, &sfmedir__v1__list_series_reply__descriptor },
   { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
@@ -2876,19 +2986,20 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "UserStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
-  3,        /* ChangeList */
-  10,        /* CompleteID */
-  1,        /* GetFrame */
-  7,        /* GetHeads */
-  6,        /* GetImage */
-  2,        /* GetLists */
-  8,        /* GetPixels */
-  0,        /* KeepQuery */
-  9,        /* ListSeries */
-  11,        /* MasterStatus */
-  5,        /* QueryImages */
-  4,        /* Similar */
-  12         /* UserStatus */
+  4,        /* ChangeList */
+  11,        /* CompleteID */
+  7,        /* GetFile */
+  2,        /* GetFrame */
+  8,        /* GetHeaders */
+  3,        /* GetLists */
+  9,        /* GetPixels */
+  1,        /* KeepQuery */
+  10,        /* ListSeries */
+  12,        /* MasterStatus */
+  6,        /* QueryImages */
+  5,        /* Similar */
+  0,        /* SyncSettings */
+  13         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -2897,7 +3008,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  13,
+  14,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };

@@ -661,12 +661,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__send_instance_header__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_id",
+    "file_id",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SendInstanceHeader, image_id),
+    offsetof(Sfmedir__V1__SendInstanceHeader, file_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -675,7 +675,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__send_instance_header__field_d
 };
 static const unsigned sfmedir__v1__send_instance_header__field_indices_by_name[] = {
   1,   /* field[1] = file_bytes */
-  2,   /* field[2] = image_id */
+  2,   /* field[2] = file_id */
   0,   /* field[0] = pacs */
 };
 static const ProtobufCIntRange sfmedir__v1__send_instance_header__number_ranges[1 + 1] =

@@ -31,28 +31,16 @@ void   sfmedir__v1__abort_upload__init
   static const Sfmedir__V1__AbortUpload init_value = SFMEDIR__V1__ABORT_UPLOAD__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__delete_image__init
-                     (Sfmedir__V1__DeleteImage         *message)
+void   sfmedir__v1__commit_rows__init
+                     (Sfmedir__V1__CommitRows         *message)
 {
-  static const Sfmedir__V1__DeleteImage init_value = SFMEDIR__V1__DELETE_IMAGE__INIT;
+  static const Sfmedir__V1__CommitRows init_value = SFMEDIR__V1__COMMIT_ROWS__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__restore_image__init
-                     (Sfmedir__V1__RestoreImage         *message)
+void   sfmedir__v1__erase_files__init
+                     (Sfmedir__V1__EraseFiles         *message)
 {
-  static const Sfmedir__V1__RestoreImage init_value = SFMEDIR__V1__RESTORE_IMAGE__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__erase_images__init
-                     (Sfmedir__V1__EraseImages         *message)
-{
-  static const Sfmedir__V1__EraseImages init_value = SFMEDIR__V1__ERASE_IMAGES__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__reseal_image__init
-                     (Sfmedir__V1__ResealImage         *message)
-{
-  static const Sfmedir__V1__ResealImage init_value = SFMEDIR__V1__RESEAL_IMAGE__INIT;
+  static const Sfmedir__V1__EraseFiles init_value = SFMEDIR__V1__ERASE_FILES__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__set_codes__init
@@ -67,16 +55,10 @@ void   sfmedir__v1__reseal_threshold__init
   static const Sfmedir__V1__ResealThreshold init_value = SFMEDIR__V1__RESEAL_THRESHOLD__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__forget_superseded__init
-                     (Sfmedir__V1__ForgetSuperseded         *message)
+void   sfmedir__v1__forget_history__init
+                     (Sfmedir__V1__ForgetHistory         *message)
 {
-  static const Sfmedir__V1__ForgetSuperseded init_value = SFMEDIR__V1__FORGET_SUPERSEDED__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__set_withheld__init
-                     (Sfmedir__V1__SetWithheld         *message)
-{
-  static const Sfmedir__V1__SetWithheld init_value = SFMEDIR__V1__SET_WITHHELD__INIT;
+  static const Sfmedir__V1__ForgetHistory init_value = SFMEDIR__V1__FORGET_HISTORY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__shadows_collected__init
@@ -335,15 +317,15 @@ const ProtobufCMessageDescriptor sfmedir__v1__shadow_placement__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__shadow_placement__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descriptors[6] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__BeginUpload, image_id),
+    offsetof(Sfmedir__V1__BeginUpload, object_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -374,12 +356,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descripto
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owner",
+    "site",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__BeginUpload, owner),
+    offsetof(Sfmedir__V1__BeginUpload, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -392,18 +374,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descripto
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__BeginUpload, sealed_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "lost_epoch",
-    6,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__BeginUpload, lost_epoch),
     NULL,
     NULL,
     0,             /* flags */
@@ -424,17 +394,17 @@ static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descripto
 };
 static const unsigned sfmedir__v1__begin_upload__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
-  6,   /* field[6] = file_count */
-  0,   /* field[0] = image_id */
-  5,   /* field[5] = lost_epoch */
-  3,   /* field[3] = owner */
+  5,   /* field[5] = file_count */
+  0,   /* field[0] = object_id */
   2,   /* field[2] = placements */
   4,   /* field[4] = sealed_bytes */
+  3,   /* field[3] = site */
 };
-static const ProtobufCIntRange sfmedir__v1__begin_upload__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__begin_upload__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 7, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
 {
@@ -444,10 +414,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
   "Sfmedir__V1__BeginUpload",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__BeginUpload),
-  7,
+  6,
   sfmedir__v1__begin_upload__field_descriptors,
   sfmedir__v1__begin_upload__field_indices_by_name,
-  1,  sfmedir__v1__begin_upload__number_ranges,
+  2,  sfmedir__v1__begin_upload__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__begin_upload__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -460,7 +430,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descript
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__CommitUpload, record),
-    &sfmedir__v1__image_record__descriptor,
+    &sfmedir__v1__object_record__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -514,24 +484,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "replaces",
+    "commit",
     7,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CommitUpload, replaces),
-    NULL,
+    offsetof(Sfmedir__V1__CommitUpload, commit),
+    &sfmedir__v1__row_commit__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "lost_epoch",
+    "overrides_erasure",
     8,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CommitUpload, lost_epoch),
+    offsetof(Sfmedir__V1__CommitUpload, overrides_erasure),
     NULL,
     NULL,
     0,             /* flags */
@@ -539,12 +509,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descript
   },
 };
 static const unsigned sfmedir__v1__commit_upload__field_indices_by_name[] = {
+  5,   /* field[5] = commit */
   2,   /* field[2] = encrypted_threshold */
   1,   /* field[1] = epoch */
-  6,   /* field[6] = lost_epoch */
+  6,   /* field[6] = overrides_erasure */
   4,   /* field[4] = placements */
   0,   /* field[0] = record */
-  5,   /* field[5] = replaces */
   3,   /* field[3] = threshold_key_version */
 };
 static const ProtobufCIntRange sfmedir__v1__commit_upload__number_ranges[2 + 1] =
@@ -571,12 +541,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__abort_upload__field_descriptors[2] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__AbortUpload, image_id),
+    offsetof(Sfmedir__V1__AbortUpload, object_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -597,7 +567,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__abort_upload__field_descripto
 };
 static const unsigned sfmedir__v1__abort_upload__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
-  0,   /* field[0] = image_id */
+  0,   /* field[0] = object_id */
 };
 static const ProtobufCIntRange sfmedir__v1__abort_upload__number_ranges[1 + 1] =
 {
@@ -619,143 +589,66 @@ const ProtobufCMessageDescriptor sfmedir__v1__abort_upload__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__abort_upload__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_image__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__commit_rows__field_descriptors[2] =
 {
   {
-    "image_id",
+    "site",
     1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImage, image_id),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "owner",
-    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteImage, owner),
+    offsetof(Sfmedir__V1__CommitRows, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "commit",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CommitRows, commit),
+    &sfmedir__v1__row_commit__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
-static const unsigned sfmedir__v1__delete_image__field_indices_by_name[] = {
-  0,   /* field[0] = image_id */
-  1,   /* field[1] = owner */
+static const unsigned sfmedir__v1__commit_rows__field_indices_by_name[] = {
+  1,   /* field[1] = commit */
+  0,   /* field[0] = site */
 };
-static const ProtobufCIntRange sfmedir__v1__delete_image__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__commit_rows__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__delete_image__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__commit_rows__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.DeleteImage",
-  "DeleteImage",
-  "Sfmedir__V1__DeleteImage",
+  "sfmedir.v1.CommitRows",
+  "CommitRows",
+  "Sfmedir__V1__CommitRows",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__DeleteImage),
+  sizeof(Sfmedir__V1__CommitRows),
   2,
-  sfmedir__v1__delete_image__field_descriptors,
-  sfmedir__v1__delete_image__field_indices_by_name,
-  1,  sfmedir__v1__delete_image__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__delete_image__init,
+  sfmedir__v1__commit_rows__field_descriptors,
+  sfmedir__v1__commit_rows__field_indices_by_name,
+  1,  sfmedir__v1__commit_rows__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__commit_rows__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__restore_image__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptors[4] =
 {
   {
-    "image_id",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RestoreImage, image_id),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "owner",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RestoreImage, owner),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "for_upload",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RestoreImage, for_upload),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "replaces",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RestoreImage, replaces),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__restore_image__field_indices_by_name[] = {
-  2,   /* field[2] = for_upload */
-  0,   /* field[0] = image_id */
-  1,   /* field[1] = owner */
-  3,   /* field[3] = replaces */
-};
-static const ProtobufCIntRange sfmedir__v1__restore_image__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 4 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RestoreImage",
-  "RestoreImage",
-  "Sfmedir__V1__RestoreImage",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__RestoreImage),
-  4,
-  sfmedir__v1__restore_image__field_descriptors,
-  sfmedir__v1__restore_image__field_indices_by_name,
-  1,  sfmedir__v1__restore_image__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__restore_image__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__erase_images__field_descriptors[4] =
-{
-  {
-    "image_ids",
+    "file_ids",
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__EraseImages, n_image_ids),
-    offsetof(Sfmedir__V1__EraseImages, image_ids),
+    offsetof(Sfmedir__V1__EraseFiles, n_file_ids),
+    offsetof(Sfmedir__V1__EraseFiles, file_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -767,7 +660,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erase_images__field_descripto
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EraseImages, removed_until_milliseconds),
+    offsetof(Sfmedir__V1__EraseFiles, removed_until_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
@@ -779,7 +672,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erase_images__field_descripto
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EraseImages, order),
+    offsetof(Sfmedir__V1__EraseFiles, order),
     &sfmedir__v1__erasure_order__descriptor,
     NULL,
     0,             /* flags */
@@ -791,120 +684,69 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erase_images__field_descripto
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EraseImages, completes_order),
+    offsetof(Sfmedir__V1__EraseFiles, completes_order),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__erase_images__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__erase_files__field_indices_by_name[] = {
   3,   /* field[3] = completes_order */
-  0,   /* field[0] = image_ids */
+  0,   /* field[0] = file_ids */
   2,   /* field[2] = order */
   1,   /* field[1] = removed_until_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__erase_images__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__erase_files__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 4 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__erase_images__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__erase_files__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.EraseImages",
-  "EraseImages",
-  "Sfmedir__V1__EraseImages",
+  "sfmedir.v1.EraseFiles",
+  "EraseFiles",
+  "Sfmedir__V1__EraseFiles",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__EraseImages),
+  sizeof(Sfmedir__V1__EraseFiles),
   4,
-  sfmedir__v1__erase_images__field_descriptors,
-  sfmedir__v1__erase_images__field_indices_by_name,
-  1,  sfmedir__v1__erase_images__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__erase_images__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__reseal_image__field_descriptors[2] =
-{
-  {
-    "record",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ResealImage, record),
-    &sfmedir__v1__image_record__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "previous_digest",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ResealImage, previous_digest),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__reseal_image__field_indices_by_name[] = {
-  1,   /* field[1] = previous_digest */
-  0,   /* field[0] = record */
-};
-static const ProtobufCIntRange sfmedir__v1__reseal_image__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__reseal_image__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ResealImage",
-  "ResealImage",
-  "Sfmedir__V1__ResealImage",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__ResealImage),
-  2,
-  sfmedir__v1__reseal_image__field_descriptors,
-  sfmedir__v1__reseal_image__field_indices_by_name,
-  1,  sfmedir__v1__reseal_image__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__reseal_image__init,
+  sfmedir__v1__erase_files__field_descriptors,
+  sfmedir__v1__erase_files__field_indices_by_name,
+  1,  sfmedir__v1__erase_files__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__erase_files__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__set_codes__field_descriptors[2] =
 {
   {
-    "owner",
+    "site",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetCodes, owner),
+    offsetof(Sfmedir__V1__SetCodes, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images",
+    "objects",
     2,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__SetCodes, n_images),
-    offsetof(Sfmedir__V1__SetCodes, images),
-    &sfmedir__v1__recoded_image__descriptor,
+    offsetof(Sfmedir__V1__SetCodes, n_objects),
+    offsetof(Sfmedir__V1__SetCodes, objects),
+    &sfmedir__v1__recoded_object__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__set_codes__field_indices_by_name[] = {
-  1,   /* field[1] = images */
-  0,   /* field[0] = owner */
+  1,   /* field[1] = objects */
+  0,   /* field[0] = site */
 };
 static const ProtobufCIntRange sfmedir__v1__set_codes__number_ranges[1 + 1] =
 {
@@ -929,12 +771,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_codes__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__reseal_threshold__field_descriptors[3] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ResealThreshold, image_id),
+    offsetof(Sfmedir__V1__ResealThreshold, object_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -968,7 +810,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reseal_threshold__field_descr
 static const unsigned sfmedir__v1__reseal_threshold__field_indices_by_name[] = {
   2,   /* field[2] = encrypted_threshold */
   1,   /* field[1] = epoch */
-  0,   /* field[0] = image_id */
+  0,   /* field[0] = object_id */
 };
 static const ProtobufCIntRange sfmedir__v1__reseal_threshold__number_ranges[1 + 1] =
 {
@@ -990,106 +832,42 @@ const ProtobufCMessageDescriptor sfmedir__v1__reseal_threshold__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reseal_threshold__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__forget_superseded__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__forget_history__field_descriptors[1] =
 {
   {
-    "image_ids",
+    "replaced_until_milliseconds",
     1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__ForgetSuperseded, n_image_ids),
-    offsetof(Sfmedir__V1__ForgetSuperseded, image_ids),
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ForgetHistory, replaced_until_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__forget_superseded__field_indices_by_name[] = {
-  0,   /* field[0] = image_ids */
+static const unsigned sfmedir__v1__forget_history__field_indices_by_name[] = {
+  0,   /* field[0] = replaced_until_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__forget_superseded__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__forget_history__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__forget_superseded__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__forget_history__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ForgetSuperseded",
-  "ForgetSuperseded",
-  "Sfmedir__V1__ForgetSuperseded",
+  "sfmedir.v1.ForgetHistory",
+  "ForgetHistory",
+  "Sfmedir__V1__ForgetHistory",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ForgetSuperseded),
+  sizeof(Sfmedir__V1__ForgetHistory),
   1,
-  sfmedir__v1__forget_superseded__field_descriptors,
-  sfmedir__v1__forget_superseded__field_indices_by_name,
-  1,  sfmedir__v1__forget_superseded__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__forget_superseded__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__set_withheld__field_descriptors[3] =
-{
-  {
-    "owner",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetWithheld, owner),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "patient_token",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetWithheld, patient_token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "withheld",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetWithheld, withheld),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__set_withheld__field_indices_by_name[] = {
-  0,   /* field[0] = owner */
-  1,   /* field[1] = patient_token */
-  2,   /* field[2] = withheld */
-};
-static const ProtobufCIntRange sfmedir__v1__set_withheld__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__set_withheld__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.SetWithheld",
-  "SetWithheld",
-  "Sfmedir__V1__SetWithheld",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__SetWithheld),
-  3,
-  sfmedir__v1__set_withheld__field_descriptors,
-  sfmedir__v1__set_withheld__field_indices_by_name,
-  1,  sfmedir__v1__set_withheld__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__set_withheld__init,
+  sfmedir__v1__forget_history__field_descriptors,
+  sfmedir__v1__forget_history__field_indices_by_name,
+  1,  sfmedir__v1__forget_history__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__forget_history__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__shadows_collected__field_descriptors[2] =
@@ -1146,12 +924,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__shadows_collected__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__begin_move__field_descriptors[7] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__BeginMove, image_id),
+    offsetof(Sfmedir__V1__BeginMove, object_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -1233,9 +1011,9 @@ static const ProtobufCFieldDescriptor sfmedir__v1__begin_move__field_descriptors
 static const unsigned sfmedir__v1__begin_move__field_indices_by_name[] = {
   6,   /* field[6] = adopted */
   1,   /* field[1] = epoch */
-  0,   /* field[0] = image_id */
   2,   /* field[2] = index */
   5,   /* field[5] = name */
+  0,   /* field[0] = object_id */
   3,   /* field[3] = old_name */
   4,   /* field[4] = slave */
 };
@@ -1262,12 +1040,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__begin_move__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__commit_move__field_descriptors[4] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CommitMove, image_id),
+    offsetof(Sfmedir__V1__CommitMove, object_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -1312,9 +1090,9 @@ static const ProtobufCFieldDescriptor sfmedir__v1__commit_move__field_descriptor
 };
 static const unsigned sfmedir__v1__commit_move__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
-  0,   /* field[0] = image_id */
   2,   /* field[2] = index */
   3,   /* field[3] = name */
+  0,   /* field[0] = object_id */
 };
 static const ProtobufCIntRange sfmedir__v1__commit_move__number_ranges[1 + 1] =
 {
@@ -1339,12 +1117,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__commit_move__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__abort_move__field_descriptors[4] =
 {
   {
-    "image_id",
+    "object_id",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__AbortMove, image_id),
+    offsetof(Sfmedir__V1__AbortMove, object_id),
     NULL,
     NULL,
     0,             /* flags */
@@ -1389,9 +1167,9 @@ static const ProtobufCFieldDescriptor sfmedir__v1__abort_move__field_descriptors
 };
 static const unsigned sfmedir__v1__abort_move__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
-  0,   /* field[0] = image_id */
   2,   /* field[2] = index */
   3,   /* field[3] = name */
+  0,   /* field[0] = object_id */
 };
 static const ProtobufCIntRange sfmedir__v1__abort_move__number_ranges[1 + 1] =
 {
@@ -1607,12 +1385,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__raise_level__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__set_quota__field_descriptors[3] =
 {
   {
-    "owner",
+    "site",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetQuota, owner),
+    offsetof(Sfmedir__V1__SetQuota, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -1631,12 +1409,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__set_quota__field_descriptors[
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "maximum_images",
+    "maximum_files",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SetQuota, maximum_images),
+    offsetof(Sfmedir__V1__SetQuota, maximum_files),
     NULL,
     NULL,
     0,             /* flags */
@@ -1645,8 +1423,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__set_quota__field_descriptors[
 };
 static const unsigned sfmedir__v1__set_quota__field_indices_by_name[] = {
   1,   /* field[1] = maximum_bytes */
-  2,   /* field[2] = maximum_images */
-  0,   /* field[0] = owner */
+  2,   /* field[2] = maximum_files */
+  0,   /* field[0] = site */
 };
 static const ProtobufCIntRange sfmedir__v1__set_quota__number_ranges[1 + 1] =
 {
@@ -1744,7 +1522,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__accept_state__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__accept_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[26] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[23] =
 {
   {
     "begin_upload",
@@ -1783,13 +1561,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "delete_image",
+    "commit_rows",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__LogCommand, command_case),
-    offsetof(Sfmedir__V1__LogCommand, delete_image),
-    &sfmedir__v1__delete_image__descriptor,
+    offsetof(Sfmedir__V1__LogCommand, commit_rows),
+    &sfmedir__v1__commit_rows__descriptor,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1963,37 +1741,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "restore_image",
-    19,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__LogCommand, command_case),
-    offsetof(Sfmedir__V1__LogCommand, restore_image),
-    &sfmedir__v1__restore_image__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "erase_images",
+    "erase_files",
     20,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__LogCommand, command_case),
-    offsetof(Sfmedir__V1__LogCommand, erase_images),
-    &sfmedir__v1__erase_images__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "reseal_image",
-    21,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__LogCommand, command_case),
-    offsetof(Sfmedir__V1__LogCommand, reseal_image),
-    &sfmedir__v1__reseal_image__descriptor,
+    offsetof(Sfmedir__V1__LogCommand, erase_files),
+    &sfmedir__v1__erase_files__descriptor,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2011,25 +1765,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "set_withheld",
-    23,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__LogCommand, command_case),
-    offsetof(Sfmedir__V1__LogCommand, set_withheld),
-    &sfmedir__v1__set_withheld__descriptor,
-    NULL,
-    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "forget_superseded",
+    "forget_history",
     24,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__LogCommand, command_case),
-    offsetof(Sfmedir__V1__LogCommand, forget_superseded),
-    &sfmedir__v1__forget_superseded__descriptor,
+    offsetof(Sfmedir__V1__LogCommand, forget_history),
+    &sfmedir__v1__forget_history__descriptor,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2068,29 +1810,29 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   0,   /* field[0] = begin_upload */
   12,   /* field[12] = client */
   7,   /* field[7] = commit_move */
+  3,   /* field[3] = commit_rows */
   1,   /* field[1] = commit_upload */
-  3,   /* field[3] = delete_image */
-  19,   /* field[19] = erase_images */
-  23,   /* field[23] = forget_superseded */
+  18,   /* field[18] = erase_files */
+  20,   /* field[20] = forget_history */
   14,   /* field[14] = keep_inventory */
   5,   /* field[5] = proposed_at_milliseconds */
   17,   /* field[17] = raise_level */
   10,   /* field[10] = remove_slave */
-  20,   /* field[20] = reseal_image */
-  21,   /* field[21] = reseal_threshold */
-  18,   /* field[18] = restore_image */
+  19,   /* field[19] = reseal_threshold */
   13,   /* field[13] = sequence */
-  24,   /* field[24] = set_codes */
+  21,   /* field[21] = set_codes */
   11,   /* field[11] = set_quota */
   9,   /* field[9] = set_slave_condition */
-  22,   /* field[22] = set_withheld */
   4,   /* field[4] = shadows_collected */
-  25,   /* field[25] = tick */
+  22,   /* field[22] = tick */
 };
-static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[4 + 1] =
 {
   { 1, 0 },
-  { 0, 26 }
+  { 20, 18 },
+  { 22, 19 },
+  { 24, 20 },
+  { 0, 23 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
 {
@@ -2100,10 +1842,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   "Sfmedir__V1__LogCommand",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogCommand),
-  26,
+  23,
   sfmedir__v1__log_command__field_descriptors,
   sfmedir__v1__log_command__field_indices_by_name,
-  1,  sfmedir__v1__log_command__number_ranges,
+  4,  sfmedir__v1__log_command__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__log_command__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2182,23 +1924,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_outcome__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "packed_files",
+    "commit",
     7,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__LogOutcome, packed_files),
-    NULL,
+    offsetof(Sfmedir__V1__LogOutcome, commit),
+    &sfmedir__v1__commit_reply__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__log_outcome__field_indices_by_name[] = {
+  6,   /* field[6] = commit */
   4,   /* field[4] = epoch */
   3,   /* field[3] = existed */
   1,   /* field[1] = message */
-  6,   /* field[6] = packed_files */
   2,   /* field[2] = reason_name */
   5,   /* field[5] = skipped */
   0,   /* field[0] = status */

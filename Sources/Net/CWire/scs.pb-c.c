@@ -449,24 +449,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owner",
+    "site",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, owner),
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, site),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_ids",
+    "file_ids",
     4,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_image_ids),
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, image_ids),
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_file_ids),
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, file_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -486,11 +486,11 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field
   },
 };
 static const unsigned sfmedir__v1__delete_shadows_request__field_indices_by_name[] = {
-  3,   /* field[3] = image_ids */
+  3,   /* field[3] = file_ids */
   0,   /* field[0] = names */
   1,   /* field[1] = order */
-  2,   /* field[2] = owner */
   4,   /* field[4] = packs */
+  2,   /* field[2] = site */
 };
 static const ProtobufCIntRange sfmedir__v1__delete_shadows_request__number_ranges[1 + 1] =
 {

@@ -1319,26 +1319,26 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "image_ids",
+    "file_ids",
     3,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__ErasureOrder, n_image_ids),
-    offsetof(Sfmedir__V1__ErasureOrder, image_ids),
+    offsetof(Sfmedir__V1__ErasureOrder, n_file_ids),
+    offsetof(Sfmedir__V1__ErasureOrder, file_ids),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "owner",
+    "whole_site",
     4,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
+    PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ErasureOrder, owner),
+    offsetof(Sfmedir__V1__ErasureOrder, whole_site),
     NULL,
-    &protobuf_c_empty_string,
+    NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
@@ -1392,14 +1392,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descript
   },
 };
 static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
-  2,   /* field[2] = image_ids */
+  2,   /* field[2] = file_ids */
   0,   /* field[0] = number */
   5,   /* field[5] = ordered_at_milliseconds */
-  3,   /* field[3] = owner */
   7,   /* field[7] = signature */
   6,   /* field[6] = signers */
   1,   /* field[1] = site */
   4,   /* field[4] = unknown_shadows */
+  3,   /* field[3] = whole_site */
 };
 static const ProtobufCIntRange sfmedir__v1__erasure_order__number_ranges[1 + 1] =
 {
@@ -1436,12 +1436,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "erased_images",
+    "erased_files",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ErasureOutcome, erased_images),
+    offsetof(Sfmedir__V1__ErasureOutcome, erased_files),
     NULL,
     NULL,
     0,             /* flags */
@@ -1498,7 +1498,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
 };
 static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   3,   /* field[3] = awaited_slaves */
-  1,   /* field[1] = erased_images */
+  1,   /* field[1] = erased_files */
   4,   /* field[4] = kept_shadows */
   0,   /* field[0] = number */
   2,   /* field[2] = unknown_ids */

@@ -1,10 +1,10 @@
-/// Limits of one answer of `MasterCloud/FetchImage`.
+/// Limits of one answer of `MasterCloud/FetchFiles`.
 public enum FetchBatch {
-  public static let maximumImages = 64
+  public static let maximumFiles = 64
   /// A single record may exceed it.
   public static let recordBytes = 256 << 10
-  /// A larger image is fetched by ranges.
-  public static let imageBytes: UInt64 = 4 << 20
+  /// A larger file is fetched by ranges.
+  public static let contentBytes: UInt64 = 4 << 20
 }
 
 extension ByteRange {

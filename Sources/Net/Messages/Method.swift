@@ -20,7 +20,7 @@ public protocol AnyMethod: Sendable {
 
 /// A method: its full name, its types, and which sides stream.
 public struct Method<Request: WireMessage, Reply: WireMessage>: AnyMethod {
-  /// For example "sfmedir.v1.MasterCloud/HasImages".
+  /// For example "sfmedir.v1.MasterCloud/HasFiles".
   public let name: String
   public let clientStreams: Bool
   public let serverStreams: Bool

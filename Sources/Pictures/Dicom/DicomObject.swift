@@ -32,7 +32,7 @@ public struct DicomObject: Sendable {
 
   /// The length of the start of a file that has all attributes before the pixels, and the header of
   /// the pixel data. Nil if these bytes do not reach that far, or are deflated.
-  public static func headBytes(of prefix: [UInt8]) -> Int? {
+  public static func headerBytes(of prefix: [UInt8]) -> Int? {
     guard let start = try? DicomObject(prefix: Array(prefix.prefix(1024))),
       start.transferSyntax != TransferSyntax.deflated
     else { return nil }

@@ -45,7 +45,7 @@ public enum Remainder {
   }
 
   /// The original up to its first shared byte. For DICOM, that is the first pixel.
-  public static func head(_ remainder: [UInt8]) -> [UInt8]? {
+  public static func header(_ remainder: [UInt8]) -> [UInt8]? {
     guard let steps = steps(of: remainder), let own = Int(bigEndian: steps, at: 0), own >= 0 else {
       return nil
     }

@@ -44,13 +44,6 @@ public struct ReadJob: Sendable {
     return job
   }
 
-  /// The same job for a file with one frame.
-  var ofOnlyFrame: ReadJob {
-    var job = self
-    (job.request.choice, job.request.frames) = (.listed, [0])
-    return job
-  }
-
   /// The processor time of its networks for one frame, at most about.
   var networkSeconds: Double {
     Double(encoder?.configuration.multiplyAdds ?? 0) / 1e9 + (model?.passSeconds ?? 0)

@@ -77,21 +77,6 @@ public struct Reading: Sendable {
     if pictures.isEmpty, failure == nil { failure = .crashed }
   }
 
-  /// Does a job with listed frames for a pack, whose files are its frames.
-  ///
-  /// - Parameter read: gets the number of a file and the job for it.
-  public init(ofPack job: ReadJob, read: (UInt32, ReadJob) async throws -> Reading) async throws {
-    for number in job.request.frames {
-      let one = try await read(number, job.ofOnlyFrame)
-      for var picture in one.pictures {
-        picture.frame = number
-        pictures.append(picture)
-      }
-      failure = failure ?? one.failure
-    }
-    if pictures.isEmpty, failure == nil { failure = .crashed }
-  }
-
   /// The first picture. Throws if the file has none.
   public var picture: Picture {
     get throws(Unreadable) {

@@ -8,7 +8,7 @@ import CKernels
 public struct DescriptorSet: Sendable {
   /// A picture of a stored image.
   public struct Entry: Sendable, Equatable {
-    public var image: ImageID
+    public var image: ObjectID
     /// Index of the frame in the file, starting from 0.
     public var frame: UInt32
     public var descriptor: Descriptor
@@ -19,7 +19,7 @@ public struct DescriptorSet: Sendable {
     public var embedding: Embedding?
 
     public init(
-      image: ImageID, frame: UInt32, descriptor: Descriptor, patient: UInt64,
+      image: ObjectID, frame: UInt32, descriptor: Descriptor, patient: UInt64,
       place: SeriesPlace = SeriesPlace(), embedding: Embedding? = nil
     ) {
       (self.image, self.frame, self.descriptor) = (image, frame, descriptor)
@@ -30,7 +30,7 @@ public struct DescriptorSet: Sendable {
   struct Chunk: Sendable {
     /// [block][pair of values][descriptor][2], the layout of `sfmedir_descriptor_distances`.
     var values = [Int8](repeating: 0, count: entryCount * Descriptor.byteCount)
-    var images: [ImageID] = []
+    var images: [ObjectID] = []
     var frames: [UInt32] = []
     var patients: [UInt64] = []
     var places: [SeriesPlace] = []

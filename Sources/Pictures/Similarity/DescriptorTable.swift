@@ -7,7 +7,7 @@ public struct DescriptorTable: Sendable {
   /// The pictures for a search.
   public private(set) var pictures = DescriptorSet()
   /// The first position of each image. `nexts` contains the next position of the same image.
-  private var firsts: [ImageID: UInt32] = [:]
+  private var firsts: [ObjectID: UInt32] = [:]
   private var nexts: [UInt32] = []
   private static let none = UInt32.max
 
@@ -16,10 +16,10 @@ public struct DescriptorTable: Sendable {
 
   public init() {}
 
-  public func contains(_ image: ImageID) -> Bool { firsts[image] != nil }
+  public func contains(_ image: ObjectID) -> Bool { firsts[image] != nil }
 
   /// The pictures of an image, in no order.
-  public func entries(of image: ImageID) -> [Entry] {
+  public func entries(of image: ObjectID) -> [Entry] {
     guard let first = firsts[image] else { return [] }
     return sequence(first: first) { nexts[Int($0)] == Self.none ? nil : nexts[Int($0)] }.map {
       pictures[Int($0)]
@@ -35,7 +35,7 @@ public struct DescriptorTable: Sendable {
   }
 
   /// Removes all pictures of an image, if there are any.
-  public mutating func remove(_ image: ImageID) {
+  public mutating func remove(_ image: ObjectID) {
     while let position = firsts[image] {
       let next = nexts[Int(position)]
       firsts[image] = next == Self.none ? nil : next

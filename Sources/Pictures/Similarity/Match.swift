@@ -2,7 +2,7 @@ import Base
 
 /// A result of a search.
 public struct Match: Sendable, Comparable {
-  public let image: ImageID
+  public let image: ObjectID
   public var frame: UInt32
   public let patient: UInt64
   public let series: UInt32

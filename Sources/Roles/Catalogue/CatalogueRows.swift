@@ -12,7 +12,7 @@ package struct SeriesRow: Sendable {
 
 /// A file with its series.
 package struct CatalogueSlice: Sendable {
-  package let file: OwnImage
+  package let file: FileEntry
   package let seriesNumber: UInt32
   /// Without its central file.
   package let series: SeriesEntry
@@ -44,11 +44,11 @@ struct FileRow {
 
 /// A pack as the catalogue keeps it.
 struct CataloguePack {
-  let image: OwnImage
+  let image: FileEntry
   /// Only the count and the named files.
-  let record: ImageRecord
+  let record: ObjectRecord
 
-  private var tags: ImageTags { image.tags ?? ImageTags() }
+  private var tags: FileMetadata { image.tags ?? FileMetadata() }
 
   /// The files that are not removed, with their instance numbers.
   var visible: [(number: UInt32, instance: UInt32)] {
@@ -56,26 +56,26 @@ struct CataloguePack {
     return zip(0..<record.fileCount, tags.instanceNumbers).filter { !hidden.contains($0.0) }
   }
 
-  var named: [PackedFile] { record.files.filter { $0.isVisible && ImageID($0.imageID) != nil } }
+  var named: [ObjectFile] { record.files.filter { $0.isVisible && ObjectID($0.objectID) != nil } }
 
   /// Stands for each set of labels that a visible file has.
-  var variants: [OwnImage] {
+  var variants: [FileEntry] {
     let visible = Set(visible.map(\.number))
     let exceptions = tags.fileLabels.map { $0.numbers.filter(visible.contains) }
     let numbers =
       exceptions.compactMap(\.first) + visible.subtracting(exceptions.joined()).prefix(1)
-    return numbers.map { file(PackedFile(number: $0)) }
+    return numbers.map { file(ObjectFile(number: $0)) }
   }
 
-  func file(_ file: PackedFile) -> OwnImage {
+  func file(_ file: ObjectFile) -> FileEntry {
     var one = image
-    (one.imageID, one.sealedBytes, one.tags) = (
-      file.imageID, 0, image.tags?.narrowed(toFile: file.number)
+    (one.objectID, one.sealedBytes, one.tags) = (
+      file.objectID, 0, image.tags?.narrowed(toFile: file.number)
     )
     return one
   }
 
-  func namedFile(_ number: UInt32) -> OwnImage? { named.first { $0.number == number }.map(file) }
+  func namedFile(_ number: UInt32) -> FileEntry? { named.first { $0.number == number }.map(file) }
 
   /// The visible files.
   func files(in row: FileRow) -> [SeriesOrder.File] {
@@ -91,13 +91,13 @@ struct CataloguePack {
 
 /// A stored file or pack, with the names of the groups that it belongs to.
 struct CatalogueFile {
-  let id: ImageID
-  let image: OwnImage
+  let id: ObjectID
+  let image: FileEntry
   /// The number of its frames, or 0 if searches do not find it.
   var slices: UInt32
   var pack: CataloguePack?
 
-  var tags: ImageTags { image.tags ?? ImageTags() }
+  var tags: FileMetadata { image.tags ?? FileMetadata() }
 
   /// Owner and patient are part of the name, so equal UIDs cannot join the files of two of them.
   var studyName: [String] {
@@ -125,8 +125,8 @@ struct SeriesTerms {
 
   private static let maximumLabelBytes = 64 << 10
 
-  init(_ central: OwnImage) {
-    let tags = central.tags ?? ImageTags()
+  init(_ central: FileEntry) {
+    let tags = central.tags ?? FileMetadata()
     let names = tags.dicom.map {
       [$0.patientName, $0.patientID, $0.accession, $0.studyDescription, $0.seriesDescription]
     }
@@ -139,7 +139,7 @@ struct SeriesTerms {
     add(central)
   }
 
-  mutating func add(_ image: OwnImage) {
+  mutating func add(_ image: FileEntry) {
     for label in image.tags?.labels ?? [] where !facets.contains(Facet(label)) {
       texts.append(label.value)
       labelBytes += label.key.utf8.count + label.value.utf8.count + 16

@@ -66,7 +66,7 @@ package struct Condition: Sendable {
   }
 
   /// Doubts the pictures that name another region of the body than the query does.
-  package mutating func prefer(regionOf query: DicomTags) {
+  package mutating func prefer(regionOf query: DicomAttributes) {
     let own = Traits(query).intersection([.head, .belowHead])
     if !own.isEmpty { doubted.formUnion(own == .head ? .belowHead : .head) }
   }

@@ -31,9 +31,9 @@ struct Facet: Hashable, Sendable {
   }
 
   /// The facets that a file gives its series.
-  static func all(of image: OwnImage) -> [Facet] {
-    let tags = image.tags ?? ImageTags()
-    let dicom = tags.dicom ?? DicomTags()
+  static func all(of image: FileEntry) -> [Facet] {
+    let tags = image.tags ?? FileMetadata()
+    let dicom = tags.dicom ?? DicomAttributes()
     // A filter can ask for files that state no modality or no plane.
     var facets = [
       Facet(.everything), Facet(.modality, dicom.modality), Facet(.plane, dicom.plane),
@@ -65,7 +65,7 @@ struct Traits: OptionSet, Sendable {
 }
 
 extension Traits {
-  init(_ dicom: DicomTags) {
+  init(_ dicom: DicomAttributes) {
     self = dicom.modality.isEmpty ? .noModality : []
     let region = BodyRegion(
       describedBy: dicom.bodyPart, dicom.seriesDescription, dicom.studyDescription)
@@ -73,7 +73,7 @@ extension Traits {
   }
 }
 
-extension DicomTags {
+extension DicomAttributes {
   fileprivate var ageYears: UInt32? {
     let units: [Character: UInt32] = ["Y": 1, "M": 12, "W": 52, "D": 365]
     guard let unit = age.last.flatMap({ units[$0] }) else { return nil }

@@ -25,8 +25,8 @@ struct FilterTally {
   ]
 
   /// The values of a series, as the filter that has all of them.
-  static func values(of central: OwnImage, labels: [Label]) -> SeriesFilter {
-    let dicom = central.tags?.dicom ?? DicomTags()
+  static func values(of central: FileEntry, labels: [Label]) -> SeriesFilter {
+    let dicom = central.tags?.dicom ?? DicomAttributes()
     let short = labels.filter { !omittedKeys.contains($0.key) && $0.value.utf8.count <= 64 }
     return SeriesFilter(
       modalities: [dicom.modality], planes: [dicom.plane], bodyParts: [dicom.bodyPart],

@@ -56,7 +56,7 @@ package actor ImageIndex {
   /// Applying a message twice has no effect. In a database it is one transaction.
   ///
   /// - Returns: nil if the database has changed since ``refresh()``. Nothing was applied then.
-  package func apply(_ message: ImageChanges, keys: KeyRing) throws -> IndexProgress? {
+  package func apply(_ message: ObjectChanges, keys: KeyRing) throws -> IndexProgress? {
     guard let shared = try engine as? PostgreSQLEngine else {
       try change(message, keys)
       return progress
@@ -77,13 +77,13 @@ package actor ImageIndex {
     }
   }
 
-  private func change(_ message: ImageChanges, _ keys: KeyRing) throws {
+  private func change(_ message: ObjectChanges, _ keys: KeyRing) throws {
     let endsListing = progress.follow(message)
     let openers = (ImageOpener(keys: keys), DescriptorOpener(keys))
     for change in message.changes {
-      guard let id = ImageID(change.imageID) else { continue }
+      guard let id = ObjectID(change.objectID) else { continue }
       if let record = change.record { progress.noteKeys(of: record, missingIn: keys) }
-      try set(change.record.flatMap { $0.imageID == change.imageID ? $0 : nil }, of: id, openers)
+      try set(change.record.flatMap { $0.objectID == change.objectID ? $0 : nil }, of: id, openers)
     }
     // A database keeps its rows during a new listing. Those that were not listed go at its end.
     var last: [UInt8] = []
@@ -93,14 +93,14 @@ package actor ImageIndex {
         [.blob(last), .integer(progress.listing)]
       ) { $0.blob(0) }
       guard let next = ids.last else { break }
-      for id in ids.compactMap(ImageID.init) { try set(nil, of: id, openers) }
+      for id in ids.compactMap(ObjectID.init) { try set(nil, of: id, openers) }
       try catalogue.summariseChanges()
       last = next
     }
   }
 
   private func set(
-    _ record: ImageRecord?, of id: ImageID, _ openers: (ImageOpener, DescriptorOpener)
+    _ record: ObjectRecord?, of id: ObjectID, _ openers: (ImageOpener, DescriptorOpener)
   )
     throws
   {
@@ -130,7 +130,7 @@ package actor ImageIndex {
 
   /// - Parameter labels: gets those from which heads learn.
   private func insert(
-    _ record: ImageRecord, _ id: ImageID, _ digest: Int64,
+    _ record: ObjectRecord, _ id: ObjectID, _ digest: Int64,
     _ openers: (ImageOpener, DescriptorOpener), labels: inout [Label]
   ) throws -> ImageEntry? {
     let image = openers.0.entry(for: record)
@@ -146,10 +146,10 @@ package actor ImageIndex {
     var file = CatalogueFile(id: id, image: image, slices: max(1, image.tags?.frames ?? 1))
     if record.isPack {
       entry.flags.insert(.pack)
-      let files = Array(record.files.prefix(PackLimits.files))
+      let files = Array(record.files.prefix(ObjectLimits.files))
       file.slices = UInt32(entry.files)
       file.pack = CataloguePack(
-        image: image, record: ImageRecord(fileCount: record.fileCount, files: files))
+        image: image, record: ObjectRecord(fileCount: record.fileCount, files: files))
     }
     if record.pictures.isEmpty {
       (file.slices, entry.flags) = (0, entry.flags.union(.withoutPictures))
@@ -157,7 +157,7 @@ package actor ImageIndex {
     let place = SeriesPlace(
       series: try catalogue.insert(file, lastSeries: &progress.lastSeries),
       plane: Condition.number(ofPlane: image.tags?.dicom?.plane ?? ""),
-      traits: Traits(image.tags?.dicom ?? DicomTags()).rawValue)
+      traits: Traits(image.tags?.dicom ?? DicomAttributes()).rawValue)
     let pictures = OpenedPictures(
       record, id, at: place, owner: try engine.hash([record.collectionName.owner]),
       codeSpace: coding.codeSpace, encoder: coding.encoder, opener: openers.1)
@@ -198,7 +198,7 @@ package actor ImageIndex {
   }
 
   /// A picture of the image, or nil if searches do not find it.
-  package func picture(of id: ImageID) throws -> DescriptorSet.Entry? {
+  package func picture(of id: ObjectID) throws -> DescriptorSet.Entry? {
     try engine.pictures(of: id).first
   }
 
@@ -213,7 +213,7 @@ package actor ImageIndex {
       let page = try engine.all(
         "SELECT id, value FROM labels WHERE key = ? AND id > ? ORDER BY id LIMIT 500",
         [.text(key), .blob(last)]
-      ) { (id: ImageID($0.blob(0)), value: $0.text(1)) }
+      ) { (id: ObjectID($0.blob(0)), value: $0.text(1)) }
       guard let next = page.last?.id else { break }
       last = next.bytes
       for case (let id?, let value) in page where pictures.count < Head.maximumPictures {
@@ -244,42 +244,44 @@ package actor ImageIndex {
   }
 
   /// Files and packs in the order of their instance numbers, without their reports.
-  package func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage] {
+  package func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [FileEntry] {
     try committed().files(ofSeries: number, from: offset, limit: limit)
   }
 
   /// Those of the files that the catalogue has.
-  package func files(_ ids: [ImageID]) throws -> [OwnImage] {
+  package func files(_ ids: [ObjectID]) throws -> [FileEntry] {
     let catalogue = try committed()
     return try ids.compactMap(catalogue.file)
   }
 
   /// Those of the images that belong to another site.
-  package func images(_ ids: [ImageID], outside site: String) throws -> [ImageID] {
-    try files(ids).filter { Identity.site(of: $0.owner) != site }.compactMap { ImageID($0.imageID) }
+  package func images(_ ids: [ObjectID], outside site: String) throws -> [ObjectID] {
+    try files(ids).filter { Identity.site(of: $0.owner) != site }.compactMap {
+      ObjectID($0.objectID)
+    }
   }
 
-  package func slice(_ id: ImageID) throws -> CatalogueSlice? { try committed().slice(id) }
+  package func slice(_ id: ObjectID) throws -> CatalogueSlice? { try committed().slice(id) }
 
   package var hasPacks: Bool { progress.counts.packs > 0 }
 
-  package func isPack(_ id: ImageID) throws -> Bool {
+  package func isPack(_ id: ObjectID) throws -> Bool {
     try hasPacks && engine.entry(of: id)?.flags.contains(.pack) == true
   }
 
   /// The id of the file that has a picture: the image itself, or a file of that pack.
-  package func file(at frame: UInt32, of id: ImageID) throws -> ImageID? {
+  package func file(at frame: UInt32, of id: ObjectID) throws -> ObjectID? {
     try isPack(id) ? committed().fileID(frame, ofPack: id) : id
   }
 
   /// - Parameter file: its description; nil finds a key slice.
-  package func slice(_ number: UInt32, ofPack id: ImageID, file: OwnImage? = nil) throws
+  package func slice(_ number: UInt32, ofPack id: ObjectID, file: FileEntry? = nil) throws
     -> CatalogueSlice?
   {
     try committed().slice(number, ofPack: id, file: file)
   }
 
-  package func slices(_ ids: [ImageID]) throws -> [CatalogueSlice?] { try ids.map(slice) }
+  package func slices(_ ids: [ObjectID]) throws -> [CatalogueSlice?] { try ids.map(slice) }
 }
 
 extension ImageIndex {

@@ -24,8 +24,8 @@ protocol IndexEngine: AnyObject {
   /// Returns false if there is no room.
   func insert(_ pictures: [DescriptorSet.Entry]) throws -> Bool
   /// - Parameter isKnown: false if the catalogue does not have the image.
-  func removePictures(of image: ImageID, isKnown: Bool) throws
-  func pictures(of image: ImageID) throws -> [DescriptorSet.Entry]
+  func removePictures(of image: ObjectID, isKnown: Bool) throws
+  func pictures(of image: ObjectID) throws -> [DescriptorSet.Entry]
   /// Any task may call it later.
   var candidates: CandidateSource { get }
 }

@@ -63,7 +63,7 @@ package struct IndexProgress: Codable, Sendable {
     }
   }
 
-  mutating func noteKeys(of record: ImageRecord, missingIn keys: KeyRing) {
+  mutating func noteKeys(of record: ObjectRecord, missingIn keys: KeyRing) {
     for key in record.neededKeys where keys.key(key.name, version: key.version) == nil {
       guard missing.count < 1000, let name = key.name.collection,
         name.owner.utf8.count + name.name.utf8.count < 200
@@ -73,7 +73,7 @@ package struct IndexProgress: Codable, Sendable {
   }
 
   /// Returns whether the message ends a listing.
-  mutating func follow(_ message: ImageChanges) -> Bool {
+  mutating func follow(_ message: ObjectChanges) -> Bool {
     let next = message.position ?? ChangePosition()
     if message.startsAgain {
       (listing, isComplete, counts.isFull, missing) = (listing + 1, false, false, [])
@@ -85,7 +85,7 @@ package struct IndexProgress: Codable, Sendable {
   }
 }
 
-extension ImageRecord {
+extension ObjectRecord {
   package var neededKeys: [KeyID] {
     [KeyID(.image(collectionName), imageKeyVersion), siteKey].compactMap { $0 }
   }
@@ -135,7 +135,7 @@ struct ImageEntry {
 }
 
 extension IndexEngine {
-  func entry(of id: ImageID) throws -> ImageEntry? {
+  func entry(of id: ObjectID) throws -> ImageEntry? {
     try first(
       "SELECT digest, files, flags, failures, site FROM images WHERE id = ?", [.blob(id.bytes)]
     ) {
@@ -145,7 +145,7 @@ extension IndexEngine {
     }
   }
 
-  func insert(_ entry: ImageEntry, of id: ImageID, listing: Int64) throws {
+  func insert(_ entry: ImageEntry, of id: ObjectID, listing: Int64) throws {
     let numbers = [
       listing, entry.digest, Int64(entry.files), entry.flags.rawValue, Int64(entry.failures),
     ]

@@ -29,7 +29,7 @@ package struct LabelLedger: Codable, Sendable {
   ]
 
   /// Replaces all labels of an image.
-  mutating func set(_ labels: [Label], of image: ImageID, isNew: Bool, in engine: any IndexEngine)
+  mutating func set(_ labels: [Label], of image: ObjectID, isNew: Bool, in engine: any IndexEngine)
     throws
   {
     let id = DatabaseValue.blob(image.bytes)

@@ -35,7 +35,7 @@ struct OpenedPictures {
   /// - Parameter owner: a secret hash, so that no owner can hide another one's pictures under its
   ///   tokens.
   init(
-    _ record: ImageRecord, _ id: ImageID, at place: SeriesPlace, owner: Int64,
+    _ record: ObjectRecord, _ id: ObjectID, at place: SeriesPlace, owner: Int64,
     codeSpace: String, encoder: UInt64, opener: DescriptorOpener
   ) {
     let collection = record.collectionName
@@ -43,7 +43,7 @@ struct OpenedPictures {
       guard let ownSpace = picture.code?.codeSpace,
         let text = try? opener.open(
           picture.sealedDescriptor, .whole,
-          of: .init(imageID: id, frame: picture.frame, codeSpace: ownSpace),
+          of: .init(objectID: id, frame: picture.frame, codeSpace: ownSpace),
           owner: collection.owner, collection: collection.name),
         let descriptor = Descriptor(bytes: text),
         let patient = UInt64(bigEndian: text, at: Descriptor.byteCount)

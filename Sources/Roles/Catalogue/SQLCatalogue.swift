@@ -63,7 +63,7 @@ final class SQLCatalogue {
       VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
       """,
       [
-        .blob(image.imageID), .integer(series),
+        .blob(image.objectID), .integer(series),
         .integer(Int64(visible?.first?.instance ?? file.tags.dicom?.instanceNumber ?? 0)),
         .integer(Int64(file.slices)), .integer(Int64(clamping: bytes ?? file.tags.fileBytes)),
         .integer(engine.hash(variant)),
@@ -76,7 +76,7 @@ final class SQLCatalogue {
         """
         INSERT INTO named SELECT column1, rowid FROM files, (VALUES \(Self.places(ids, "(?)"))) ids
         WHERE id = ? ON CONFLICT (id) DO UPDATE SET file = excluded.file
-        """, ids + [.blob(image.imageID)])
+        """, ids + [.blob(image.objectID)])
     }
     changed.insert(series)
     return UInt32(series)
@@ -84,7 +84,7 @@ final class SQLCatalogue {
 
   /// The ids of a pack's named files, in lists for one statement each.
   private static func lists(of pack: CataloguePack?) -> [[DatabaseValue]] {
-    let ids = Set(pack?.named.map(\.imageID) ?? []).map(DatabaseValue.blob)
+    let ids = Set(pack?.named.map(\.objectID) ?? []).map(DatabaseValue.blob)
     return stride(from: 0, to: ids.count, by: 32).map { Array(ids[$0...].prefix(32)) }
   }
 
@@ -93,7 +93,7 @@ final class SQLCatalogue {
   }
 
   /// Does nothing if the file is not in the catalogue.
-  func remove(_ id: ImageID) throws {
+  func remove(_ id: ObjectID) throws {
     let found = try engine.first(
       "SELECT series, report, rowid FROM files WHERE id = ?", [.blob(id.bytes)]
     ) { (series: $0.integer(0), report: $0.integer(1), row: $0.integer(2)) }
@@ -173,7 +173,7 @@ final class SQLCatalogue {
 
   /// The anatomical order of a series, and the file that stands for it.
   private func arrange(_ rows: [FileRow], _ packs: [Int64: CataloguePack]) throws -> (
-    SeriesOrder, central: OwnImage
+    SeriesOrder, central: FileEntry
   ) {
     var files: [SeriesOrder.File] = []
     for row in rows {
@@ -235,7 +235,7 @@ final class SQLCatalogue {
       WHERE number = ?
       """,
       [
-        .integer(position), .blob(first.imageID), .blob(entry.encoded()),
+        .integer(position), .blob(first.objectID), .blob(entry.encoded()),
         .text(terms.facets.map(engine.token).joined(separator: " ")),
         .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")),
         .blob(FilterTally.values(of: first, labels: terms.labels).encoded()), .text(terms.names),
@@ -260,7 +260,7 @@ final class SQLCatalogue {
       let number = SeriesPosition.number(at: position)
       guard let row = try entry(of: number) else { return nil }
       var entry = row.entry
-      entry.central = try ImageID(row.central).flatMap(file)
+      entry.central = try ObjectID(row.central).flatMap(file)
       return SeriesRow(number: UInt32(number), position: position, entry: entry)
     }
   }
@@ -282,7 +282,7 @@ final class SQLCatalogue {
   }
 
   /// Files and packs, in the order of their first instance numbers.
-  func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage] {
+  func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [FileEntry] {
     try engine.all(
       "SELECT rowid FROM files WHERE series = ? ORDER BY instance, id LIMIT ? OFFSET ?",
       [.integer(Int64(number)), .integer(Int64(limit)), .integer(Int64(offset))]
@@ -290,14 +290,14 @@ final class SQLCatalogue {
   }
 
   /// Of the files in a pack, it knows only those that its record names.
-  func file(_ id: ImageID) throws -> OwnImage? {
+  func file(_ id: ObjectID) throws -> FileEntry? {
     if let row = try row(of: id) { return try image(inRow: row.number) }
     return try named(id).map { $0.pack.file($0.file) }
   }
 
-  func slice(_ id: ImageID) throws -> CatalogueSlice? {
+  func slice(_ id: ObjectID) throws -> CatalogueSlice? {
     guard let row = try row(of: id) else {
-      guard let (pack, file) = try named(id), let packID = ImageID(pack.image.imageID) else {
+      guard let (pack, file) = try named(id), let packID = ObjectID(pack.image.objectID) else {
         return nil
       }
       return try slice(file.number, ofPack: packID, file: nil)
@@ -306,7 +306,7 @@ final class SQLCatalogue {
   }
 
   /// - Parameter file: its description; nil finds it among those that the record names.
-  func slice(_ number: UInt32, ofPack id: ImageID, file: OwnImage?) throws -> CatalogueSlice? {
+  func slice(_ number: UInt32, ofPack id: ObjectID, file: FileEntry?) throws -> CatalogueSlice? {
     guard let row = try row(of: id), let pack = try pack(inRow: row.number),
       let image = file ?? pack.namedFile(number)
     else { return nil }
@@ -315,17 +315,17 @@ final class SQLCatalogue {
     return slice
   }
 
-  func fileID(_ number: UInt32, ofPack id: ImageID) throws -> ImageID? {
+  func fileID(_ number: UInt32, ofPack id: ObjectID) throws -> ObjectID? {
     let bytes = try engine.first("SELECT pack FROM files WHERE id = ?", [.blob(id.bytes)]) {
       $0.blob(0)
     }
-    let file = try ImageRecord(decoding: bytes ?? []).files.first { $0.number == number }
-    return ImageID(file?.imageID ?? [])
+    let file = try ObjectRecord(decoding: bytes ?? []).files.first { $0.number == number }
+    return ObjectID(file?.objectID ?? [])
   }
 
   private typealias Row = (number: Int64, series: Int64)
 
-  private func slice(_ file: OwnImage, in row: Row, numberInPack: UInt32) throws -> CatalogueSlice?
+  private func slice(_ file: FileEntry, in row: Row, numberInPack: UInt32) throws -> CatalogueSlice?
   {
     let order = try engine.first(
       "SELECT ordering FROM series WHERE number = ?", [.integer(row.series)]
@@ -337,18 +337,18 @@ final class SQLCatalogue {
       file: file, seriesNumber: UInt32(row.series), series: series, slicesBefore: before)
   }
 
-  private func row(of id: ImageID) throws -> Row? {
+  private func row(of id: ObjectID) throws -> Row? {
     try engine.first("SELECT rowid, series FROM files WHERE id = ?", [.blob(id.bytes)]) {
       ($0.integer(0), $0.integer(1))
     }
   }
 
-  private func named(_ id: ImageID) throws -> (pack: CataloguePack, file: PackedFile)? {
+  private func named(_ id: ObjectID) throws -> (pack: CataloguePack, file: ObjectFile)? {
     let row = try engine.first("SELECT file FROM named WHERE id = ?", [.blob(id.bytes)]) {
       $0.integer(0)
     }
     guard let pack = try row.flatMap(pack(inRow:)) else { return nil }
-    return pack.named.first { $0.imageID == id.bytes }.map { (pack, $0) }
+    return pack.named.first { $0.objectID == id.bytes }.map { (pack, $0) }
   }
 
   /// Nil if the row has a single file.
@@ -357,7 +357,7 @@ final class SQLCatalogue {
       "SELECT image, pack FROM files WHERE rowid = ? AND length(pack) > 0", [.integer(row)]
     ) {
       ($0.blob(0), $0.blob(1))
-    }.map { try CataloguePack(image: OwnImage(decoding: $0), record: ImageRecord(decoding: $1)) }
+    }.map { try CataloguePack(image: FileEntry(decoding: $0), record: ObjectRecord(decoding: $1)) }
   }
 
   private func entry(of number: Int64) throws -> (entry: SeriesEntry, central: [UInt8])? {
@@ -371,11 +371,11 @@ final class SQLCatalogue {
     return (entry, found.central)
   }
 
-  private func image(inRow row: Int64) throws -> OwnImage {
+  private func image(inRow row: Int64) throws -> FileEntry {
     let bytes = try engine.first("SELECT image FROM files WHERE rowid = ?", [.integer(row)]) {
       $0.blob(0)
     }
-    return try OwnImage(decoding: bytes ?? [])
+    return try FileEntry(decoding: bytes ?? [])
   }
 
   private func reports(_ hashes: String) throws -> [String] {

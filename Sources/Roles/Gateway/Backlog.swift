@@ -58,10 +58,10 @@ struct Backlog {
       return []
     }
     for (series, size) in arriving
-    where size.files < PackLimits.files && size.bytes < PackLimits.bytes {
+    where size.files < ObjectLimits.files && size.bytes < ObjectLimits.bytes {
       held.insert(series)
     }
-    var (blocked, batch, room) = (Set(running.map(\.instance)), [SpoolEntry](), PackLimits.bytes)
+    var (blocked, batch, room) = (Set(running.map(\.instance)), [SpoolEntry](), ObjectLimits.bytes)
     for (index, entry) in zip(waiting.indices, waiting) {
       let isFirst = index == waiting.startIndex
       guard blocked.insert(entry.instance).inserted, entry.series.map(held.contains) != true,
@@ -71,12 +71,12 @@ struct Backlog {
       else { continue }
       guard batch.isEmpty || entry.sizeBytes <= room else { break }
       batch.append(entry)
-      guard entry.series != nil, batch.count < PackLimits.files else { break }
+      guard entry.series != nil, batch.count < ObjectLimits.files else { break }
       room -= Int(entry.sizeBytes)
     }
     if let series = batch.first?.series {
       arriving[series]?.files -= batch.count
-      arriving[series]?.bytes -= PackLimits.bytes - room
+      arriving[series]?.bytes -= ObjectLimits.bytes - room
     }
     let numbers = Set(batch.map(\.number))
     if waiting.prefix(batch.count).allSatisfy({ numbers.contains($0.number) }) {

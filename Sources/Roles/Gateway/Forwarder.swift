@@ -56,7 +56,7 @@ final class Forwarder: Sendable {
       var hasSeries = false
       for (var entry, series) in entries {
         if entry.kind == .object, entry.refusal == nil, series != "",
-          (1...UInt64(PackLimits.fileBytes)).contains(entry.sizeBytes)
+          (1...UInt64(ObjectLimits.fileBytes)).contains(entry.sizeBytes)
         {
           entry.series = series
         }
@@ -186,7 +186,7 @@ final class Forwarder: Sendable {
     guard let damage = reply.tags?.damage, !damage.isEmpty else {
       return damaged.withLock { $0.removeAll { $0.entry.instance == entry.instance } }
     }
-    let image = reply.imageID.hex
+    let image = reply.fileID.hex
     context.warn(
       "damaged object stored; it gets no commitment",
       ["image": "\(image)", "title": "\(entry.title)", "reason": "\(damage)"])

@@ -145,7 +145,7 @@ package final class GatewayService: NodeService {
     _ call: ServerCall<SendInstanceHeader, SendInstanceReply>
   ) async throws {
     let header = try await call.receiveMessage()
-    call.context.audit(images: [header.imageID])
+    call.context.audit(images: [header.fileID])
     let wrongSize = RPCError(.invalidArgument, "the file is not as long as announced")
     try await withArchive(header.pacs, call.context) { archive in
       let draft = try await blocking { [context] in try Spool.Draft(in: context.spool) }

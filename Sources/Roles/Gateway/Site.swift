@@ -87,5 +87,5 @@ struct SiteDaemons: Site {
 
 extension RPCError {
   /// The object itself is refused, so a retry cannot succeed.
-  var refusesObject: Bool { code == .invalidArgument || reason == .imageTooLarge }
+  var refusesObject: Bool { code == .invalidArgument || reason == .fileTooLarge }
 }

@@ -24,7 +24,7 @@ public struct CollectionRule: Sendable {
     self.allowsFaces = allowsFaces
   }
 
-  fileprivate func matches(_ image: ImageTags) -> Bool {
+  fileprivate func matches(_ image: FileMetadata) -> Bool {
     if let label, image.labels[label.key] != label.value { return false }
     if let modality, modality != image.dicom?.modality.uppercased() { return false }
     return bodyPart == nil || bodyPart == image.dicom?.bodyPart.uppercased()
@@ -33,12 +33,12 @@ public struct CollectionRule: Sendable {
 
 extension [CollectionRule] {
   /// The first rule that matches decides.
-  func collection(for image: ImageTags) -> String {
+  func collection(for image: FileMetadata) -> String {
     first { $0.matches(image) }?.collection ?? CollectionName.defaultName
   }
 
   /// Why the image must not be in the collection; nil if it may.
-  func objection(to image: ImageTags, in collection: String) -> String? {
+  func objection(to image: FileMetadata, in collection: String) -> String? {
     if collection == CollectionName.defaultName { return nil }
     if !image.staysAtSite.isEmpty { return image.staysAtSite }
     let rules = filter { $0.collection == collection && $0.matches(image) }

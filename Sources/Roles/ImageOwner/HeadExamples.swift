@@ -32,7 +32,7 @@ struct HeadExamples: Sendable {
       while pictures.count < most {
         let page = try await owner.ask(MasterCloudMethods.listRecords, request, .background())
         for record in page.records
-        where record.removedAtMilliseconds == 0 && seen.insert(record.imageID).inserted {
+        where record.removedAtMilliseconds == 0 && seen.insert(record.fileID).inserted {
           var record = record
           record.pictures = record.visiblePictures
           let value = try? await owner.opened(record).tags.labels(sharedBy: record.pictures)[
@@ -46,9 +46,9 @@ struct HeadExamples: Sendable {
           if record.withheld { report.withheld += UInt64(found.count) } else { pictures += found }
         }
         guard page.more, let last = page.records.last,
-          request.after.lexicographicallyPrecedes(last.imageID)
+          request.after.lexicographicallyPrecedes(last.fileID)
         else { break }
-        request.after = last.imageID
+        request.after = last.fileID
       }
     }
     pictures = Array(pictures.prefix(most))

@@ -45,7 +45,7 @@ public final class ImageOwner: Sendable {
   private let requests: [UInt8]
   private let nextRequest = Locked<UInt64>(1)
   private let status: NodeStatus
-  let listing: ImageListing
+  let listing: FileListing
 
   static let idsPerQuestion = 1000
 
@@ -80,7 +80,7 @@ public final class ImageOwner: Sendable {
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
       models: models, keys: keys, master: master)
-    listing = ImageListing(masters: MasterReads(leader: master, any: anyMaster), keys: keys)
+    listing = FileListing(masters: MasterReads(leader: master, any: anyMaster), keys: keys)
   }
 
   /// Metadata for the log message at the start of the daemon.
@@ -100,23 +100,23 @@ public final class ImageOwner: Sendable {
     router.streaming(ImageOwnerMethods.storeSeries) { [self] in
       try await SeriesUpload(owner: self, call: $0).run()
     }
-    router.unary(ImageOwnerMethods.checkImages) { [self] in try await checkImages($0, $1) }
+    router.unary(ImageOwnerMethods.checkFiles) { [self] in try await checkFiles($0, $1) }
     router.unary(ImageOwnerMethods.checkInstances) { [self] in try await checkInstances($0, $1) }
     router.unary(ImageOwnerMethods.labelImages) { [self] in
       try await Labelling(owner: self, context: $1).run($0)
     }
     router.unary(ImageOwnerMethods.removeImage) { [self] in
-      try await change($0.imageID, by: MasterCloudMethods.deleteImage, $1)
+      try await change($0.fileID, by: MasterCloudMethods.deleteImage, $1)
     }
     router.unary(ImageOwnerMethods.restoreImage) { [self] in
-      var reply = try await change($0.imageID, by: MasterCloudMethods.restoreImage, $1)
-      if try await repair($0.imageID, $1) { reply.existed = true }
+      var reply = try await change($0.fileID, by: MasterCloudMethods.restoreImage, $1)
+      if try await repair($0.fileID, $1) { reply.existed = true }
       return reply
     }
     router.streaming(ImageOwnerMethods.supportTraining) { [self] in try await supportTraining($0) }
     router.unary(ImageOwnerMethods.moveImage) { [self] in try await moveImage($0, $1) }
     router.unary(ImageOwnerMethods.withholdPatient) { [self] in try await withholdPatient($0, $1) }
-    router.unary(ImageOwnerMethods.listOwnImages) { [self] request, context in
+    router.unary(ImageOwnerMethods.listEntries) { [self] request, context in
       try await listing.page(request, owner: identity.node, context)
     }
     router.unary(ImageOwnerMethods.completeID) { [self] in try await listing.complete($0, $1) }
@@ -135,39 +135,39 @@ public final class ImageOwner: Sendable {
     }
   }
 
-  private func checkImages(
-    _ request: CheckImagesRequest, _ context: CallContext
-  ) async throws -> CheckImagesReply {
+  private func checkFiles(
+    _ request: CheckFilesRequest, _ context: CallContext
+  ) async throws -> CheckFilesReply {
     for digest in request.fileDigests where digest.count != 32 {
       throw RPCError(.invalidArgument, "a file digest has 32 bytes, not \(digest.count)")
     }
     let naming = try naming
-    let ids = request.fileDigests.map { naming.imageID(fileDigest: $0).bytes }
-    return CheckImagesReply(
-      stored: try await areStored(ids, as: \.imageIDs, context), imageIDs: ids)
+    let ids = request.fileDigests.map { naming.fileID(fileDigest: $0).bytes }
+    return CheckFilesReply(
+      stored: try await areStored(ids, as: \.fileIDs, context), fileIDs: ids)
   }
 
-  var naming: ImageNaming {
-    get throws { try ImageNaming(owner: identity.node, keys: keys.ring) }
+  var naming: SiteNaming {
+    get throws { try SiteNaming(owner: identity.node, keys: keys.ring) }
   }
 
-  func opened(_ record: ImageRecord) async throws -> OpenedRecord {
+  func opened(_ record: ObjectRecord) async throws -> OpenedRecord {
     try await ImageOpener(for: record, keys: keys).open(record)
   }
 
   /// Asks the leader about image ids or instance tokens.
   func areStored(
-    _ names: [[UInt8]], as field: WritableKeyPath<HasImagesRequest, [[UInt8]]>,
+    _ names: [[UInt8]], as field: WritableKeyPath<HasFilesRequest, [[UInt8]]>,
     _ context: CallContext
   ) async throws -> [Bool] {
     var answers: [Bool] = []
     for start in stride(from: 0, to: names.count, by: Self.idsPerQuestion) {
       let asked = Array(names[start...].prefix(Self.idsPerQuestion))
-      var question = HasImagesRequest()
+      var question = HasFilesRequest()
       question[keyPath: field] = asked
       let stored = try await context.retrying(attempts: 4) { [question] in
         try await master.unary(
-          MasterCloudMethods.hasImages, question, CallOptions(within: context))
+          MasterCloudMethods.hasFiles, question, CallOptions(within: context))
       }.stored
       guard stored.count == asked.count else {
         throw RPCError(
@@ -186,7 +186,7 @@ public final class ImageOwner: Sendable {
     _ id: [UInt8], by method: Method<DeleteImageRequest, DeleteImageReply>,
     replacing replaced: [UInt8]? = nil, _ context: CallContext
   ) async throws -> RemoveImageReply {
-    guard let imageID = ImageID(id) else {
+    guard let fileID = FileID(id) else {
       throw RPCError(.invalidArgument, "an image id has 16 bytes, but \(id.count) were given")
     }
     context.audit(images: [id])
@@ -197,7 +197,7 @@ public final class ImageOwner: Sendable {
     // Identify the request, so that a new leader answers a retry like the first attempt. The reply
     // says whether the image existed.
     let command = DeleteImageRequest(
-      imageID: imageID.bytes, client: requests, sequence: sequence, forUpload: replaced != nil,
+      fileID: fileID.bytes, client: requests, sequence: sequence, forUpload: replaced != nil,
       replaces: replaced ?? [])
     let answer = try await ask(method, command, context)
     if !answer.existed { context.audit(detail: "no such image") }

@@ -14,7 +14,7 @@ extension ImageOwner {
     let naming = try naming
     let tokens = request.instanceUids.map { naming.token(.instance, $0) }
     let stored = try await areStored(tokens, as: \.instanceTokens, context)
-    var (reply, known) = (CheckInstancesReply(), [String: ImageTags]())
+    var (reply, known) = (CheckInstancesReply(), [String: FileMetadata]())
     for (at, uid) in request.instanceUids.enumerated() {
       if stored[at], known[uid] == nil {
         for tags in try await descriptions(near: tokens[at], context) {
@@ -30,7 +30,8 @@ extension ImageOwner {
   }
 
   /// The tags of an instance and of the others in its pack, as far as they can be read.
-  private func descriptions(near token: [UInt8], _ context: CallContext) async throws -> [ImageTags]
+  private func descriptions(near token: [UInt8], _ context: CallContext) async throws
+    -> [FileMetadata]
   {
     guard let record = try await instance(token, context) else { return [] }
     guard record.packedFile != nil else {
@@ -40,7 +41,7 @@ extension ImageOwner {
   }
 
   /// The copy of an instance that is not removed.
-  func instance(_ token: [UInt8], _ context: CallContext) async throws -> ImageRecord? {
+  func instance(_ token: [UInt8], _ context: CallContext) async throws -> ObjectRecord? {
     var request = ListRecordsRequest(selection: .token(token), abridged: true)
     while true {
       let page = try await ask(MasterCloudMethods.listRecords, request, context)
@@ -54,12 +55,12 @@ extension ImageOwner {
         return record
       }
       guard page.more, let last = page.records.last else { return nil }
-      request.after = last.imageID
+      request.after = last.fileID
     }
   }
 
   /// Whether a new copy of an instance takes the place of the stored one.
-  func supersedes(_ record: ImageRecord, _ stored: ImageRecord) async throws -> Bool {
+  func supersedes(_ record: ObjectRecord, _ stored: ObjectRecord) async throws -> Bool {
     // A copy that cannot be opened is of no use, and its removal can be undone.
     guard let new = try await opened(record).identity, let old = try? await opened(stored).identity
     else { return true }
@@ -73,19 +74,19 @@ extension ImageOwner {
     if let difference = new.conflict(with: old, isLesser: isLesser) {
       throw RPCError(
         .instanceConflict,
-        "image \(stored.imageID.hex) has the same instance UID, but \(difference);"
+        "image \(stored.fileID.hex) has the same instance UID, but \(difference);"
           + " correct the UID, or remove that image first")
     }
     guard isWorse, isCorrected else { return !isWorse }
     // Either choice would lose something, so a person must decide.
     throw RPCError(
       .lossyCorrection,
-      "this lossy or damaged copy changes the description of image \(stored.imageID.hex);"
+      "this lossy or damaged copy changes the description of image \(stored.fileID.hex);"
         + " send a lossless copy, or remove that image first")
   }
 
   /// Removes the instances of its own study that a note rejects. Returns their ids.
-  func removeInstances(rejectedBy note: SealedImage, _ context: CallContext) async throws
+  func removeInstances(rejectedBy note: SealedObject, _ context: CallContext) async throws
     -> [[UInt8]]
   {
     guard let study = note.tags.dicom?.studyUid, !study.isEmpty else { return [] }
@@ -96,7 +97,7 @@ extension ImageOwner {
       guard let record = try await instance(token, context),
         (try? await opened(record))?.tags.dicom?.studyUid == study
       else { continue }
-      let id = record.imageID
+      let id = record.fileID
       try await admitRemoval(of: id, context)
       if try await change(id, by: MasterCloudMethods.deleteImage, context).existed {
         ids.append(id)
@@ -106,14 +107,14 @@ extension ImageOwner {
   }
 }
 
-extension ImageIdentity {
+extension FileIdentity {
   fileprivate var isDamaged: Bool { tags?.damage != "" }
 
   /// Why a copy with other content may be another object. Nil if it is a better or a worse copy of
   /// the same picture, or a new version of a document.
-  fileprivate func conflict(with old: ImageIdentity, isLesser: Bool) -> String? {
-    let (before, after) = (old.tags?.dicom ?? DicomTags(), tags?.dicom ?? DicomTags())
-    func differs(_ value: KeyPath<DicomTags, String>) -> Bool {
+  fileprivate func conflict(with old: FileIdentity, isLesser: Bool) -> String? {
+    let (before, after) = (old.tags?.dicom ?? DicomAttributes(), tags?.dicom ?? DicomAttributes())
+    func differs(_ value: KeyPath<DicomAttributes, String>) -> Bool {
       // A damaged copy may have lost the value.
       let values = [before[keyPath: value], after[keyPath: value]]
       return values[0] != values[1] && !((isDamaged || old.isDamaged) && values.contains(""))

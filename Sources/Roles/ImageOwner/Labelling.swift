@@ -16,7 +16,7 @@ struct Labelling: Sendable {
 
   /// The images that a UID or an accession number names.
   private struct Group {
-    let attribute: ImageNaming.Attribute
+    let attribute: SiteNaming.Attribute
     let value: String
     /// Not nil: only the images of this patient.
     var patient: Patient?
@@ -24,7 +24,7 @@ struct Labelling: Sendable {
     var isStudy: Bool { attribute == .study || attribute == .accession }
 
     /// Checks the sealed tags, because a master could list any record.
-    func contains(_ tags: ImageTags) -> Bool {
+    func contains(_ tags: FileMetadata) -> Bool {
       guard let dicom = tags.dicom, patient == nil || patient == tags.patient else { return false }
       return switch attribute {
       case .study: dicom.studyUid == value
@@ -71,7 +71,7 @@ struct Labelling: Sendable {
     guard !request.labels.isEmpty else { throw RPCError(.invalidArgument, "no label was given") }
     context.audit(detail: request.labels.map(\.key).joined(separator: " "))
     switch request.target {
-    case .imageID(let id): return try await label(image: id, request.labels)
+    case .fileID(let id): return try await label(image: id, request.labels)
     case .seriesOf(let id):
       guard let record = try await visibleRecord(id) else { return LabelImagesReply() }
       let tags = try await owner.opened(record).tags
@@ -81,7 +81,7 @@ struct Labelling: Sendable {
       return try await label(
         [Group(attribute: .series, value: dicom.seriesUid, patient: tags.patient)], request)
     case .fileDigest(let digest) where digest.count == 32:
-      return try await label(image: owner.naming.imageID(fileDigest: digest).bytes, request.labels)
+      return try await label(image: owner.naming.fileID(fileDigest: digest).bytes, request.labels)
     case .uid(let uid) where !uid.isEmpty:
       return try await label(
         [.study, .series, .instance, .accession].map { Group(attribute: $0, value: uid) }, request)
@@ -92,7 +92,7 @@ struct Labelling: Sendable {
     }
   }
 
-  private func visibleRecord(_ id: [UInt8]) async throws -> ImageRecord? {
+  private func visibleRecord(_ id: [UInt8]) async throws -> ObjectRecord? {
     do {
       let record = try await owner.record(id, context)
       return record.removedAtMilliseconds == 0 ? record : nil
@@ -126,7 +126,7 @@ struct Labelling: Sendable {
           group.contains(tags)
         {
           found.withLock { _ = $0.insert(Subject(ids: tags.patientIDs, study: tags.study)) }
-          if record.packedFile != nil { packed.withLock { $0 = record.imageID } }
+          if record.packedFile != nil { packed.withLock { $0 = record.fileID } }
         }
         return nil
       }
@@ -155,14 +155,15 @@ struct Labelling: Sendable {
   /// Repeats until a pass changes nothing. An upload commits before that pass and is listed, or it
   /// finds the labels in the other images of its study.
   private func spread(
-    _ labels: [Label], over token: [UInt8], where matches: @escaping @Sendable (ImageTags) -> Bool
+    _ labels: [Label], over token: [UInt8],
+    where matches: @escaping @Sendable (FileMetadata) -> Bool
   ) async throws -> LabelImagesReply {
     let tally = Locked(Tally())
     for _ in 0..<Self.maximumPasses {
       owner.labelPasses.withLock { $0 += 1 }
       let before = tally.withLock { $0.changed }
       _ = try await owner.updateAll(.token(token), within: context) { record in
-        guard !before.contains(record.imageID), matches(try await owner.opened(record).tags)
+        guard !before.contains(record.fileID), matches(try await owner.opened(record).tags)
         else { return nil }
         return try await changed(record, by: labels, tally)
       }
@@ -176,9 +177,9 @@ struct Labelling: Sendable {
   ///
   /// - Parameter file: the only one of a pack that changes.
   private func changed(
-    _ record: ImageRecord, by changes: [Label], file: UInt32? = nil, _ tally: Locked<Tally>
-  ) async throws -> ImageRecord? {
-    let (before, id) = (try await owner.opened(record).tags, record.imageID)
+    _ record: ObjectRecord, by changes: [Label], file: UInt32? = nil, _ tally: Locked<Tally>
+  ) async throws -> ObjectRecord? {
+    let (before, id) = (try await owner.opened(record).tags, record.fileID)
     // A report of the whole study must not hide the text of a report that is a file itself.
     let tags = before.relabelled(
       by: changes.filter { !(before.isDocument && $0.ofStudy && $0.key == Label.report) },
@@ -204,13 +205,13 @@ struct Labelling: Sendable {
 
   /// The record with what it takes from its study, or nil if it lacks nothing: the labels, the
   /// patient if it names none, and a withholding. Its own labels stay.
-  func inheriting(_ record: ImageRecord, tags own: ImageTags) async throws -> ImageRecord? {
+  func inheriting(_ record: ObjectRecord, tags own: FileMetadata) async throws -> ObjectRecord? {
     guard let study = record.tokens?.study, !study.isEmpty else { return nil }
     let request = ListRecordsRequest(
       selection: .token(study), limit: Self.imagesAsked, abridged: true)
     var (inherited, new) = ([Label](), record)
     for other in try await owner.ask(MasterCloudMethods.listRecords, request, context).records {
-      guard other.imageID != record.imageID, let tags = try? await owner.opened(other).tags,
+      guard other.fileID != record.fileID, let tags = try? await owner.opened(other).tags,
         tags.study == own.study
       else { continue }
       if other.withheld, other.removedAtMilliseconds == 0 { new.withheld = true }
@@ -226,14 +227,16 @@ struct Labelling: Sendable {
   }
 
   /// Adds the labels that its study got during its upload. A pack gets them with its own upload.
-  func inherit(_ id: [UInt8], tags: ImageTags) async throws {
+  func inherit(_ id: [UInt8], tags: FileMetadata) async throws {
     let record = try await owner.record(id, context)
     guard record.packedFile == nil else { return }
     try await owner.update(record, context) { try await inheriting($0, tags: tags) }
   }
 
   /// A new upload with the labels of the copy that it replaces or restores, for one patient.
-  func keepingLabels(of replaced: ImageRecord, in record: ImageRecord) async throws -> ImageRecord {
+  func keepingLabels(of replaced: ObjectRecord, in record: ObjectRecord) async throws
+    -> ObjectRecord
+  {
     guard let old = try? await owner.opened(replaced).tags,
       try await owner.opened(record).tags.mayHavePatient(of: old)
     else { return record }
@@ -243,7 +246,7 @@ struct Labelling: Sendable {
   }
 
   /// The record's own labels win. An upload does not fail because there are too many others.
-  private func adding(_ others: [Label], to record: ImageRecord) async throws -> ImageRecord? {
+  private func adding(_ others: [Label], to record: ObjectRecord) async throws -> ObjectRecord? {
     let present = try await owner.opened(record).tags.labels
     let labels = present.changed(by: others).changed(by: present.filter { !$0.ofStudy })
     guard labels != present, (try? labels.check()) != nil else { return nil }
@@ -257,9 +260,9 @@ extension [Label] {
   }
 }
 
-extension ImageTags {
+extension FileMetadata {
   /// False if both name patients, and different ones.
-  fileprivate func mayHavePatient(of other: ImageTags) -> Bool {
+  fileprivate func mayHavePatient(of other: FileMetadata) -> Bool {
     patientIDs.isEmpty || other.patientIDs.isEmpty
       || patientIDs.contains(where: other.patientIDs.contains)
   }

@@ -52,14 +52,14 @@ struct SeriesUpload: Sendable {
     else {
       throw RPCError(.permissionDenied, "a gateway may choose neither a collection nor labels")
     }
-    guard (1...PackLimits.files).contains(files.count),
-      files.allSatisfy({ (1...UInt64(PackLimits.fileBytes)).contains($0.fileBytes) }),
-      case let total = files.reduce(0, { $0 + Int($1.fileBytes) }), total <= PackLimits.bytes
+    guard (1...ObjectLimits.files).contains(files.count),
+      files.allSatisfy({ (1...UInt64(ObjectLimits.fileBytes)).contains($0.fileBytes) }),
+      case let total = files.reduce(0, { $0 + Int($1.fileBytes) }), total <= ObjectLimits.bytes
     else {
       throw RPCError(
         .invalidArgument,
-        "a call takes 1 to \(PackLimits.files) files of up to \(PackLimits.fileBytes >> 20) MiB,"
-          + " and \(PackLimits.bytes >> 20) MiB in all")
+        "a call takes 1 to \(ObjectLimits.files) files of up to \(ObjectLimits.fileBytes >> 20) MiB,"
+          + " and \(ObjectLimits.bytes >> 20) MiB in all")
     }
     return total
   }
@@ -86,7 +86,8 @@ struct SeriesUpload: Sendable {
         let content = try await bytes.next(Int(file.fileBytes))
         group.addTask {
           guard
-            let plain = try? PlainImage(bytes: content, path: file.fileName, labels: header.labels),
+            let plain = try? IncomingFile(
+              bytes: content, path: file.fileName, labels: header.labels),
             !plain.isDeflated
           else { return nil }
           let reading = try await owner.readers.read(content, PackSealer.job, for: context.caller)
@@ -100,15 +101,15 @@ struct SeriesUpload: Sendable {
 
   /// Replies for the files that are stored already, and returns the others.
   private func unstored(_ arrivals: [Arrival]) async throws -> [Arrival] {
-    let stored = try await owner.areStored(arrivals.map(\.slice.id.bytes), as: \.imageIDs, context)
+    let stored = try await owner.areStored(arrivals.map(\.slice.id.bytes), as: \.fileIDs, context)
     for (arrival, isStored) in zip(arrivals, stored) where isStored {
-      try await reply(StoreImageReply(imageID: arrival.slice.id.bytes, existed: true), to: arrival)
+      try await reply(StoreImageReply(fileID: arrival.slice.id.bytes, existed: true), to: arrival)
     }
     return zip(arrivals, stored).filter { !$1 }.map(\.0)
   }
 
   private func reply(_ reply: StoreImageReply, to arrival: Arrival) async throws {
-    context.audit(images: [reply.imageID])
+    context.audit(images: [reply.fileID])
     try await call.send(StoredSeriesFile(index: arrival.index, reply: reply))
   }
 
@@ -120,21 +121,21 @@ struct SeriesUpload: Sendable {
     let collection = objection == nil ? chosen : CollectionName.defaultName
     var files = group
     for _ in 0..<ImageOwner.attempts where files.count > 1 {
-      let question = HasImagesRequest(
+      let question = HasFilesRequest(
         candidates: files.map(\.slice.candidate), studyToken: files[0].slice.studyToken)
-      let taken = try await owner.ask(MasterCloudMethods.hasImages, question, context).stored
+      let taken = try await owner.ask(MasterCloudMethods.hasFiles, question, context).stored
       files = zip(files, taken).filter { !$1 }.map(\.0)
       guard files.count > 1 else { return }
       var pack = try await sealer(for: collection).seal(
         files.map(\.slice), into: collection, by: owner.readers)
       guard let answer = try await commit(&pack) else { continue }
-      context.audit(detail: "pack \(pack.record.imageID.hex) in \(pack.record.collection)")
+      context.audit(detail: "pack \(pack.record.fileID.hex) in \(pack.record.collection)")
       return try await report(files, in: pack.record, answer, objection: objection ?? "")
     }
   }
 
   /// Nil if the masters know one of its files.
-  private func commit(_ pack: inout SealedImage) async throws -> PutImageReply? {
+  private func commit(_ pack: inout SealedObject) async throws -> PutObjectReply? {
     let (passes, labelling) = (
       owner.labelPasses.withLock { $0 }, Labelling(owner: owner, context: context)
     )
@@ -143,7 +144,7 @@ struct SeriesUpload: Sendable {
       do {
         let answer = try await owner.put(pack, replacing: [], context)
         if owner.labelPasses.withLock({ $0 }) != passes {
-          try await labelling.inherit(pack.record.imageID, tags: pack.tags)
+          try await labelling.inherit(pack.record.fileID, tags: pack.tags)
         }
         return answer
       } catch let refusal as RPCError {
@@ -162,21 +163,21 @@ struct SeriesUpload: Sendable {
   }
 
   private func report(
-    _ files: [Arrival], in pack: ImageRecord, _ answer: PutImageReply, objection: String
+    _ files: [Arrival], in pack: ObjectRecord, _ answer: PutObjectReply, objection: String
   ) async throws {
     let parts = pack.partBytes.map(UInt64.init)
     let sizes = Dictionary(
       uniqueKeysWithValues: pack.files.enumerated().map {
-        ($1.imageID, parts[$0] + parts[pack.files.count + $0])
+        ($1.fileID, parts[$0] + parts[pack.files.count + $0])
       })
     for file in files {
       let (id, size) = (file.slice.id.bytes, sizes[file.slice.id.bytes] ?? 0)
       let share = Double(answer.shadowBytes) * Double(size) / Double(pack.sealedBytes)
       let stored = StoreImageReply(
-        imageID: id, sealedBytes: size, shadowBytes: UInt64(share), tags: file.slice.tags,
+        fileID: id, sealedBytes: size, shadowBytes: UInt64(share), tags: file.slice.tags,
         staysAtSite: objection)
       try await reply(
-        answer.existed ? StoreImageReply(imageID: id, existed: true) : stored, to: file)
+        answer.existed ? StoreImageReply(fileID: id, existed: true) : stored, to: file)
     }
   }
 }

@@ -17,7 +17,7 @@ extension ImageOwner {
       throw RPCError(.permissionDenied, "a gateway may choose neither a collection nor labels")
     }
     guard header.fileBytes <= StripeCipher.maximumFileBytes else {
-      throw PipelineError.imageTooLarge(
+      throw PipelineError.fileTooLarge(
         sizeBytes: header.fileBytes, maximumBytes: Int(StripeCipher.maximumFileBytes))
     }
     uploads.begin()
@@ -44,18 +44,18 @@ extension ImageOwner {
 
   private func receive(
     _ header: StoreImageHeader, from call: ServerCall<StoreImageHeader, StoreImageReply>
-  ) async throws -> (PlainImage, AdmissionPass) {
+  ) async throws -> (IncomingFile, AdmissionPass) {
     let count = Int(header.fileBytes)
     guard count > limits.wholeFileBytes else {
       let (bytes, pass) = try await call.receiveBulk(
         count: header.fileBytes, maximum: count, entering: imagesInWork,
         workBytes: ImageOwnerLimits.memoryBytes(ofFile: count))
       return try await compute {
-        (try PlainImage(bytes: bytes, path: header.fileName, labels: header.labels), pass)
+        (try IncomingFile(bytes: bytes, path: header.fileName, labels: header.labels), pass)
       }
     }
     // A wrong name or label must not show only after gigabytes.
-    _ = try PlainImage(bytes: [], path: header.fileName, labels: header.labels)
+    _ = try IncomingFile(bytes: [], path: header.fileName, labels: header.labels)
     let pass = try await imagesInWork.enter(
       sizeBytes: LargeFile.memoryBytes, for: call.context.caller)
     let spooled = try await computeStream {
@@ -63,11 +63,11 @@ extension ImageOwner {
         from: call.bulkReader(count: count), in: limits.spoolFolder, entropy: entropy)
     }
     return try await compute {
-      (try PlainImage(spooled, path: header.fileName, labels: header.labels), pass)
+      (try IncomingFile(spooled, path: header.fileName, labels: header.labels), pass)
     }
   }
 
-  private func store(_ file: PlainImage, as header: StoreImageHeader, _ context: CallContext)
+  private func store(_ file: IncomingFile, as header: StoreImageHeader, _ context: CallContext)
     async throws -> StoreImageReply
   {
     let requested = header.collection
@@ -76,7 +76,7 @@ extension ImageOwner {
     guard !header.onlyIntact || image.tags.damage.isEmpty else {
       throw RPCError(.damagedObject, "the object is damaged: \(image.tags.damage)")
     }
-    context.audit(images: [image.record.imageID])
+    context.audit(images: [image.record.fileID])
     let chosen = requested.isEmpty ? rules.collection(for: image.tags) : requested
     let objection = rules.objection(to: image.tags, in: chosen)
     let collection = objection == nil ? chosen : CollectionName.defaultName
@@ -93,17 +93,17 @@ extension ImageOwner {
     // Other uploads and imports may have committed meanwhile.
     removed += try await removeInstances(rejectedBy: image, context)
     if labelPasses.withLock({ $0 }) != passes, image.record.tokens != nil {
-      try await labelling.inherit(reply.imageID, tags: image.tags)
+      try await labelling.inherit(reply.fileID, tags: image.tags)
     }
     reply.removedIDs += removed
     // Also a sender who repeats a damaged file must learn of it.
-    if reply.imageID == image.record.imageID, !image.tags.damage.isEmpty { reply.tags = image.tags }
+    if reply.fileID == image.record.fileID, !image.tags.damage.isEmpty { reply.tags = image.tags }
     if !reply.existed { reply.staysAtSite = objection ?? "" }
     return reply
   }
 
-  private func sealed(_ file: PlainImage, into collection: String, for caller: Identity?)
-    async throws -> SealedImage
+  private func sealed(_ file: IncomingFile, into collection: String, for caller: Identity?)
+    async throws -> SealedObject
   {
     let sealer = ImageSealer(
       owner: identity.node, model: models.model, keys: try await ring(with: collection),
@@ -121,7 +121,7 @@ extension ImageOwner {
   }
 
   /// Sends the image, and does what the leader's refusals ask for.
-  private func commit(_ sealed: SealedImage, followsRules: Bool, _ context: CallContext)
+  private func commit(_ sealed: SealedObject, followsRules: Bool, _ context: CallContext)
     async throws -> StoreImageReply
   {
     var image = sealed
@@ -130,14 +130,14 @@ extension ImageOwner {
     for _ in 0..<Self.attempts + limits.imagesInWork {
       do {
         let answer = try await putOrRestore(image, replacing: replaced, context)
-        if answer.existed { return StoreImageReply(imageID: image.record.imageID, existed: true) }
-        let removed = replaced.isEmpty || replaced == image.record.imageID ? [] : [replaced]
+        if answer.existed { return StoreImageReply(fileID: image.record.fileID, existed: true) }
+        let removed = replaced.isEmpty || replaced == image.record.fileID ? [] : [replaced]
         if !removed.isEmpty {
           context.audit(
             images: removed, detail: "in \(image.record.collection), replaces another copy")
         }
         return StoreImageReply(
-          imageID: image.record.imageID, sealedBytes: image.record.sealedBytes,
+          fileID: image.record.fileID, sealedBytes: image.record.sealedBytes,
           shadowBytes: answer.shadowBytes,
           tags: image.tags, remarks: image.remarks, removedIDs: removed)
       } catch let refusal as RPCError {
@@ -148,16 +148,16 @@ extension ImageOwner {
           image.record.withheld = true
           try await withholdStudy(of: image.record, context)
         // An upload that names itself overrides an erasure.
-        case .instanceErased where !context.isFromGateway: replaced = image.record.imageID
+        case .instanceErased where !context.isFromGateway: replaced = image.record.fileID
         case .instanceExists:
           guard let present = try await instance(image.record.tokens?.instance ?? [], context)
           else { continue }
           guard try await supersedes(image.record, present) else {
-            context.audit(images: [present.imageID], detail: "its instance was stored already")
-            return StoreImageReply(imageID: present.imageID, existed: true)
+            context.audit(images: [present.fileID], detail: "its instance was stored already")
+            return StoreImageReply(fileID: present.fileID, existed: true)
           }
-          try await admitRemoval(of: present.imageID, context)
-          replaced = present.imageID
+          try await admitRemoval(of: present.fileID, context)
+          replaced = present.fileID
           image.record = try await Labelling(owner: self, context: context)
             .keepingLabels(of: present, in: image.record)
           // A correction in the PACS must not share what a person has taken back.
@@ -176,38 +176,38 @@ extension ImageOwner {
   }
 
   private func putOrRestore(
-    _ image: SealedImage, replacing replaced: [UInt8], _ context: CallContext
-  ) async throws -> PutImageReply {
+    _ image: SealedObject, replacing replaced: [UInt8], _ context: CallContext
+  ) async throws -> PutObjectReply {
     do {
       let answer = try await put(image, replacing: replaced, context)
       context.audit(detail: answer.existed ? "was stored already" : "in \(image.record.collection)")
       return answer
     } catch let refusal as RPCError where refusal.reason == .imageRemoved {
       try await restore(as: image.record, replacing: replaced, context)
-      return PutImageReply()
+      return PutObjectReply()
     }
   }
 
   /// Restores a removed image in the collection of its new upload, and adds the new labels.
-  private func restore(as new: ImageRecord, replacing replaced: [UInt8], _ context: CallContext)
+  private func restore(as new: ObjectRecord, replacing replaced: [UInt8], _ context: CallContext)
     async throws
   {
-    _ = try await repair(new.imageID, context)
-    let present = try await record(new.imageID, context)
+    _ = try await repair(new.fileID, context)
+    let present = try await record(new.fileID, context)
     if present.packedFile != nil {
       try await PackEdit(present, at: self, context).prepareRestoration(as: new)
     } else {
       try await prepareRestoration(of: present, as: new, context)
     }
     _ = try await change(
-      new.imageID, by: MasterCloudMethods.restoreImage, replacing: replaced, context)
-    let restored = try await record(new.imageID, context)
+      new.fileID, by: MasterCloudMethods.restoreImage, replacing: replaced, context)
+    let restored = try await record(new.fileID, context)
     guard restored.removedAtMilliseconds == 0 else { throw Self.keepsChanging }
     context.audit(detail: "restored in \(restored.collection)")
   }
 
   private func prepareRestoration(
-    of present: ImageRecord, as new: ImageRecord, _ context: CallContext
+    of present: ObjectRecord, as new: ObjectRecord, _ context: CallContext
   )
     async throws
   {
@@ -225,13 +225,13 @@ extension ImageOwner {
 
   /// Sends the image to the leader. Retries with the same bytes until the deadline.
   func put(
-    _ image: SealedImage, replacing replaced: [UInt8], _ context: CallContext
-  ) async throws -> PutImageReply {
+    _ image: SealedObject, replacing replaced: [UInt8], _ context: CallContext
+  ) async throws -> PutObjectReply {
     try await context.retrying { [master] in
       let call = try await master.open(
-        MasterCloudMethods.putImage, CallOptions(within: context))
+        MasterCloudMethods.putObject, CallOptions(within: context))
       do {
-        try await call.send(PutImageHeader(record: image.record, replaces: replaced))
+        try await call.send(PutObjectHeader(record: image.record, replaces: replaced))
         try await image.forEachPiece { try await call.send(bulk: $0) }
         try await call.finishSending()
       } catch let error as RPCError {
@@ -244,11 +244,11 @@ extension ImageOwner {
   }
 }
 
-extension ImageRecord {
+extension ObjectRecord {
   fileprivate var isInDefault: Bool { collection == CollectionName.defaultName }
 
   /// An upload that names no patient must not end a withholding.
-  fileprivate mutating func keepWithholding(of stored: ImageRecord) {
+  fileprivate mutating func keepWithholding(of stored: ObjectRecord) {
     if patientToken.isEmpty {
       (patientToken, withheld) = (stored.patientToken, withheld || stored.withheld)
     }

@@ -27,7 +27,7 @@ extension ImageOwner {
     let naming = try naming
     var names = question.patients.map { naming.patientToken(String(decoding: $0, as: UTF8.self)) }
     names += question.instances.map { naming.token(.instance, String(decoding: $0, as: UTF8.self)) }
-    names += question.fileDigests.map { naming.imageID(fileDigest: $0).bytes }
+    names += question.fileDigests.map { naming.fileID(fileDigest: $0).bytes }
     // Sorted, so that masters do not see which names belong together.
     let asked = names.sorted { $0.lexicographicallyPrecedes($1) }
     let reply = try await master.unary(

@@ -16,12 +16,12 @@ struct CatalogueView: Sendable {
   private static let pageRows = 200
 
   /// Nil if the file is not stored, or not granted to this site.
-  func slice(_ id: ImageID) async throws -> CatalogueSlice? {
+  func slice(_ id: FileID) async throws -> CatalogueSlice? {
     let known = try await index.slice(id)
     guard known?.isPartial != false, await index.hasPacks else { return known }
     do {
       let record = try await user.fetch(id, maximumAgeMilliseconds, withFile: false, context).sealed
-      guard let number = record.packedFile?.number, let pack = ImageID(record.packID) else {
+      guard let number = record.packedFile?.number, let pack = FileID(record.packID) else {
         return nil
       }
       var file = await ImageOpener(for: record, keys: user.keys).entry(for: record)
@@ -34,9 +34,9 @@ struct CatalogueView: Sendable {
 
   /// Those of the files that are stored, and the ids of those whose pack cannot be read. The tags
   /// of a file in a pack may be incomplete.
-  func files(_ ids: [ImageID]) async throws -> (stored: [OwnImage], unreadable: [[UInt8]]) {
+  func files(_ ids: [FileID]) async throws -> (stored: [FileEntry], unreadable: [[UInt8]]) {
     var (files, unreadable) = (try await index.files(ids), [[UInt8]]())
-    let known = Set(files.map(\.imageID))
+    let known = Set(files.map(\.fileID))
     for id in ids where !known.contains(id.bytes) {
       do {
         if let file = try await slice(id)?.file { files.append(file) }
@@ -48,14 +48,14 @@ struct CatalogueView: Sendable {
   }
 
   /// The single files and the packs of a series.
-  func images(ofSeries number: UInt32) async throws -> [(row: OwnImage, isPack: Bool)] {
-    var images: [(row: OwnImage, isPack: Bool)] = []
+  func images(ofSeries number: UInt32) async throws -> [(row: FileEntry, isPack: Bool)] {
+    var images: [(row: FileEntry, isPack: Bool)] = []
     while case let rows = try await index.files(
       ofSeries: number, from: images.count, limit: Self.pageRows),
       !rows.isEmpty
     {
       for row in rows {
-        guard let id = ImageID(row.imageID) else { return images }
+        guard let id = FileID(row.fileID) else { return images }
         images.append((row, try await index.isPack(id)))
       }
     }
@@ -63,15 +63,15 @@ struct CatalogueView: Sendable {
   }
 
   /// In anatomical order, without their reports.
-  func files(ofSeries number: UInt32) async throws -> [OwnImage] {
-    var files: [OwnImage] = []
+  func files(ofSeries number: UInt32) async throws -> [FileEntry] {
+    var files: [FileEntry] = []
     for (row, isPack) in try await images(ofSeries: number) {
       guard isPack else {
         files.append(row)
         continue
       }
       for var file in try await user.listing.files(
-        ofPack: row.imageID, maximumAgeMilliseconds: maximumAgeMilliseconds, context)
+        ofPack: row.fileID, maximumAgeMilliseconds: maximumAgeMilliseconds, context)
       {
         file.tags?.labels.removeAll { $0.key == Label.report }
         file.position = []

@@ -5,7 +5,7 @@ import Messages
 /// changes.
 ///
 /// Writes are not synchronized: anything that cannot be read is fetched again. Each record has a
-/// length and a CRC-32C, four bytes each in network byte order, and an encoded `ImageChanges`.
+/// length and a CRC-32C, four bytes each in network byte order, and an encoded `ObjectChanges`.
 ///
 /// Not thread-safe. ``PictureIndex`` waits for each call.
 final class ChangeFile: @unchecked Sendable {
@@ -28,27 +28,27 @@ final class ChangeFile: @unchecked Sendable {
   }
 
   /// The next record, or nil at the end. A truncated or damaged rest of the file is removed.
-  func next() throws -> ImageChanges? {
+  func next() throws -> ObjectChanges? {
     if let changes = try whole() { return changes }
     if try end < file.sizeBytes() { try file.truncate(toSizeBytes: end) }
     return nil
   }
 
-  private func whole() throws -> ImageChanges? {
+  private func whole() throws -> ObjectChanges? {
     let header = try file.read(at: end, count: Self.headerBytes)
     guard let count = UInt32(bigEndian: header, at: 0), let sum = UInt32(bigEndian: header, at: 4),
       (1...Self.maximumRecordBytes).contains(Int(count))
     else { return nil }
     let body = try file.read(at: end + UInt64(Self.headerBytes), count: Int(count))
     guard body.count == Int(count), Checksum.crc32c(body) == sum,
-      let changes = try? ImageChanges(decoding: body)
+      let changes = try? ObjectChanges(decoding: body)
     else { return nil }
     end += UInt64(Self.headerBytes + body.count)
     return changes
   }
 
   /// - Parameter changes: if they start a new listing, they replace the content of the file.
-  func append(_ changes: ImageChanges) throws {
+  func append(_ changes: ObjectChanges) throws {
     if changes.startsAgain {
       try file.truncate(toSizeBytes: 0)
       // A receipt may say that the old content is gone.

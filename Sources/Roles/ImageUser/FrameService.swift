@@ -88,8 +88,8 @@ struct FrameService {
       return try await user.withKeptQuery(id, context) {
         try await user.readers.read($0, job, for: context.caller)
       }
-    case .imageID(let bytes):
-      guard let id = ImageID(bytes) else { break }
+    case .fileID(let bytes):
+      guard let id = FileID(bytes) else { break }
       context.audit(images: [id.bytes])
       let opened = try await open(id, context)
       defer { opened.memory?.leave() }
@@ -100,13 +100,13 @@ struct FrameService {
   }
 
   /// Refuses withheld patients.
-  func open(_ id: ImageID, _ context: CallContext) async throws -> ImageUser.Opened {
+  func open(_ id: FileID, _ context: CallContext) async throws -> ImageUser.Opened {
     let recent = user.recentFiles.withLock { $0.file(id) }
     // The masters check grants and consent for each frame, also if the file is here.
     let isHere = if case .whole = recent { true } else { false }
     var opened = try await user.fetch(id, 0, withFile: !isHere, context)
     guard !opened.sealed.withheld else {
-      throw RPCError(.noSuchImage, "this case is no longer available")
+      throw RPCError(.notStored, "this case is no longer available")
     }
     if case .large(let earlier) = recent, case .large(let file) = opened.file {
       let outline = earlier.outline.withLock { $0 }
@@ -127,11 +127,11 @@ struct RecentFiles {
   private static let life = Duration.seconds(120)
 
   /// The oldest first.
-  private var entries: [(id: ImageID, file: PlainFile, end: Instant)] = []
+  private var entries: [(id: FileID, file: PlainFile, end: Instant)] = []
 
-  func file(_ id: ImageID) -> PlainFile? { entries.first { $0.id == id }?.file }
+  func file(_ id: FileID) -> PlainFile? { entries.first { $0.id == id }?.file }
 
-  mutating func keep(_ file: PlainFile, as id: ImageID) {
+  mutating func keep(_ file: PlainFile, as id: FileID) {
     entries.removeAll { $0.id == id }
     entries.append((id, file, .now + Self.life))
     while entries.count > Self.maximumFiles

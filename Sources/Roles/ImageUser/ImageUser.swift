@@ -42,7 +42,7 @@ public final class ImageUser: Sendable {
   /// The server must use them.
   public let interceptors: [any ServerInterceptor]
   private let status: NodeStatus
-  let listing: ImageListing
+  let listing: FileListing
 
   /// - Parameter indexPath: file that keeps the sealed index over restarts. Nil keeps it only in
   ///   memory.
@@ -77,7 +77,7 @@ public final class ImageUser: Sendable {
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
       models: models, keys: keys, master: master)
-    listing = ImageListing(masters: reads, keys: keys)
+    listing = FileListing(masters: reads, keys: keys)
     index = PictureIndex(
       models: models, keys: keys, path: indexPath, database: database,
       sources: Self.sources(leader: master, any: anyMaster), logger: logger)
@@ -155,7 +155,7 @@ public final class ImageUser: Sendable {
 
   private static func changes(
     from master: ServiceClient, since request: StreamChangesRequest, within timeout: Duration,
-    take: @Sendable (ImageChanges) async throws -> Void
+    take: @Sendable (ObjectChanges) async throws -> Void
   ) async throws {
     let call = try await master.open(
       MasterCloudMethods.streamChanges, CallOptions(timeout: timeout))
@@ -172,14 +172,14 @@ public final class ImageUser: Sendable {
     router.streaming(ImageUserMethods.getFrame) { [self] in
       try await FrameService(user: self).serve($0)
     }
-    router.streaming(ImageUserMethods.getHeads) { [self] in
+    router.streaming(ImageUserMethods.getHeaders) { [self] in
       try await InstanceService(user: self, context: $0.context).heads($0)
     }
     router.streaming(ImageUserMethods.getPixels) { [self] in
       try await InstanceService(user: self, context: $0.context).pixels($0)
     }
     router.streaming(ImageUserMethods.queryImages) { [self] in try await queryImages($0) }
-    router.streaming(ImageUserMethods.getImage) { [self] in try await getImage($0) }
+    router.streaming(ImageUserMethods.getFile) { [self] in try await getFile($0) }
     router.streaming(ImageUserMethods.listSeries) { [self] in
       try await SeriesListing.run($0, at: self)
     }

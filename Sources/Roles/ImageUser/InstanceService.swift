@@ -17,11 +17,11 @@ struct InstanceService {
 
   // MARK: Attributes
 
-  typealias HeadsCall = ServerCall<GetHeadsRequest, GetImageHeader>
+  typealias HeadsCall = ServerCall<GetHeadersRequest, GetFileHeader>
 
   func heads(_ call: HeadsCall) async throws {
     let request = try await call.receiveMessage()
-    let ids = request.imageIDs.compactMap(ImageID.init)
+    let ids = request.fileIDs.compactMap(FileID.init)
     guard ids.count <= Self.maximumNamed else {
       throw RPCError(.invalidArgument, "at most \(Self.maximumNamed) files can be named")
     }
@@ -34,8 +34,8 @@ struct InstanceService {
       else { continue }
       for (row, isPack) in try await view.images(ofSeries: series) where !row.withheld {
         if isPack {
-          try await sendHeads(ofPack: row.imageID, to: call)
-        } else if let id = ImageID(row.imageID) {
+          try await sendHeads(ofPack: row.fileID, to: call)
+        } else if let id = FileID(row.fileID) {
           try await sendHeads(of: [id], to: call)
         }
       }
@@ -49,7 +49,7 @@ struct InstanceService {
     }
   }
 
-  private func sendHeads(of ids: [ImageID], to call: HeadsCall) async throws {
+  private func sendHeads(of ids: [FileID], to call: HeadsCall) async throws {
     var pack: [[UInt8]: OpenedRecord] = [:]
     for (at, id) in ids.enumerated() {
       var record = pack[id.bytes]
@@ -73,12 +73,12 @@ struct InstanceService {
       of: record, from: user.reads.source(of: id) { [context] in context }
     ).prefix(ImageOpener.maximumHeadBytes)
     context.audit(images: [id])
-    try await call.send(GetImageHeader(imageID: id, fileBytes: UInt64(head.count)))
+    try await call.send(GetFileHeader(fileID: id, fileBytes: UInt64(head.count)))
     try await call.send(bulk: Array(head))
   }
 
   /// Nil if the file is gone or withheld.
-  private func record(_ id: ImageID) async throws -> ImageRecord? {
+  private func record(_ id: FileID) async throws -> ObjectRecord? {
     do {
       let batch = try await SealedBatch(
         [id], 0, withFiles: false, withRemainders: true, for: user, context)
@@ -90,7 +90,7 @@ struct InstanceService {
 
   func pixels(_ call: ServerCall<GetPixelsRequest, PixelsHeader>) async throws {
     let request = try await call.receiveMessage()
-    guard let id = ImageID(request.imageID),
+    guard let id = FileID(request.fileID),
       (1...Self.maximumNamed).contains(request.frameNumbers.count)
     else { throw RPCError(.invalidArgument, "name an image, and 1 to \(Self.maximumNamed) frames") }
     context.audit(images: [id.bytes])

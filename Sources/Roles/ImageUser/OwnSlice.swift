@@ -21,7 +21,7 @@ struct OwnSlice {
     // If the pack cannot be read now, the neighbour is still a good result.
     let files = try? await view.user.listing.files(
       ofPack: pack.bytes, maximumAgeMilliseconds: view.maximumAgeMilliseconds, view.context)
-    guard let id = ImageID(files?.first { $0.tags?.fileDigest == query.digest }?.imageID ?? []),
+    guard let id = FileID(files?.first { $0.tags?.fileDigest == query.digest }?.fileID ?? []),
       let slice = try? await view.slice(id)
     else { return }
     ranking.candidates[0] = Ranking.Candidate(

@@ -35,7 +35,7 @@ actor PictureIndex {
   /// Requests changes from a master and passes each message to `take`.
   typealias Source =
     @Sendable (
-      StreamChangesRequest, Duration, _ take: @Sendable (ImageChanges) async throws -> Void
+      StreamChangesRequest, Duration, _ take: @Sendable (ObjectChanges) async throws -> Void
     ) async throws -> Void
 
   private let models: ModelSet
@@ -233,7 +233,7 @@ actor PictureIndex {
   }
 
   /// Only messages with changes are written to the file. Others would only make it longer.
-  private func hasNews(_ message: ImageChanges) -> Bool {
+  private func hasNews(_ message: ObjectChanges) -> Bool {
     message.startsAgain || !message.changes.isEmpty || message.position != position
   }
 
@@ -316,7 +316,7 @@ actor PictureIndex {
     if isComplete { previous = nil }
   }
 
-  private func keep(_ changes: ImageChanges, replacing: Bool) async {
+  private func keep(_ changes: ObjectChanges, replacing: Bool) async {
     if replacing { mustListAgain = false }
     do {
       if let file { try await blocking { try file.append(changes) } }
@@ -352,7 +352,7 @@ actor PictureIndex {
   }
 
   /// Applies a message. Applying it twice has no effect.
-  private func apply(_ message: ImageChanges) async throws {
+  private func apply(_ message: ObjectChanges) async throws {
     if database != nil {
       if message.startsAgain { completedAtMilliseconds = 0 }
       guard let progress = try await latest.index.apply(message, keys: keysOpening(message)) else {
@@ -385,7 +385,7 @@ actor PictureIndex {
   }
 
   /// The keys for a message. Fetches newer keys if a record needs them.
-  private func keysOpening(_ message: ImageChanges) async -> KeyRing {
+  private func keysOpening(_ message: ObjectChanges) async -> KeyRing {
     for key in Set(message.changes.compactMap(\.record).flatMap(\.neededKeys)) {
       _ = await keys.ring(holding: key.name, version: key.version)
     }

@@ -9,11 +9,11 @@ import RPC
 /// A query picture with what is known about it, from a file or from the store.
 struct Query: Sendable {
   let analysed: ImageUser.AnalysedQuery
-  let tags: ImageTags
+  let tags: FileMetadata
   /// The SHA-256 of a DICOM file; empty for other files and for a stored picture.
   var digest: [UInt8] = []
   /// Nil for a file. The record is that of the image or of its pack.
-  var stored: (image: ImageID, record: ImageID, owner: String)?
+  var stored: (image: FileID, record: FileID, owner: String)?
   /// Whether its own kind includes files that state no modality.
   var admitsUnstated = true
 
@@ -47,7 +47,7 @@ extension Query {
     at user: ImageUser
   ) async throws {
     let context = call.context
-    let id: ImageID
+    let id: FileID
     switch header.stored {
     case nil:
       self = try await user.receiveQuery(header.fileBytes, of: call) {
@@ -59,8 +59,8 @@ extension Query {
         try await Query(file: $0, header, previewSide: previewSide, at: user, for: context.caller)
       }
       return
-    case .imageID(let bytes):
-      guard let given = ImageID(bytes) else {
+    case .fileID(let bytes):
+      guard let given = FileID(bytes) else {
         throw RPCError(.invalidArgument, "an image id has 16 bytes, but \(bytes.count) were given")
       }
       id = given
@@ -70,13 +70,13 @@ extension Query {
     let opened = try await user.fetch(id, header.maximumAgeMilliseconds, withFile: true, context)
     defer { opened.memory?.leave() }
     guard !(opened.sealed.withheld && header.filter?.consented == true) else {
-      throw RPCError(.noSuchImage, "this case is no longer available")
+      throw RPCError(.notStored, "this case is no longer available")
     }
     let analysed = try await user.analyse(
       opened.file, header, previewSide: previewSide, for: context.caller)
     self.init(
       analysed: analysed, tags: opened.record.tags,
-      stored: (id, ImageID(opened.sealed.storedID) ?? id, opened.record.owner))
+      stored: (id, FileID(opened.sealed.storedID) ?? id, opened.record.owner))
   }
 
   init(
@@ -88,18 +88,18 @@ extension Query {
     let summary = try await compute {
       ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file).summary : nil
     }
-    tags = ImageTags(dicom: summary.map(DicomTags.init))
+    tags = FileMetadata(dicom: summary.map(DicomAttributes.init))
     if summary != nil { digest = try await compute(sizeBytes: file.count) { sha256(file) } }
   }
 
-  private static func centralSlice(ofSeries uid: String, at user: ImageUser) async throws -> ImageID
+  private static func centralSlice(ofSeries uid: String, at user: ImageUser) async throws -> FileID
   {
     let index = await user.index.current(timeout: catchUpTimeout).index
     let rows = try await index.series(meeting: Condition(SeriesFilter(names: [uid])), limit: 64)
     let series = rows.compactMap(\.entry.central).filter { $0.tags?.dicom?.seriesUid == uid }
     // Another site can claim any UID.
     let own = series.first { Identity.site(of: $0.owner) == user.site }
-    guard let id = ImageID((own ?? series.first)?.imageID ?? []) else {
+    guard let id = FileID((own ?? series.first)?.fileID ?? []) else {
       throw RPCError(
         .noSuchSeries,
         rows.isEmpty ? "no stored series has this UID" : "this UID names a study, not a series")

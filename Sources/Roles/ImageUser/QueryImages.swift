@@ -44,7 +44,7 @@ extension ImageUser {
         maximumAgeMilliseconds: header.maximumAgeMilliseconds)
       try await OwnSlice(query: query, view: view).replaceNeighbour(in: &ranking)
     }
-    (ranking.summary.query, ranking.summary.imageID) = (query.tags, query.stored?.image.bytes ?? [])
+    (ranking.summary.query, ranking.summary.fileID) = (query.tags, query.stored?.image.bytes ?? [])
     ranking.summary.query?.width = UInt32(query.analysed.size.width)
     ranking.summary.query?.height = UInt32(query.analysed.size.height)
     ranking.summary.preview = query.analysed.preview.map(Preview.init)
@@ -64,7 +64,7 @@ extension ImageUser {
     read: ([UInt8]) async throws -> Value
   ) async throws -> Value {
     guard fileBytes <= UInt64(limits.wholeFileBytes) else {
-      throw PipelineError.imageTooLarge(
+      throw PipelineError.fileTooLarge(
         sizeBytes: fileBytes, maximumBytes: limits.wholeFileBytes)
     }
     let (bytes, memory) = try await call.receiveBulk(

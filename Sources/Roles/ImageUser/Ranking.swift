@@ -10,14 +10,14 @@ import Similarity
 /// Stored pictures in the order of their similarity to a query, with a summary of the search.
 struct Ranking: Sendable {
   struct Candidate: Sendable {
-    var image: ImageID
+    var image: FileID
     var frame: UInt32 = 0
     /// The Hamming distance, for a search by codes.
     var distance = 0
     /// A search by codes returns it too.
-    var record: ImageRecord?
+    var record: ObjectRecord?
     /// Not nil for a file of a pack.
-    var place: (pack: ImageID, number: UInt32)?
+    var place: (pack: FileID, number: UInt32)?
     /// Not nil for a file of a pack that is no key slice, which the catalogue does not name.
     var slice: CatalogueSlice?
     /// These are for the other searches.
@@ -48,7 +48,7 @@ extension Ranking.Candidate {
 
   /// Of a pack it takes the file with the nearest code.
   fileprivate init?(_ result: SearchResult, nearestTo codes: [MaskedCode]) {
-    guard let record = result.record, let id = ImageID(record.imageID) else { return nil }
+    guard let record = result.record, let id = FileID(record.fileID) else { return nil }
     self.init(image: id, distance: Int(result.distance), record: record)
     guard record.isPack else { return }
     func distance(_ picture: SearchablePicture) -> Int {
@@ -58,7 +58,7 @@ extension Ranking.Candidate {
       return (code.code ^ own.code).nonzeroBitCount
     }
     guard let number = record.pictures.min(by: { distance($0) < distance($1) })?.frame,
-      let file = ImageID(record.files.first { $0.number == number }?.imageID ?? [])
+      let file = FileID(record.files.first { $0.number == number }?.fileID ?? [])
     else { return nil }
     (image, self.record, place) = (file, nil, (id, number))
   }
@@ -120,9 +120,9 @@ extension ImageUser {
     }
     // The records that are nearest by code replace the index during its initial fill or an outage.
     let records = try await nearestByCode(analysed, Self.preselected, header, context)
-    let changes = records.compactMap(\.record).map { ImageChange(imageID: $0.imageID, record: $0) }
+    let changes = records.compactMap(\.record).map { ObjectChange(fileID: $0.fileID, record: $0) }
     let index = ImageIndex(for: models)
-    let progress = try await index.apply(ImageChanges(changes: changes), keys: keys.ring)
+    let progress = try await index.apply(ObjectChanges(changes: changes), keys: keys.ring)
     ranking.summary.rankedImages = UInt64(progress?.counts.searchable ?? 0)
     (ranking.index, ranking.isCurrent) = (index, ranking.summary.problem.isEmpty)
     try await rank(into: &ranking, query, condition, snapshot, header, context)
@@ -238,14 +238,14 @@ extension ImageUser {
   private func nearestByCode(
     _ query: AnalysedQuery, _ count: Int, _ header: QueryImagesHeader, _ context: CallContext
   ) async throws -> [SearchResult] {
-    let request = SearchImagesRequest(
+    let request = SearchCodesRequest(
       codes: query.codes, count: UInt32(count),
       maximumAgeMilliseconds: header.maximumAgeMilliseconds)
     return try await reads.ask(
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context
     ) { master in
       let call = try await master.open(
-        MasterCloudMethods.searchImages, CallOptions(within: context))
+        MasterCloudMethods.searchCodes, CallOptions(within: context))
       try await call.sendLast(request)
       var (results, bytes) = ([SearchResult](), 0)
       while let result = try await call.receiveMessage() {

@@ -17,7 +17,7 @@ struct RegionRanking: Sendable {
   {
     let images = Set(pictures.filter { $0.embeddingDistance != nil }.map(\.image))
     let request = FetchRegionsRequest(
-      imageIDs: images.map(\.bytes), maximumAgeMilliseconds: header.maximumAgeMilliseconds)
+      fileIDs: images.map(\.bytes), maximumAgeMilliseconds: header.maximumAgeMilliseconds)
     let wanted = Set(pictures.map { Place(image: $0.image.bytes, frame: $0.frame) })
     let sealed = try await user.reads.ask(
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context
@@ -29,7 +29,7 @@ struct RegionRanking: Sendable {
       while let message = try await call.receiveMessage() {
         for regions in message.regions
         where regions.sealedRegions.count == SealedDescriptor.Part.regions.sealedBytes {
-          let place = Place(image: regions.imageID, frame: regions.frame)
+          let place = Place(image: regions.fileID, frame: regions.frame)
           if wanted.contains(place) { sealed[place] = regions }
         }
       }
@@ -42,7 +42,7 @@ struct RegionRanking: Sendable {
         let text = sealed[Place(image: match.image.bytes, frame: match.frame)].flatMap {
           try? opener.open(
             $0.sealedRegions, .regions,
-            of: .init(imageID: match.image, frame: match.frame, encoder: encoder),
+            of: .init(fileID: match.image, frame: match.frame, encoder: encoder),
             owner: $0.owner, collection: $0.collection)
         }
         if let cells = text.flatMap(PatchCells.init(bytes:)) {

@@ -19,7 +19,7 @@ struct ResultRelay: Sendable {
       case gone
       case catalogue
       case masters
-      case sealed(ImageRecord, image: SealedBatch.Image?)
+      case sealed(ObjectRecord, image: SealedBatch.Image?)
       case failed(RPCError)
     }
 
@@ -51,7 +51,7 @@ struct ResultRelay: Sendable {
       maximumAgeMilliseconds: header.maximumAgeMilliseconds, within: context
     ) {
       try await $0.unary(
-        MasterCloudMethods.reportResults, ReportResultsRequest(imageIDs: ids),
+        MasterCloudMethods.reportResults, ReportResultsRequest(fileIDs: ids),
         CallOptions(within: context))
     }
   }
@@ -81,7 +81,7 @@ struct ResultRelay: Sendable {
     let slices = try await ranking.index?.slices(candidates.map(\.image))
     return zip(numbers, candidates).map { number, candidate in
       var item = Item(
-        number: number, result: QueryResult(imageID: candidate.image.bytes, frame: candidate.frame))
+        number: number, result: QueryResult(fileID: candidate.image.bytes, frame: candidate.frame))
       (item.result.distance, item.result.similarity, item.result.likeness) = (
         UInt32(candidate.distance), UInt32(candidate.percent), candidate.likeness
       )
@@ -146,7 +146,7 @@ struct ResultRelay: Sendable {
         rank += 1
         answer.result.rank = UInt32(rank)
         // The entry of the search names the first candidates already.
-        if item.number >= Int(header.count) { context.audit(images: [answer.result.imageID]) }
+        if item.number >= Int(header.count) { context.audit(images: [answer.result.fileID]) }
         try await call.send(QueryReply(content: .result(answer.result)))
         try await answer.file?.forEachPiece { try await call.send(bulk: $0) }
       }

@@ -12,7 +12,7 @@ struct SealedBatch: Sendable {
   }
 
   /// In the requested order. Invariant: not empty.
-  var records: [ImageRecord]
+  var records: [ObjectRecord]
   /// One for each record, or none if only records were requested.
   var images: [Image] = []
   /// Counts the images, and the files that are made of them.
@@ -22,17 +22,17 @@ struct SealedBatch: Sendable {
 extension SealedBatch {
   /// Fetches as many of the images as one call returns. An error is about the first one.
   init(
-    _ ids: [ImageID], _ maximumAgeMilliseconds: UInt64, withFiles: Bool,
+    _ ids: [FileID], _ maximumAgeMilliseconds: UInt64, withFiles: Bool,
     withRemainders: Bool = false, for user: ImageUser,
     _ context: CallContext
   ) async throws {
-    let request = FetchImageRequest(
-      imageIDs: ids.prefix(FetchBatch.maximumImages).map(\.bytes),
+    let request = FetchFilesRequest(
+      fileIDs: ids.prefix(FetchBatch.maximumImages).map(\.bytes),
       maximumAgeMilliseconds: maximumAgeMilliseconds, withoutImage: !withFiles,
       withRemainder: withRemainders)
     self = try await user.reads.ask(maximumAgeMilliseconds: maximumAgeMilliseconds, within: context)
     { master in
-      let call = try await master.open(MasterCloudMethods.fetchImage, CallOptions(within: context))
+      let call = try await master.open(MasterCloudMethods.fetchFiles, CallOptions(within: context))
       return try await withTaskExecutorPreference(call.executor) {
         try await call.sendLast(request)
         var batch = try SealedBatch(try await call.receiveMessage(), answering: request)
@@ -42,18 +42,18 @@ extension SealedBatch {
     }
   }
 
-  private init(_ header: FetchImageHeader?, answering request: FetchImageRequest) throws {
-    guard let records = header?.records, (1...request.imageIDs.count).contains(records.count) else {
-      throw RPCError(.internalError, "the master sent no record of \(request.imageIDs[0].hex)")
+  private init(_ header: FetchFilesHeader?, answering request: FetchFilesRequest) throws {
+    guard let records = header?.records, (1...request.fileIDs.count).contains(records.count) else {
+      throw RPCError(.internalError, "the master sent no record of \(request.fileIDs[0].hex)")
     }
-    for (record, id) in zip(records, request.imageIDs) where record.imageID != id {
-      throw PipelineError.foreignRecord("asked for \(id.hex), got \(record.imageID.hex)")
+    for (record, id) in zip(records, request.fileIDs) where record.fileID != id {
+      throw PipelineError.foreignRecord("asked for \(id.hex), got \(record.fileID.hex)")
     }
     self.records = records
   }
 
   private mutating func receiveImages(
-    of request: FetchImageRequest, from call: ClientCall<FetchImageRequest, FetchImageHeader>,
+    of request: FetchFilesRequest, from call: ClientCall<FetchFilesRequest, FetchFilesHeader>,
     for user: ImageUser, _ context: CallContext
   ) async throws {
     // Only the sealed tags tell how large a file becomes. One that does not fit begins the next
@@ -75,7 +75,7 @@ extension SealedBatch {
     for record in records {
       var image = Image(
         source: user.reads.source(
-          of: record.imageID, maximumAgeMilliseconds: request.maximumAgeMilliseconds
+          of: record.fileID, maximumAgeMilliseconds: request.maximumAgeMilliseconds
         ) { context })
       if record.sealedBytes <= FetchBatch.imageBytes {
         image.bytes = try await call.receiveBulk(count: record.sealedBytes, maximum: .max)

@@ -29,7 +29,7 @@ struct SeriesListing {
     let request = try await call.receiveMessage()
     let site = call.context.identity.roles.contains(.reader) ? nil : user.site
     let condition = try Condition(request.filter ?? SeriesFilter(), site: site)
-    guard request.imageIDs.count <= maximumNamed else {
+    guard request.fileIDs.count <= maximumNamed else {
       throw RPCError(.invalidArgument, "at most \(maximumNamed) files can be named")
     }
     let index = try await user.currentCatalogue(
@@ -38,7 +38,7 @@ struct SeriesListing {
       index: index, user: user, context: call.context,
       maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     var listing = SeriesListing(call: call, request: request, view: view)
-    if request.imageIDs.isEmpty {
+    if request.fileIDs.isEmpty {
       try await listing.add(meeting: condition)
     } else {
       try await listing.addNamed(at: site)
@@ -66,7 +66,7 @@ struct SeriesListing {
 
   /// - Parameter site: admits only the series of this site's owners.
   private mutating func addNamed(at site: String?) async throws {
-    for id in request.imageIDs.compactMap(ImageID.init) {
+    for id in request.fileIDs.compactMap(FileID.init) {
       guard let slice = try await view.slice(id),
         site == nil || site == Identity.site(of: slice.file.owner),
         !(slice.file.withheld && request.filter?.consented == true)
@@ -83,7 +83,7 @@ struct SeriesListing {
     for file in try await view.files(ofSeries: number) { try await add(.file(file), naming: file) }
   }
 
-  private mutating func add(_ item: ListedItem.Item, naming image: OwnImage?) async throws {
+  private mutating func add(_ item: ListedItem.Item, naming image: FileEntry?) async throws {
     if replyBytes >= Self.maximumReplyBytes {
       try await call.send(reply)
       (reply, replyBytes) = (ListSeriesReply(), 0)
@@ -91,7 +91,7 @@ struct SeriesListing {
     let listed = ListedItem(item: item)
     reply.items.append(listed)
     replyBytes += listed.encoded().count
-    if let image { call.context.audit(images: [image.imageID]) }
+    if let image { call.context.audit(images: [image.fileID]) }
   }
 }
 
@@ -111,7 +111,7 @@ extension ImageUser {
     // Wait for an election like any other read, or for a master whose state is young enough.
     _ = try await reads.ask(maximumAgeMilliseconds: age, within: context) {
       try await $0.unary(
-        MasterCloudMethods.listImages, ListImagesRequest(limit: 1, maximumAgeMilliseconds: age),
+        MasterCloudMethods.listFiles, ListFilesRequest(limit: 1, maximumAgeMilliseconds: age),
         CallOptions(within: context))
     }
     if age == 0 { snapshot = await index.current(timeout: timeout) }

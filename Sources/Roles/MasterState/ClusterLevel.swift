@@ -16,7 +16,7 @@ extension LogCommand {
     switch command {
     case nil, .beginUpload, .commitUpload, .abortUpload, .deleteImage, .shadowsCollected,
       .beginMove, .commitMove, .abortMove, .setSlaveCondition, .addSlave, .removeSlave, .setQuota,
-      .keepInventory, .acceptState, .raiseLevel, .restoreImage, .eraseImages, .resealImage,
+      .keepInventory, .acceptState, .raiseLevel, .restoreImage, .eraseFiles, .resealImage,
       .resealThreshold, .setWithheld, .forgetSuperseded, .setCodes, .tick:
       1
     }

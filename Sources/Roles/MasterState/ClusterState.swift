@@ -11,7 +11,7 @@ import SQLite
 /// The state machine and its search index, on a thread of their own.
 package actor ClusterState: ReplicatedStateMachine {
   package struct Hit: Sendable {
-    package var record: ImageRecord
+    package var record: ObjectRecord
     package var distance: Int
   }
 
@@ -147,14 +147,14 @@ package actor ClusterState: ReplicatedStateMachine {
   private func apply(_ steps: [StateMachine.Step], first: UInt64) throws -> [LogOutcome?] {
     try machine.apply(steps, first: first).map { applied in
       if audit != nil, let event = applied.erased { erasures.append(event) }
-      if let id = ImageID(applied.replaced) { index.remove(id) }
+      if let id = ObjectID(applied.replaced) { index.remove(id) }
       for change in applied.changes {
         switch change {
         case .stored(let record): index.insert(record)
         case .resealed(let record):
-          if let id = ImageID(record.imageID) { index.remove(id) }
+          if let id = ObjectID(record.objectID) { index.remove(id) }
           index.insert(record)
-        case .deleted(let id): if let id = ImageID(id) { index.remove(id) }
+        case .deleted(let id): if let id = ObjectID(id) { index.remove(id) }
         }
       }
       return applied.outcome
@@ -173,11 +173,11 @@ package actor ClusterState: ReplicatedStateMachine {
   package func lastEpoch(of id: [UInt8]) throws -> UInt32 {
     try machine.uploadTable.lastEpoch(of: id)
   }
-  package func image(_ id: [UInt8]) throws -> StoredImage? { try machine.imageTable.image(id) }
+  package func image(_ id: [UInt8]) throws -> StoredObject? { try machine.imageTable.image(id) }
 
   package func records(
     after id: [UInt8], limit: Int, _ selection: RecordSelection = RecordSelection()
-  ) async throws -> (records: [ImageRecord], more: Bool) {
+  ) async throws -> (records: [ObjectRecord], more: Bool) {
     var page = RecordPage(scannedThrough: id)
     while try machine.imageTable.addRecords(to: &page, limit: limit, selection) {
       await Task.yield()
@@ -218,7 +218,7 @@ package actor ClusterState: ReplicatedStateMachine {
     }
     let mark = ChangeMark(index: position.index, history: position.history)
     let listed = position.listedThrough
-    if mark.index > 0, [0, ImageID.byteCount].contains(listed.count),
+    if mark.index > 0, [0, ObjectID.byteCount].contains(listed.count),
       let page = try machine.changeLog.changePage(
         at: listed.isEmpty
           ? .changes(since: mark, through: last.index) : .images(after: listed, since: mark))
@@ -265,7 +265,7 @@ package actor ClusterState: ReplicatedStateMachine {
     try names.filter { try !machine.placementTable.knows($0, on: slave) }
   }
 
-  package func garbage(of id: [UInt8], epoch: UInt32) throws -> [ImageSharing.Place] {
+  package func garbage(of id: [UInt8], epoch: UInt32) throws -> [ObjectSharing.Place] {
     try machine.placementTable.garbage(of: id, epoch: epoch)
   }
 
@@ -276,12 +276,12 @@ package actor ClusterState: ReplicatedStateMachine {
     try machine.placementTable.shadowCount(on: slave)
   }
 
-  package func sharings(of ids: [[UInt8]]) throws -> [ImageSharing] {
+  package func sharings(of ids: [[UInt8]]) throws -> [ObjectSharing] {
     try ids.compactMap { try machine.placementTable.sharing(of: $0) }
   }
 
-  package func imageIDs(after id: [UInt8], limit: Int) throws -> [[UInt8]] {
-    try machine.imageTable.imageIDs(after: id, limit: limit)
+  package func objectIDs(after id: [UInt8], limit: Int) throws -> [[UInt8]] {
+    try machine.imageTable.objectIDs(after: id, limit: limit)
   }
 
   /// The slaves on which images have shadows, whether or not they are members.
@@ -290,7 +290,7 @@ package actor ClusterState: ReplicatedStateMachine {
   package func decisions() throws -> [String: SlaveDecision] { try machine.slaveTable.decisions() }
   package func roster() throws -> SlaveRoster { try machine.slaveTable.roster() }
   package func level() throws -> UInt32 { try machine.level() }
-  package func owners() throws -> [OwnerUsage] { try machine.ownerTable.owners() }
+  package func owners() throws -> [SiteUsage] { try machine.ownerTable.owners() }
 
   package func checkpoint() throws -> Index {
     let index = try machine.appliedIndex()
@@ -372,11 +372,11 @@ package actor ClusterState: ReplicatedStateMachine {
     defer { try? machine.database.execute("DETACH snapshot") }
     let gone = try machine.database.all(
       """
-      SELECT image_id, removed_at FROM pictures
-      WHERE image_id NOT IN (SELECT image_id FROM snapshot.pictures)
-      UNION ALL SELECT image_id, removed_at FROM files f WHERE salt != x'' AND NOT EXISTS (
-        SELECT 1 FROM snapshot.files g WHERE substr(g.image_id, 1, 6) = substr(f.image_id, 1, 6)
-        AND g.image_id = f.image_id AND g.salt = f.salt)
+      SELECT object_id, removed_at FROM pictures
+      WHERE object_id NOT IN (SELECT object_id FROM snapshot.pictures)
+      UNION ALL SELECT object_id, removed_at FROM files f WHERE salt != x'' AND NOT EXISTS (
+        SELECT 1 FROM snapshot.files g WHERE substr(g.object_id, 1, 6) = substr(f.object_id, 1, 6)
+        AND g.object_id = f.object_id AND g.salt = f.salt)
       """, []
     ) { (id: $0.blob(0), wasRemoved: $0.integer(1) > 0) }
     guard !gone.isEmpty else { return }
@@ -403,7 +403,7 @@ package actor ClusterState: ReplicatedStateMachine {
       }
       try Task.checkCancellation()
     }
-    var best: [ImageID: Int] = [:]
+    var best: [ObjectID: Int] = [:]
     for code in codes {
       // Another state may have been installed meanwhile.
       guard index.isWhole else { return try await search(codes, count: count, in: isOpen) }

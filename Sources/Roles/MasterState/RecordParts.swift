@@ -4,14 +4,14 @@ import Messages
 /// A record as the state stores it, in three tables. A fourth has its remainder.
 struct RecordParts {
   /// The record without its pictures.
-  var record: ImageRecord
+  var record: ObjectRecord
   /// Owner, collection, files and pictures without regions. Appending these bytes to those of
   /// `record` gives the whole record, because protobuf concatenates repeated fields.
-  var pictures = ImageRecord()
+  var pictures = ObjectRecord()
   /// Read only for the few images that a query ranks by region.
-  var regions = ImageRegions()
+  var regions = ObjectRegions()
 
-  init(_ record: ImageRecord) {
+  init(_ record: ObjectRecord) {
     self.record = record
     self.record.pictures = []
     self.record.sealedRemainder = []
@@ -21,7 +21,7 @@ struct RecordParts {
     for var picture in record.pictures {
       if !picture.sealedRegions.isEmpty {
         let regions = DescribedRegions(
-          imageID: record.imageID, frame: picture.frame, encoder: picture.encoder,
+          objectID: record.objectID, frame: picture.frame, encoder: picture.encoder,
           sealedRegions: picture.sealedRegions, owner: record.owner, collection: record.collection)
         self.regions.regions.append(regions)
         picture.sealedRegions = []

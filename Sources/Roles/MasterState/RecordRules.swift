@@ -25,15 +25,15 @@ package enum RecordRules {
   static let maximumRecoded = 1000
   static let maximumRecodedBytes = 256 << 10
 
-  package static func imageID(_ bytes: [UInt8]) throws(RPCError) -> ImageID {
-    guard let id = ImageID(bytes) else {
+  package static func objectID(_ bytes: [UInt8]) throws(RPCError) -> ObjectID {
+    guard let id = ObjectID(bytes) else {
       throw RPCError(.invalidArgument, "an image id has 16 bytes, not \(bytes.count)")
     }
     return id
   }
 
-  package static func check(_ record: ImageRecord) throws(RPCError) -> ImageID {
-    let id = try imageID(record.imageID)
+  package static func check(_ record: ObjectRecord) throws(RPCError) -> ObjectID {
+    let id = try objectID(record.objectID)
     try check(record.pictures)
     try checkSharing(record)
     try checkStudy(record)
@@ -62,21 +62,21 @@ package enum RecordRules {
     guard record.sealedBytes > 0 else { throw RPCError(.invalidArgument, "the image is empty") }
     guard record.sealedBytes <= maximumSealedBytes else {
       throw RPCError(
-        .imageTooLarge,
+        .fileTooLarge,
         "the image has \(record.sealedBytes) bytes, at most \(maximumSealedBytes)")
     }
     return id
   }
 
   /// Checks what only an upload states about the files of a record.
-  package static func checkFiles(_ record: ImageRecord) throws(RPCError) {
+  package static func checkFiles(_ record: ObjectRecord) throws(RPCError) {
     func require(_ holds: Bool, _ rule: String) throws(RPCError) {
       guard holds else { throw RPCError(.invalidArgument, "a pack needs \(rule)") }
     }
     let (files, count, parts) = (record.files, Int(record.fileCount), record.partBytes)
     try require(
       record.packID.isEmpty && files.count == count && parts.count == 2 * count && count != 1
-        && count <= PackLimits.files, "2 to \(PackLimits.files) files, each with two parts")
+        && count <= ObjectLimits.files, "2 to \(ObjectLimits.files) files, each with two parts")
     if count == 0 { return }
     try require(
       parts[..<count].allSatisfy { (1...FetchBatch.recordBytes).contains(Int($0)) }
@@ -86,13 +86,13 @@ package enum RecordRules {
     try require(
       zip(files, UInt32(0)...).allSatisfy {
         $0
-          == PackedFile(
-            number: $1, imageID: $0.imageID, instanceToken: $0.instanceToken, salt: $0.salt)
-          && $0.imageID.count == ImageID.byteCount && $0.imageID != record.imageID
-          && $0.instanceToken.count == patientTokenBytes && $0.salt.count == PackLimits.saltBytes
+          == ObjectFile(
+            number: $1, objectID: $0.objectID, instanceToken: $0.instanceToken, salt: $0.salt)
+          && $0.objectID.count == ObjectID.byteCount && $0.objectID != record.objectID
+          && $0.instanceToken.count == patientTokenBytes && $0.salt.count == ObjectLimits.saltBytes
       }, "a number, an id, a token and a salt for each file")
     try require(
-      [files.map(\.imageID), files.map(\.instanceToken)].allSatisfy {
+      [files.map(\.objectID), files.map(\.instanceToken)].allSatisfy {
         Set($0.map { $0.prefix(PackTable.indexedBytes) }).count == count
       }, "ids and tokens that begin differently")
     try require(
@@ -106,11 +106,11 @@ package enum RecordRules {
         .invalidArgument,
         "a call may re-code \(maximumRecoded) images, with \(maximumRecodedBytes) bytes")
     }
-    guard Set(set.images.map(\.imageID)).count == set.images.count else {
+    guard Set(set.images.map(\.objectID)).count == set.images.count else {
       throw RPCError(.invalidArgument, "an image is named twice")
     }
     for image in set.images {
-      _ = try imageID(image.imageID)
+      _ = try objectID(image.objectID)
       try check(image.pictures)
     }
   }
@@ -133,7 +133,7 @@ package enum RecordRules {
     for picture in pictures { try check(picture) }
   }
 
-  private static func checkStudy(_ record: ImageRecord) throws(RPCError) {
+  private static func checkStudy(_ record: ObjectRecord) throws(RPCError) {
     let (identity, remainder) = (record.sealedIdentity, record.sealedRemainder)
     guard max(identity.count, remainder.count) <= maximumIdentityBytes else {
       throw RPCError(
@@ -154,7 +154,7 @@ package enum RecordRules {
     }
   }
 
-  private static func checkSharing(_ record: ImageRecord) throws(RPCError) {
+  private static func checkSharing(_ record: ObjectRecord) throws(RPCError) {
     guard Identity.isName(record.collection) else {
       throw RPCError(
         .invalidArgument, "the name of a collection has 1 to 63 characters of a-z, 0-9 and hyphen")
@@ -211,21 +211,21 @@ package enum RecordRules {
   /// compromised master must not stop the others at every start.
   static func isPlausible(_ command: LogCommand) -> Bool {
     guard command.proposedAtMilliseconds <= UInt64(Int64.max) else { return false }
-    if case .eraseImages(let erase) = command.command { return erase.imageIDs.count <= 1000 }
+    if case .eraseFiles(let erase) = command.command { return erase.objectIDs.count <= 1000 }
     if case .setCodes(let set) = command.command { return (try? check(set)) != nil }
     if case .commitUpload(let commit) = command.command, let record = commit.record,
       (try? checkFiles(record)) == nil
     {
       return false
     }
-    let carried: ImageRecord? =
+    let carried: ObjectRecord? =
       switch command.command {
       case .commitUpload(let commit): commit.record
       case .resealImage(let reseal): reseal.record
       default: nil
       }
     guard let record = carried else { return true }
-    return ImageID(record.imageID) != nil && record.sealedBytes <= UInt64(Int64.max)
+    return ObjectID(record.objectID) != nil && record.sealedBytes <= UInt64(Int64.max)
       && record.pictures.compactMap(\.code).allSatisfy { (try? check($0)) != nil }
   }
 
@@ -233,7 +233,7 @@ package enum RecordRules {
 
   /// Refuses an image that was sealed with a different key than the cluster has for this version.
   /// Users could not decrypt it.
-  package static func checkFingerprint(_ record: ImageRecord, against ring: KeyRing)
+  package static func checkFingerprint(_ record: ObjectRecord, against ring: KeyRing)
     throws(RPCError)
   {
     guard
@@ -248,7 +248,7 @@ package enum RecordRules {
     }
   }
 
-  package static func needs(of record: ImageRecord) -> [KeyNeed] {
+  package static func needs(of record: ObjectRecord) -> [KeyNeed] {
     let codes = record.pictures.compactMap(\.code)
     let sealed = record.pictures.flatMap(\.keyVersions)
     let needs: [KeyNeed] =

@@ -28,19 +28,19 @@ struct SearchIndex {
   /// An image may have several codes in a space, one for each picture. The n-th code is in the n-th
   /// index, so that no index has an image twice. An image that is missing in one index is missing
   /// in all later ones.
-  private var indices: [Space: [HammingIndex<ImageID>]] = [:]
+  private var indices: [Space: [HammingIndex<ObjectID>]] = [:]
   /// The fill has reached this id; nil if it is complete.
   private(set) var filledThrough: [UInt8]? = []
 
   var isWhole: Bool { filledThrough == nil }
 
   /// - Parameter records: The records after `filledThrough`; empty at the end of the state.
-  mutating func fill(_ records: [ImageRecord]) {
+  mutating func fill(_ records: [ObjectRecord]) {
     for record in records { insert(record) }
-    filledThrough = records.last?.imageID
+    filledThrough = records.last?.objectID
   }
 
-  mutating func remove(_ id: ImageID) {
+  mutating func remove(_ id: ObjectID) {
     // Iterate over a copy of the keys: a second reference to the dictionary would copy every index.
     for space in Array(indices.keys) {
       for number in 0..<indices[space, default: []].count {
@@ -53,9 +53,9 @@ struct SearchIndex {
   }
 
   /// Adds an image. If the fill has not reached the image yet, it reads the current record later.
-  mutating func insert(_ record: ImageRecord) {
-    guard let id = ImageID(record.imageID) else {
-      preconditionFailure("a committed image id has \(record.imageID.count) bytes")
+  mutating func insert(_ record: ObjectRecord) {
+    guard let id = ObjectID(record.objectID) else {
+      preconditionFailure("a committed image id has \(record.objectID.count) bytes")
     }
     var counts: [Space: Int] = [:]
     for code in record.visiblePictures.compactMap(\.code) {
@@ -76,7 +76,7 @@ struct SearchIndex {
   /// Merges the images nearest to one code into `best`, which holds each smallest distance.
   func addNearest(
     to code: MaskedCode, count: Int, in isOpen: (CollectionName) -> Bool,
-    to best: inout [ImageID: Int]
+    to best: inout [ObjectID: Int]
   ) throws {
     precondition(isWhole, "the index is searched before it is filled")
     let searched = indices.filter { space, _ in

@@ -164,22 +164,22 @@ package struct StateMachine: StateTable {
     switch command.command {
     case .beginUpload(let begin): outcome = try uploadTable.apply(begin, at: time)
     case .commitUpload(let commit): return try uploadTable.apply(commit, at: time)
-    case .abortUpload(let abort): try uploadTable.discard(abort.imageID, epoch: abort.epoch)
+    case .abortUpload(let abort): try uploadTable.discard(abort.objectID, epoch: abort.epoch)
     case .deleteImage(let delete):
-      return try records.setRemoval(of: delete.imageID, owner: delete.owner, to: max(1, time))
+      return try records.setRemoval(of: delete.objectID, owner: delete.owner, to: max(1, time))
     case .restoreImage(let restore): return try records.apply(restore, at: time)
-    case .eraseImages(let erase): return try erasureTable.apply(erase)
+    case .eraseFiles(let erase): return try erasureTable.apply(erase)
     case .tick: break
     case .resealImage(let reseal): return try records.apply(reseal, at: time)
     case .setCodes(let set): return try records.apply(set, at: time)
-    case .forgetSuperseded(let forget): try supersededTable.forgetSuperseded(forget.imageIDs)
+    case .forgetSuperseded(let forget): try supersededTable.forgetSuperseded(forget.objectIDs)
     case .resealThreshold(let reseal): try records.apply(reseal)
     case .setWithheld(let set): try records.apply(set)
     case .shadowsCollected(let collected): try placementTable.apply(collected)
     case .beginMove(let begin): outcome = try moveTable.apply(begin)
     case .commitMove(let commit): outcome = try moveTable.apply(commit)
     case .abortMove(let abort):
-      try moveTable.discardMove(abort.imageID, abort.epoch, abort.index, named: abort.name)
+      try moveTable.discardMove(abort.objectID, abort.epoch, abort.index, named: abort.name)
     case .setSlaveCondition(let set): outcome = try slaveTable.apply(set)
     case .addSlave(let add): outcome = try slaveTable.apply(add)
     case .removeSlave(let remove): outcome = try slaveTable.apply(remove)

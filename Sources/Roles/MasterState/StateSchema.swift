@@ -33,66 +33,66 @@ struct StateSchema {
     -- Records without their pictures. The search index and readers of changes need only the
     -- pictures, whose rows are a quarter as long as a whole record.
     CREATE TABLE images (
-      image_id BLOB PRIMARY KEY, owner TEXT NOT NULL, epoch INTEGER NOT NULL,
+      object_id BLOB PRIMARY KEY, owner TEXT NOT NULL, epoch INTEGER NOT NULL,
       record BLOB NOT NULL, encrypted_threshold BLOB NOT NULL, sealed_bytes INTEGER NOT NULL
     );
     -- removed_at is 0 unless the image is hidden and waits for its erasure.
     CREATE TABLE pictures (
-      image_id BLOB PRIMARY KEY, removed_at INTEGER NOT NULL, record BLOB NOT NULL
+      object_id BLOB PRIMARY KEY, removed_at INTEGER NOT NULL, record BLOB NOT NULL
     );
     CREATE INDEX pictures_by_removal ON pictures (removed_at) WHERE removed_at > 0;
     -- Only images that have regions.
-    CREATE TABLE regions (image_id BLOB PRIMARY KEY, regions BLOB NOT NULL);
+    CREATE TABLE regions (object_id BLOB PRIMARY KEY, regions BLOB NOT NULL);
     -- What pseudonymisation has removed from a file. Lists do not read it.
-    CREATE TABLE remainders (image_id BLOB NOT NULL UNIQUE, remainder BLOB NOT NULL);
+    CREATE TABLE remainders (object_id BLOB NOT NULL UNIQUE, remainder BLOB NOT NULL);
     -- The files of packs. There are hundreds of millions, so their indexes have only the first
     -- bytes. A file that is gone has no salt and no instance token.
-    CREATE TABLE packs (number INTEGER PRIMARY KEY, image_id BLOB NOT NULL UNIQUE);
+    CREATE TABLE packs (number INTEGER PRIMARY KEY, object_id BLOB NOT NULL UNIQUE);
     CREATE TABLE files (
-      pack INTEGER NOT NULL, number INTEGER NOT NULL, image_id BLOB NOT NULL,
+      pack INTEGER NOT NULL, number INTEGER NOT NULL, object_id BLOB NOT NULL,
       instance BLOB NOT NULL, salt BLOB NOT NULL, removed_at INTEGER NOT NULL,
       erased INTEGER NOT NULL, PRIMARY KEY (pack, number)
     ) WITHOUT ROWID;
-    CREATE INDEX files_by_id ON files (substr(image_id, 1, 6));
+    CREATE INDEX files_by_id ON files (substr(object_id, 1, 6));
     CREATE INDEX files_by_instance ON files (substr(instance, 1, 6));
     CREATE INDEX files_by_removal ON files (removed_at) WHERE removed_at > 0 AND salt != x'';
     -- The tokens of each record, removed ones too. purpose is a TokenPurpose.
     CREATE TABLE tokens (
-      token BLOB NOT NULL, purpose INTEGER NOT NULL, image_id BLOB NOT NULL,
-      PRIMARY KEY (token, purpose, image_id)
+      token BLOB NOT NULL, purpose INTEGER NOT NULL, object_id BLOB NOT NULL,
+      PRIMARY KEY (token, purpose, object_id)
     ) WITHOUT ROWID;
     -- The last epoch that was used, and the log index at which the image was last stored or
     -- deleted. A row outlives its image, so that an epoch is never used twice.
     CREATE TABLE epochs (
-      image_id BLOB PRIMARY KEY, epoch INTEGER NOT NULL, changed INTEGER NOT NULL
+      object_id BLOB PRIMARY KEY, epoch INTEGER NOT NULL, changed INTEGER NOT NULL
     ) WITHOUT ROWID;
     -- Images that were stored or deleted. history is the start of the hash of all entries so far.
     -- replaced is the image that the same entry has removed, or empty.
     CREATE TABLE changes (
-      log_index INTEGER NOT NULL, image_id BLOB NOT NULL, history BLOB NOT NULL,
-      replaced BLOB NOT NULL, PRIMARY KEY (log_index, image_id)
+      log_index INTEGER NOT NULL, object_id BLOB NOT NULL, history BLOB NOT NULL,
+      replaced BLOB NOT NULL, PRIMARY KEY (log_index, object_id)
     ) WITHOUT ROWID;
     CREATE TABLE uploads (
-      image_id BLOB NOT NULL, epoch INTEGER NOT NULL, begun_at INTEGER NOT NULL,
+      object_id BLOB NOT NULL, epoch INTEGER NOT NULL, begun_at INTEGER NOT NULL,
       owner TEXT NOT NULL, sealed_bytes INTEGER NOT NULL, files INTEGER NOT NULL,
-      PRIMARY KEY (image_id, epoch)
+      PRIMARY KEY (object_id, epoch)
     ) WITHOUT ROWID;
     CREATE TABLE placements (
-      image_id BLOB NOT NULL, epoch INTEGER NOT NULL, shadow INTEGER NOT NULL,
+      object_id BLOB NOT NULL, epoch INTEGER NOT NULL, shadow INTEGER NOT NULL,
       slave TEXT NOT NULL, name BLOB NOT NULL,
-      PRIMARY KEY (image_id, epoch, shadow)
+      PRIMARY KEY (object_id, epoch, shadow)
     ) WITHOUT ROWID;
     CREATE INDEX placements_by_slave ON placements (slave, name);
     CREATE TABLE moves (
-      image_id BLOB NOT NULL, epoch INTEGER NOT NULL, shadow INTEGER NOT NULL,
-      slave TEXT NOT NULL, name BLOB NOT NULL, PRIMARY KEY (image_id, epoch, shadow)
+      object_id BLOB NOT NULL, epoch INTEGER NOT NULL, shadow INTEGER NOT NULL,
+      slave TEXT NOT NULL, name BLOB NOT NULL, PRIMARY KEY (object_id, epoch, shadow)
     ) WITHOUT ROWID;
     -- Shadows to delete. Until one is deleted, its slave gets no other shadow of the same image.
     CREATE TABLE garbage (
-      slave TEXT NOT NULL, name BLOB NOT NULL, image_id BLOB NOT NULL, epoch INTEGER NOT NULL,
+      slave TEXT NOT NULL, name BLOB NOT NULL, object_id BLOB NOT NULL, epoch INTEGER NOT NULL,
       shadow INTEGER NOT NULL, PRIMARY KEY (slave, name)
     ) WITHOUT ROWID;
-    CREATE INDEX garbage_by_image ON garbage (image_id, epoch);
+    CREATE INDEX garbage_by_image ON garbage (object_id, epoch);
     -- All slaves, as SlaveEntry. A removed one has an empty entry, so that a master's file cannot
     -- add it again. configured is the last entry that came from a file, or empty.
     CREATE TABLE roster (
@@ -129,7 +129,7 @@ struct StateSchema {
     ) WITHOUT ROWID;
     -- Records as they were before their owner resealed them, with the keys that they need.
     CREATE TABLE superseded (
-      image_id BLOB NOT NULL UNIQUE, resealed_at INTEGER NOT NULL, scope TEXT NOT NULL,
+      object_id BLOB NOT NULL UNIQUE, resealed_at INTEGER NOT NULL, scope TEXT NOT NULL,
       version INTEGER NOT NULL, index_version INTEGER NOT NULL, site_scope TEXT NOT NULL,
       site_version INTEGER NOT NULL, record BLOB NOT NULL
     );
@@ -142,8 +142,8 @@ struct StateSchema {
     ) WITHOUT ROWID;
     -- The images that each order of officers has erased. stored_id is the image's pack, or itself.
     CREATE TABLE erasures (
-      number INTEGER NOT NULL, stored_id BLOB NOT NULL, image_id BLOB NOT NULL,
-      PRIMARY KEY (number, stored_id, image_id)
+      number INTEGER NOT NULL, stored_id BLOB NOT NULL, object_id BLOB NOT NULL,
+      PRIMARY KEY (number, stored_id, object_id)
     ) WITHOUT ROWID;
     -- The orders whose records are all erased, as ErasureOrder.
     CREATE TABLE orders (number INTEGER PRIMARY KEY, body BLOB NOT NULL);

@@ -2,23 +2,23 @@ import Messages
 import RPC
 
 /// A stored image.
-package struct StoredImage: Sendable, Equatable {
-  package var record: ImageRecord
+package struct StoredObject: Sendable, Equatable {
+  package var record: ObjectRecord
   package var epoch: UInt32
   package var encryptedThreshold: [UInt8]
   package var placements: [ShadowPlacement]
 
-  package var places: [ImageSharing.Place] {
-    placements.map { ImageSharing.Place(index: $0.index, slave: $0.slave, name: $0.name) }
+  package var places: [ObjectSharing.Place] {
+    placements.map { ObjectSharing.Place(index: $0.index, slave: $0.slave, name: $0.name) }
   }
 }
 
 package struct PendingUpload: Hashable, Sendable {
-  package var imageID: [UInt8]
+  package var objectID: [UInt8]
   package var epoch: UInt32
 
-  package init(imageID: [UInt8], epoch: UInt32) {
-    (self.imageID, self.epoch) = (imageID, epoch)
+  package init(objectID: [UInt8], epoch: UInt32) {
+    (self.objectID, self.epoch) = (objectID, epoch)
   }
 }
 
@@ -36,27 +36,27 @@ package struct StateCounts: Sendable, Equatable {
 
 /// A shadow that is being made on another slave.
 package struct PendingMove: Hashable, Sendable {
-  package var imageID: [UInt8]
+  package var objectID: [UInt8]
   package var epoch: UInt32
   package var index: UInt32
   package var slave: String
   package var name: [UInt8]
 
-  package init(imageID: [UInt8], epoch: UInt32, index: UInt32, slave: String, name: [UInt8]) {
-    (self.imageID, self.epoch, self.index) = (imageID, epoch, index)
+  package init(objectID: [UInt8], epoch: UInt32, index: UInt32, slave: String, name: [UInt8]) {
+    (self.objectID, self.epoch, self.index) = (objectID, epoch, index)
     (self.slave, self.name) = (slave, name)
   }
 }
 
 /// A shadow of a stored image on one slave.
 package struct PlacedShadow: Hashable, Sendable {
-  package var imageID: [UInt8]
+  package var objectID: [UInt8]
   package var index: UInt32
   package var name: [UInt8]
 }
 
-/// The facts about an image that `ImageHealth` needs.
-package struct ImageSharing: Sendable {
+/// The facts about an image that `ObjectHealth` needs.
+package struct ObjectSharing: Sendable {
   package struct Place: Hashable, Sendable {
     package var index: UInt32
     package var slave: String
@@ -67,7 +67,7 @@ package struct ImageSharing: Sendable {
     }
   }
 
-  package var imageID: [UInt8]
+  package var objectID: [UInt8]
   package var epoch: UInt32
   package var owner: String
   package var encryptedThreshold: [UInt8]
@@ -112,17 +112,17 @@ package struct RecordSelection: Sendable {
   package var token: [UInt8]?
   /// With regions and remainders.
   package var isWhole = false
-  package var includes: @Sendable (ImageRecord) -> Bool
+  package var includes: @Sendable (ObjectRecord) -> Bool
 
   package init(
     owner: String? = nil, token: [UInt8]? = nil, isWhole: Bool = false,
-    includes: @escaping @Sendable (ImageRecord) -> Bool = { !$0.isRemoved }
+    includes: @escaping @Sendable (ObjectRecord) -> Bool = { !$0.isRemoved }
   ) { (self.owner, self.token, self.isWhole, self.includes) = (owner, token, isWhole, includes) }
 }
 
 /// One page of a list of records.
 package struct RecordPage {
-  package var records: [ImageRecord] = []
+  package var records: [ObjectRecord] = []
   /// Whether more records match.
   package var more = false
   /// The encoded size of the records.
@@ -138,7 +138,7 @@ package struct RecordPage {
   init(scannedThrough id: [UInt8]) { scannedThrough = id }
 
   /// Sets ``more`` instead if the page is full.
-  mutating func add(_ record: ImageRecord, bytes size: Int, limit: Int) {
+  mutating func add(_ record: ObjectRecord, bytes size: Int, limit: Int) {
     more = records.count == limit || (bytes + size > Self.maximumBytes && !records.isEmpty)
     if more { return }
     bytes += size

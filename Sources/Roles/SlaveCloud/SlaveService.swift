@@ -270,7 +270,7 @@ public final class SlaveService: Sendable {
   /// The number of the named packs that may still have one of the request's images.
   private func remainingPacks(of request: DeleteShadowsRequest) async throws -> UInt32 {
     let prefixes = Set(
-      request.imageIDs.map { ShadowName(imageID: $0, owner: request.owner, slave: node).prefix })
+      request.objectIDs.map { ShadowName(objectID: $0, owner: request.owner, slave: node).prefix })
     var count: UInt32 = 0
     for name in Set(request.packs) where store.contains(key: name) {
       let files = try await segments.parts.files(in: name)
@@ -295,13 +295,13 @@ public final class SlaveService: Sendable {
   /// Returns whether the request's order permits to destroy what has a name.
   private func permission(of request: DeleteShadowsRequest) throws -> @Sendable ([UInt8]) -> Bool {
     guard let order = request.order else { return { _ in false } }
-    try checkCount(request.imageIDs)
-    try checkCount(order.imageIDs)
+    try checkCount(request.objectIDs)
+    try checkCount(order.objectIDs)
     guard bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true else {
       throw RPCError(.notOrdered, "\(node): the authority has not signed erasure \(order.number)")
     }
-    let images = request.imageIDs.filter { order.covers($0, of: request.owner) }.map {
-      ShadowName(imageID: $0, owner: request.owner, slave: node)
+    let images = request.objectIDs.filter { order.covers($0, of: request.owner) }.map {
+      ShadowName(objectID: $0, owner: request.owner, slave: node)
     }
     let byPrefix = Dictionary(images.map { ($0.prefix, $0) }) { first, _ in first }
     return {

@@ -92,7 +92,7 @@ struct SiteClient: Sendable {
 
   /// The series of these files, each with that file as its central one. Omits unknown ones.
   func series(of images: [[UInt8]]) async throws -> [SeriesEntry] {
-    images.isEmpty ? [] : try await list(ListSeriesRequest(imageIDs: images)).series
+    images.isEmpty ? [] : try await list(ListSeriesRequest(fileIDs: images)).series
   }
 
   /// All lists of the person if the id is empty.
@@ -139,7 +139,7 @@ extension ListSeriesReply {
     items.compactMap { if case .series(let entry) = $0.item { entry } else { nil } }
   }
 
-  var files: [OwnImage] {
+  var files: [FileEntry] {
     items.compactMap { if case .file(let file) = $0.item, !file.withheld { file } else { nil } }
   }
 }

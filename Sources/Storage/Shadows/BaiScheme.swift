@@ -42,7 +42,7 @@ public struct BaiScheme: Sendable {
   }
 
   public func split(
-    _ stripe: UnsafeRawBufferPointer, of imageID: ImageID, threshold: Int,
+    _ stripe: UnsafeRawBufferPointer, of objectID: ObjectID, threshold: Int,
     into shares: [UnsafeMutablePointer<UInt8>], entropy: any Entropy
   ) {
     let layout = layout(stripe.count, threshold)
@@ -66,14 +66,14 @@ public struct BaiScheme: Sendable {
         if block < layout.keyedBlockCount { work.addToKey() }
       }
     }
-    work.applyMask(salt: imageID)
+    work.applyMask(salt: objectID)
     ShardTransform.spread(
       work.remainder, threshold: threshold, over: shares.map { $0 + layout.vectorByteCount })
   }
 
   /// Restores the stripe from r shares. Returns false if no split can have made them.
   public func join(
-    _ shares: [UnsafePointer<UInt8>], indices: [Int], of imageID: ImageID,
+    _ shares: [UnsafePointer<UInt8>], indices: [Int], of objectID: ObjectID,
     into stripe: UnsafeMutableRawBufferPointer
   ) -> Bool {
     let layout = layout(stripe.count, shares.count)
@@ -88,7 +88,7 @@ public struct BaiScheme: Sendable {
     }
     ShardTransform.gather(
       shares.map { $0 + layout.vectorByteCount }, indices: indices, into: work.remainder)
-    work.applyMask(salt: imageID)
+    work.applyMask(salt: objectID)
     for block in 0..<layout.filledBlockCount {
       let words = work.words(of: block)
       guard project(block), field65537_shift(work.block, 1, words, words) == 0 else { return false }
@@ -117,26 +117,26 @@ public struct BaiScheme: Sendable {
 /// Splits and joins in arrays, for experiments and test vectors.
 extension BaiScheme {
   package func shares(
-    of stripe: [UInt8], _ sharing: Sharing, imageID: ImageID, entropy: any Entropy
+    of stripe: [UInt8], _ sharing: Sharing, objectID: ObjectID, entropy: any Entropy
   ) -> [[UInt8]] {
     let count = shareByteCount(stripeByteCount: stripe.count, threshold: sharing.threshold)
     return makeBodies(count: sharing.shadowCount, byteCount: count) { shares in
       stripe.withUnsafeBytes {
-        split($0, of: imageID, threshold: sharing.threshold, into: shares, entropy: entropy)
+        split($0, of: objectID, threshold: sharing.threshold, into: shares, entropy: entropy)
       }
     }
   }
 
   /// Takes the number of shares as r. Nil if they do not fit that.
   package func stripe(
-    from shares: [(index: Int, bytes: [UInt8])], byteCount: Int, imageID: ImageID
+    from shares: [(index: Int, bytes: [UInt8])], byteCount: Int, objectID: ObjectID
   ) -> [UInt8]? {
     guard (2...Self.maximumThreshold).contains(shares.count) else { return nil }
     let count = shareByteCount(stripeByteCount: byteCount, threshold: shares.count)
     guard shares.allSatisfy({ $0.bytes.count == count }) else { return nil }
     return makeBytes(byteCount) { stripe in
       withArrays(shares.map(\.bytes)) {
-        join($0, indices: shares.map(\.index), of: imageID, into: stripe)
+        join($0, indices: shares.map(\.index), of: objectID, into: stripe)
       }
     }
   }
@@ -186,7 +186,7 @@ private final class BaiWorkspace {
   }
 
   /// Masks or unmasks the remainder with AES-256-CTR under K_R.
-  func applyMask(salt: ImageID) {
+  func applyMask(salt: ObjectID) {
     var digest = exchange(&hasher, with: SHA256Hasher()).finalize()
     var key = HKDF.derive(
       salt: salt.bytes, inputKeyMaterial: digest, info: "SFMedIR/bai1/Rd", byteCount: 32)

@@ -38,7 +38,7 @@ public struct EncryptedThreshold: Equatable, Sendable {
 
   /// Seals `threshold`, 2 to 255, and the key of the tags with a new random nonce.
   public init(
-    threshold: Int, tagKey: SecretBytes, key: SecretBytes, keyVersion: UInt32, imageID: ImageID,
+    threshold: Int, tagKey: SecretBytes, key: SecretBytes, keyVersion: UInt32, objectID: ObjectID,
     epoch: UInt32, entropy: some Entropy
   ) {
     precondition((2...255).contains(threshold), "threshold \(threshold)")
@@ -54,7 +54,7 @@ public struct EncryptedThreshold: Equatable, Sendable {
     self.nonce = nonce
     sealed = key.withBytes { key in
       AES256GCM.seal(
-        plain, key: key, nonce: nonce, authenticating: Self.bound(to: imageID, epoch))
+        plain, key: key, nonce: nonce, authenticating: Self.bound(to: objectID, epoch))
     }
   }
 
@@ -78,12 +78,12 @@ public struct EncryptedThreshold: Equatable, Sendable {
 
   /// Returns the threshold and the key of the tags. `key` is K_rEK of version ``keyVersion``.
   public func open(
-    key: SecretBytes, imageID: ImageID, epoch: UInt32
+    key: SecretBytes, objectID: ObjectID, epoch: UInt32
   ) throws(EncryptedThresholdError) -> (threshold: Int, tagKey: SecretBytes) {
     let opened = key.withBytes { key in
       Result { () throws(AuthenticationFailure) in
         try AES256GCM.open(
-          sealed, key: key, nonce: nonce, authenticating: Self.bound(to: imageID, epoch))
+          sealed, key: key, nonce: nonce, authenticating: Self.bound(to: objectID, epoch))
       }
     }
     guard case .success(var plain) = opened else { throw .notAuthentic(keyVersion: keyVersion) }
@@ -96,8 +96,8 @@ public struct EncryptedThreshold: Equatable, Sendable {
     return (Int(plain[0]), SecretBytes(tagKey))
   }
 
-  private static func bound(to imageID: ImageID, _ epoch: UInt32) -> [UInt8] {
-    var additional = imageID.bytes
+  private static func bound(to objectID: ObjectID, _ epoch: UInt32) -> [UInt8] {
+    var additional = objectID.bytes
     additional.append(bigEndian: epoch)
     return additional
   }

@@ -21,15 +21,15 @@ public struct ShadowCodec: Sendable {
   public static let tagKeyBytes = AES256GCM.keyBytes
 
   public let layout: StripeLayout
-  private let imageID: ImageID
+  private let objectID: ObjectID
   private let tagKey: SecretBytes
   /// What each tag covers besides its share.
   private let header: [UInt8]
 
   /// - Parameter tagKey: random, and used for this sharing only.
-  public init(_ layout: StripeLayout, imageID: ImageID, epoch: UInt32, tagKey: SecretBytes) {
-    (self.layout, self.imageID, self.tagKey) = (layout, imageID, tagKey)
-    var header = imageID.bytes
+  public init(_ layout: StripeLayout, objectID: ObjectID, epoch: UInt32, tagKey: SecretBytes) {
+    (self.layout, self.objectID, self.tagKey) = (layout, objectID, tagKey)
+    var header = objectID.bytes
     header.append(bigEndian: epoch)
     header.append(bigEndian: UInt64(layout.secretByteCount))
     self.header = header
@@ -52,7 +52,7 @@ public struct ShadowCodec: Sendable {
         for place in places(of: stripes) {
           let shares = bodies.map { $0 + place.share.lowerBound }
           layout.scheme.split(
-            UnsafeRawBufferPointer(rebasing: secret[place.secret]), of: imageID,
+            UnsafeRawBufferPointer(rebasing: secret[place.secret]), of: objectID,
             threshold: layout.threshold, into: shares, entropy: entropy)
           for (index, share) in zip(1..., shares) { appendTag(to: share, index, place) }
         }
@@ -90,7 +90,7 @@ public struct ShadowCodec: Sendable {
         places(of: stripes).allSatisfy { place in
           if place.isErased { return Self.clear(place.secret, in: secret) }
           return layout.scheme.join(
-            bodies.map { $0 + place.share.lowerBound }, indices: indices, of: imageID,
+            bodies.map { $0 + place.share.lowerBound }, indices: indices, of: objectID,
             into: UnsafeMutableRawBufferPointer(rebasing: secret[place.secret]))
         }
       }

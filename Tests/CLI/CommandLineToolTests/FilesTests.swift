@@ -45,7 +45,7 @@ import Testing
   @Test func resultsSortByRank() {
     #expect(
       SafeName.result(
-        rank: 3, measure: "d", 12, imageID: "0123456789abcdef", fileName: "../a.png")
+        rank: 3, measure: "d", 12, fileID: "0123456789abcdef", fileName: "../a.png")
         == "03-d012-0123456789ab-a.png")
   }
 }

@@ -64,11 +64,11 @@ import Testing
     let labels = [
       Label(key: "diagnosis", value: "a, \"b\""), Label(key: "report", value: "Miller"),
     ]
-    let tags = ImageTags(labels: labels, dicom: DicomTags(patientID: "4711"))
-    let id = try #require(ImageID([UInt8](repeating: 2, count: 16)))
+    let tags = FileMetadata(labels: labels, dicom: DicomAttributes(patientID: "4711"))
+    let id = try #require(FileID([UInt8](repeating: 2, count: 16)))
     var sheet = LabelSheet()
-    sheet.add(OwnImage(imageID: [1], tags: tags, withheld: true))
-    sheet.add(OwnImage(imageID: id.bytes, tags: tags))
+    sheet.add(FileEntry(fileID: [1], tags: tags, withheld: true))
+    sheet.add(FileEntry(fileID: id.bytes, tags: tags))
     let rows = try LabelFile.rows(of: sheet.bytes, path: "a.csv")
     #expect(rows.map(\.target) == [.id(id)])
     #expect(rows.first?.labels == [labels[0]])

@@ -10,8 +10,8 @@ import Testing
 
 /// Programs read these keys. Keys may be added, but never renamed (docs/command-line.md).
 @Suite(.computes) struct OutputKeysTests {
-  private func tags() -> ImageTags {
-    ImageTags(
+  private func tags() -> FileMetadata {
+    FileMetadata(
       fileName: "a.dcm", format: "dicom", width: 512, height: 256, frames: 3, fileBytes: 7,
       fileDigest: [0xAB], labels: [Label(key: "study", value: "x")])
   }
@@ -23,7 +23,7 @@ import Testing
 
   @Test func queryResultsHaveStableKeys() {
     var result = QueryResult(
-      rank: 1, distance: 2, imageID: [UInt8](repeating: 1, count: 16), tags: tags(),
+      rank: 1, distance: 2, fileID: [UInt8](repeating: 1, count: 16), tags: tags(),
       likeness: .veryAlike, similarity: 87)
     var answer = QueryAnswer(result: result, byCode: false)
     let common = ["type", "rank", "image_id", "owner", "frame"]
@@ -57,7 +57,7 @@ import Testing
       keys(.stored(StoreImageReply())) == common + [
         "image_id", "sealed_bytes", "shadow_bytes", "remarks",
       ])
-    #expect(keys(.alreadyStored(imageID: [1])) == common + ["image_id"])
+    #expect(keys(.alreadyStored(fileID: [1])) == common + ["image_id"])
     #expect(keys(.duplicate(of: "b")) == common + ["duplicate_of"])
     #expect(keys(.notTried) == common)
     let failure = CommandFailure(
@@ -89,7 +89,7 @@ import Testing
   }
 
   @Test func listedImagesHaveStableKeys() {
-    var image = OwnImage(tags: tags())
+    var image = FileEntry(tags: tags())
     #expect(
       ListCommand.line(of: image).keys
         == ["type", "image_id", "owner"] + tagKeys + [
@@ -221,7 +221,7 @@ import Testing
   }
 
   @Test func quotasForUnknownOwnersCauseARemark() {
-    var usage = OwnerUsage()
+    var usage = SiteUsage()
     #expect(QuotaSetCommand.remark(on: "mo1", nil)?.hasPrefix("mo1 stores no images") == true)
     // Its own quota makes even a misspelled name known to the masters.
     #expect(QuotaSetCommand.remark(on: "mo1", usage) != nil)

@@ -53,7 +53,7 @@ private final class FakeOwner: UploadTarget {
     progress(Int(item.sizeBytes) - Int(item.sizeBytes) / 2)
     let digest = try Runtime.disk.digest(of: item.path).digest
     state.withLock { $0.stored[digest] = name }
-    return StoreImageReply(imageID: Array(digest.prefix(16)), existed: alreadyStored.contains(name))
+    return StoreImageReply(fileID: Array(digest.prefix(16)), existed: alreadyStored.contains(name))
   }
 
   func store(series: [UploadItem], labels: [Label], progress: @escaping @Sendable (Int) -> Void)
@@ -108,7 +108,7 @@ private final class FakeOwner: UploadTarget {
         RPCError(.queueFull, "busy"),
       ],
       "b": [RPCError(.undecodableImage, "not a picture")],
-      "d": [RPCError(.imageTooLarge, "too large")],
+      "d": [RPCError(.fileTooLarge, "too large")],
     ])
     let progress = Locked(ProgressState())
     let uploader = Uploader(

@@ -10,7 +10,7 @@ import Testing
 @Suite(.calls, .teardown) struct AuditedCallTests {
   private let alice = identity(.operator, "north/alice")
   private let bob = identity(.operator, "south/bob")
-  private let read = MasterCloudMethods.hasImages
+  private let read = MasterCloudMethods.hasFiles
   private let change = MasterCloudMethods.deleteImage
 
   @Test func fourThousandCallsLeaveFourThousandEntriesBesideAnotherCaller() async throws {
@@ -24,7 +24,7 @@ import Testing
     #expect(try server.log.journal.folder.verified().findings == [])
     let call = try await server.channel(bob).open(
       AuditJournalMethods.searchAudit, AuditedServer.options)
-    try await call.sendLast(AuditFilter(imageID: someImage, person: "alice"))
+    try await call.sendLast(AuditFilter(fileID: someImage, person: "alice"))
     var found = 0
     while let reply = try await call.receiveMessage() { found += reply.entries.count }
     #expect(found == 4000)
@@ -64,13 +64,13 @@ import Testing
   @Test func aClientThatCancelsIsRecorded() async throws {
     let server = try await AuditedServer()
     let channel = server.channel(alice)
-    let call = try await channel.open(MasterCloudMethods.fetchImage, AuditedServer.options)
+    let call = try await channel.open(MasterCloudMethods.fetchFiles, AuditedServer.options)
     _ = try await call.receiveMessage()
     #expect(try server.entries().map(\.images) == [[someImage]])
     call.cancel()
     try await eventually { try server.entries().count == 2 }
     await server.gate.open()
-    _ = try await channel.open(MasterCloudMethods.fetchImage, AuditedServer.options).receiveOnly()
+    _ = try await channel.open(MasterCloudMethods.fetchFiles, AuditedServer.options).receiveOnly()
     #expect(try server.entries().map(\.outcome) == ["OK", "CANCELLED", "OK"])
   }
 
@@ -87,7 +87,7 @@ import Testing
       identity(.imageUser, "north/mu"), identity(.imageUser, "south/mu"),
       identity(.master, "north/mcs"), identity(.operator, "north/eve"),
     ] {
-      await server.channel(caller).ask(read, options(serving: ImageUserMethods.getImage.name))
+      await server.channel(caller).ask(read, options(serving: ImageUserMethods.getFile.name))
     }
     let entries = try server.entries()
     #expect(entries.map { Identity(uri: $0.person)?.name } == ["alice", nil, nil, "eve"])
@@ -96,7 +96,7 @@ import Testing
   }
 
   @Test func slavesLearnNeitherPersonNorPurpose() {
-    #expect(options(serving: MasterCloudMethods.explainImage.name).metadata.isEmpty)
+    #expect(options(serving: MasterCloudMethods.explainObject.name).metadata.isEmpty)
   }
 
   @Test(arguments: [true, false])

@@ -59,17 +59,17 @@ final class AuditedServer: Sendable {
       AuditFolder(directory.path, disk: disk), node: node, settings: settings, workers: workers)
     var router = Router()
     router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply() }
-    router.unary(MasterCloudMethods.hasImages) { _, _ in HasImagesReply() }
+    router.unary(MasterCloudMethods.hasFiles) { _, _ in HasFilesReply() }
     router.unary(MasterCloudMethods.acceptState) { _, _ in throw RPCError.notLeader() }
     router.unary(MasterCloudMethods.deleteImage) { [removals] _, context in
       removals.withLock { $0 += 1 }
       context.audit(images: [someImage])
       return DeleteImageReply()
     }
-    router.streaming(MasterCloudMethods.fetchImage) { [gate] call in
+    router.streaming(MasterCloudMethods.fetchFiles) { [gate] call in
       call.context.audit(images: [someImage])
       try await call.context.commitAudit()
-      try await call.send(FetchImageHeader())
+      try await call.send(FetchFilesHeader())
       await gate.wait()
       try Task.checkCancellation()
     }

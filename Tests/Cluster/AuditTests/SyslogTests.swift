@@ -162,7 +162,7 @@ import Testing
       return !export.isFailing
     }
     await append(ImageUserMethods.queryImages.name, images: 11)
-    await append(ImageUserMethods.getImage.name)
+    await append(ImageUserMethods.getFile.name)
     #expect(await !export(), "no rsyslog runs yet")
 
     let killOffline = try await startRsyslog("offline", forwarding(to: 1))

@@ -31,30 +31,30 @@ import Testing
     Check Watch Join
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Renew
     mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Report
-    mo: PutImage HasImages DeleteImage MasterCloud/RestoreImage ListRecords ResealImage SetWithheld
+    mo: PutObject HasFiles DeleteImage MasterCloud/RestoreImage ListRecords ResealImage SetWithheld
     mo mcs mu: FetchKeys ReturnKeys
     mo: SetCodes CountCodes
-    mo mu: MasterCloud/ListImages FetchImage
+    mo mu: MasterCloud/ListFiles FetchFiles
     mo mu operator: ListMasters MasterCloud/CompleteID
     mo mu admin operator auditor: ClusterStatus
     mcs: CheckJoin InstallSnapshot PutShadow DeleteShadows RestoreShadows ListShadows KeepMark
     mcs witness: Exchange
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus GetShadow FindShadows
-    mu: SearchImages StreamChanges FetchRegions ReportResults
-    web reader: QueryImages GetImage KeepQuery GetFrame GetHeads GetPixels GetLists ChangeList
+    mu: SearchCodes StreamChanges FetchRegions ReportResults
+    web reader: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels GetLists ChangeList
     reader: ImageUser/CompleteID
     web reader uploader: ListSeries
     reader uploader: MakeLink
     officer: AdmitProvider EndLogins
     officer auditor: WebStatus
-    web uploader: CheckImages LabelImages
+    web uploader: CheckFiles LabelImages
     gateway web uploader: StoreImage StoreSeries
     reader admin operator: UserStatus
     gateway: Similar
     gateway uploader: CheckInstances
     uploader: DiscardRefused SyncDay SendInstance
-    uploader: RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
+    uploader: RemoveImage ImageOwner/RestoreImage MoveImage ListEntries
     uploader admin operator: OwnerStatus GatewayStatus
     uploader admin: RetryRefused
     uploader: ImageOwner/CompleteID
@@ -65,8 +65,8 @@ import Testing
     admin operator: DaemonStatus MasterStatus
     operator: CopyKeyStore RecordBackup ReleaseNode
     officer: AnswerGrant
-    operator: ExplainImage ListEndangered SetSlaveCondition AddSlave RemoveSlave SetQuota
-    operator: AcceptState CopyState ListOwners UpgradeCluster TransferLeadership ChangeVoters
+    operator: ExplainObject ListEndangered SetSlaveCondition AddSlave RemoveSlave SetQuota
+    operator: AcceptState CopyState ListSites UpgradeCluster TransferLeadership ChangeVoters
     operator officer auditor: ListKeys
     officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken
     officer: RevokeMember SignDecision TakeEmergencyAccess OrderErasure

@@ -8,9 +8,9 @@ import Testing
 @Suite(.calls) struct KeySliceTests {
   private static func slice(at millimetres: Double?, isKey: Bool = false) -> KeySlices.File {
     let place = SlicePlace(position: millimetres.flatMap { .init(millimetres: $0) })
-    let tags = ImageTags(places: SlicePlaces([place]))
+    let tags = FileMetadata(places: SlicePlaces([place]))
     let picture = SearchablePicture(sealedEmbedding: isKey ? [1] : [], encoder: 7)
-    return KeySlices.File(ImageRecord(pictures: [picture]), tags: tags)
+    return KeySlices.File(ObjectRecord(pictures: [picture]), tags: tags)
   }
 
   private static func keys(_ files: [KeySlices.File]) -> [Int] {
@@ -30,8 +30,8 @@ import Testing
     let slices = (0..<count).map { Self.slice(at: 150 * Double($0) / Double(count)).tags }
     let numbers = KeySlices.described(at: slices.map(\.filePlace))
     let pack = KeySlices.File(
-      ImageRecord(pictures: numbers.map { SearchablePicture(frame: $0) }),
-      tags: ImageTags(
+      ObjectRecord(pictures: numbers.map { SearchablePicture(frame: $0) }),
+      tags: FileMetadata(
         instanceNumbers: slices.map { _ in 0 }, places: SlicePlaces(slices.map(\.filePlace))))
     #expect(numbers.count == 10 && KeySlices.frames(of: [pack], encoder: 7) == [numbers])
   }
@@ -59,11 +59,11 @@ import Testing
   }
 
   @Test func framesOfAVolumeUseTheirSpacing() {
-    let record = ImageRecord(pictures: (0..<50).map { SearchablePicture(frame: 2 * $0) })
-    let tags = ImageTags(frames: 100, frameSpacingMicrometres: 1000)
+    let record = ObjectRecord(pictures: (0..<50).map { SearchablePicture(frame: 2 * $0) })
+    let tags = FileMetadata(frames: 100, frameSpacingMicrometres: 1000)
     #expect(KeySlices.frames(of: [.init(record, tags: tags)], encoder: 7)[0].count == 7)
-    let huge = ImageRecord(pictures: (0..<64).map { SearchablePicture(frame: $0 << 25) })
-    let absurd = ImageTags(frames: .max, frameSpacingMicrometres: .max)
+    let huge = ObjectRecord(pictures: (0..<64).map { SearchablePicture(frame: $0 << 25) })
+    let absurd = FileMetadata(frames: .max, frameSpacingMicrometres: .max)
     #expect(KeySlices.frames(of: [.init(huge, tags: absurd)], encoder: 7)[0].count == 32)
   }
 }

@@ -5,8 +5,8 @@ import TestScheduling
 import Testing
 
 @Suite(.calls) struct LabelTests {
-  private func image(path: String = "a", _ labels: [Label] = []) throws -> PlainImage {
-    try PlainImage(bytes: TestImages.png(), path: path, labels: labels)
+  private func image(path: String = "a", _ labels: [Label] = []) throws -> IncomingFile {
+    try IncomingFile(bytes: TestImages.png(), path: path, labels: labels)
   }
 
   private func labels(_ count: Int, bytes: Int) -> [Label] {
@@ -80,9 +80,9 @@ import Testing
   }
 
   @Test func anotherPatientsRecordGetsOnlyACodedDiagnosisAndChosenLabels() {
-    let tags = ImageTags(
+    let tags = FileMetadata(
       labels: .init(["diagnosis": "C71", "grade": "3", "hiv": "positive", "name": "Li Wu"]),
-      dicom: DicomTags(patientName: "LI^WU"))
+      dicom: DicomAttributes(patientName: "LI^WU"))
     #expect(tags.summaryLabels(adding: []).text == "diagnosis=C71")
     #expect(tags.summaryLabels(adding: ["grade", "name"]).text == "diagnosis=C71 grade=3")
   }

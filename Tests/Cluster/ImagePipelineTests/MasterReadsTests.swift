@@ -67,9 +67,9 @@ import Testing
 
   @Test func olderAnswerCountsWithoutALeader() async throws {
     let away = RPCError(.unavailable, "away", reason: .draining)
-    let missing = RPCError(.noSuchImage, "none")
-    #expect(try await ask(age: 1000, any: missing, leader: away).outcome == "NoSuchImage")
-    #expect(try await ask(age: 1000, any: away, leader: missing).outcome == "NoSuchImage")
+    let missing = RPCError(.notStored, "none")
+    #expect(try await ask(age: 1000, any: missing, leader: away).outcome == "NotStored")
+    #expect(try await ask(age: 1000, any: away, leader: missing).outcome == "NotStored")
     let stale = RPCError(.tooStale, "old")
     #expect(try await ask(age: 1000, any: stale, leader: away).outcome == "Draining")
   }

@@ -9,18 +9,18 @@ import TestScheduling
 import Testing
 
 @Suite(.calls) struct OpeningTests {
-  let sealed: SealedImage
-  let other: SealedImage
+  let sealed: SealedObject
+  let other: SealedObject
   let keys = TestImages.keys(imageVersions: 2)
   var opener: ImageOpener { ImageOpener(keys: keys) }
 
   init() throws {
     let sealer = ImageSealer(owner: "mo-1", model: try TestImages.model(), keys: keys)
-    sealed = try sealer.seal(PlainImage(bytes: TestImages.png(), path: "a.png", labels: []))
-    other = try sealer.seal(PlainImage(bytes: TestImages.png(1), path: "b.png", labels: []))
+    sealed = try sealer.seal(IncomingFile(bytes: TestImages.png(), path: "a.png", labels: []))
+    other = try sealer.seal(IncomingFile(bytes: TestImages.png(1), path: "b.png", labels: []))
   }
 
-  private func refusal(_ change: (inout ImageRecord) -> Void) -> PipelineError? {
+  private func refusal(_ change: (inout ObjectRecord) -> Void) -> PipelineError? {
     var record = sealed.record
     change(&record)
     do throws(PipelineError) {
@@ -34,7 +34,7 @@ import Testing
   @Test func opensImagesFromBeforeAKeyRotation() throws {
     let old = try ImageSealer(
       owner: "mo-1", model: TestImages.model(), keys: TestImages.keys(imageVersions: 1)
-    ).seal(PlainImage(bytes: TestImages.png16(), path: "a.png", labels: []))
+    ).seal(IncomingFile(bytes: TestImages.png16(), path: "a.png", labels: []))
     #expect(old.record.imageKeyVersion == 1)
     #expect(sealed.record.imageKeyVersion == 2)
     #expect(try opener.file(from: old.bytes, of: opener.open(old.record)) == TestImages.png16())
@@ -61,15 +61,15 @@ import Testing
     #expect(refusal { $0.sealedTags = other.record.sealedTags } == .sealBroken("the tags"))
     #expect(refusal { $0.sealedTags[20] ^= 1 } == .sealBroken("the tags"))
     // All fields of another image with this id, or with another owner's name.
-    #expect(refusal { $0.imageID = other.record.imageID } == .sealBroken("the data key"))
+    #expect(refusal { $0.fileID = other.record.fileID } == .sealBroken("the data key"))
     #expect(refusal { $0.owner = "mo-2" }?.rpcError.reason == .otherKey)
     #expect(
       refusal { ($0.owner, $0.imageKeyFingerprint) = ("mo-2", []) } == .sealBroken("the data key"))
     #expect(
       refusal { ($0.collection, $0.imageKeyFingerprint) = ("research", []) }
         == .sealBroken("the data key"))
-    for change: (inout ImageRecord) -> Void in [
-      { $0.imageID = [1, 2, 3] }, { $0.wrappedDataKey = [] }, { $0.wrappedDataKey[0] = 9 },
+    for change: (inout ObjectRecord) -> Void in [
+      { $0.fileID = [1, 2, 3] }, { $0.wrappedDataKey = [] }, { $0.wrappedDataKey[0] = 9 },
       { $0.sealedTags = [] }, { $0.sealedTags[0] = 9 },
     ] { #expect(refusal(change)?.rpcError.reason == .malformedRecord) }
   }
@@ -96,16 +96,16 @@ import Testing
 
   /// Seals tags that an owner would never create. Authentication alone does not detect them.
   private func crafted(
-    digest: [UInt8], file: [UInt8], _ change: (inout ImageTags) -> Void = { _ in }
-  ) throws -> (record: ImageRecord, bytes: [UInt8]) {
+    digest: [UInt8], file: [UInt8], _ change: (inout FileMetadata) -> Void = { _ in }
+  ) throws -> (record: ObjectRecord, bytes: [UInt8]) {
     let dataKey = TestImages.key(77)
-    let id = try ImageNaming(owner: "mo-1", keys: keys).imageID(fileDigest: digest)
-    var tags = ImageTags(fileBytes: UInt64(file.count), fileDigest: digest)
+    let id = try SiteNaming(owner: "mo-1", keys: keys).fileID(fileDigest: digest)
+    var tags = FileMetadata(fileBytes: UInt64(file.count), fileDigest: digest)
     change(&tags)
-    let record = ImageRecord(
-      imageID: id.bytes, owner: "mo-1",
+    let record = ObjectRecord(
+      fileID: id.bytes, owner: "mo-1",
       wrappedDataKey: DataKeyWrap.wrap(
-        dataKey, under: keys.key(TestImages.imageKey, version: 2)!, keyVersion: 2, imageID: id,
+        dataKey, under: keys.key(TestImages.imageKey, version: 2)!, keyVersion: 2, fileID: id,
         entropy: SystemEntropy()),
       sealedTags: SealedTags.seal(
         tags.encoded(), dataKey: dataKey, entropy: SystemEntropy()), collection: "default")

@@ -17,14 +17,14 @@ import Testing
   func seal(
     _ bytes: [UInt8], path: String = "a.png", labels: [Label] = [], owner: String = "mo-1",
     keys: KeyRing = TestImages.keys()
-  ) throws -> SealedImage {
+  ) throws -> SealedObject {
     try ImageSealer(owner: owner, model: model, keys: keys)
-      .seal(try PlainImage(bytes: bytes, path: path, labels: labels))
+      .seal(try IncomingFile(bytes: bytes, path: path, labels: labels))
   }
 
   @Test func publishedKeyOfAPackedFile() {
-    let file = PackedFile(
-      number: 12, imageID: .init(repeating: 0xab, count: 16),
+    let file = ObjectFile(
+      number: 12, fileID: .init(repeating: 0xab, count: 16),
       salt: .init(repeating: 0xcd, count: 16))
     #expect(
       SecretBytes(Array(0..<32)).key(of: file).withBytes { Array($0).hex }
@@ -56,7 +56,7 @@ import Testing
     let record = try seal(file, keys: keys).record
     let picture = try #require(record.pictures.first)
     let place = SealedDescriptor.Place(
-      imageID: try #require(ImageID(record.imageID)), frame: 0, codeSpace: "radiology-1")
+      fileID: try #require(FileID(record.fileID)), frame: 0, codeSpace: "radiology-1")
     let opener = DescriptorOpener(keys)
     let image = try ImageDecoder.decode(file).image
     let text = try opener.open(
@@ -74,7 +74,7 @@ import Testing
   /// The reference was computed with Python's hmac and hashlib.
   @Test func imageIDsMatchTheSpecification() throws {
     let keys = KeyRing(keys: [KeyID(.identity(of: "mo-1"), 1): SecretBytes(Array(0..<32))])
-    let id = try ImageNaming(owner: "mo-1", keys: keys).imageID(
+    let id = try SiteNaming(owner: "mo-1", keys: keys).fileID(
       fileDigest: sha256(Array("abc".utf8)))
     #expect(id.description == "ac3eeff99390dcda0cf3597ad26325e8")
   }
@@ -82,15 +82,15 @@ import Testing
   @Test func sameFileGetsTheSameIDAndDifferentBytes() throws {
     let first = try seal(TestImages.png())
     let second = try seal(TestImages.png(), path: "other.png")
-    #expect(first.record.imageID == second.record.imageID)
+    #expect(first.record.fileID == second.record.fileID)
     #expect(first.bytes != second.bytes)
     #expect(first.record.wrappedDataKey != second.record.wrappedDataKey)
     let rotated = try seal(TestImages.png(), keys: TestImages.keys(imageVersions: 3))
-    #expect(rotated.record.imageID == first.record.imageID)
+    #expect(rotated.record.fileID == first.record.fileID)
     #expect(rotated.record.imageKeyVersion == 3)
-    #expect(try seal(TestImages.png(), owner: "mo-2").record.imageID != first.record.imageID)
+    #expect(try seal(TestImages.png(), owner: "mo-2").record.fileID != first.record.fileID)
     let elsewhere = try seal(TestImages.png(), keys: TestImages.keys(seed: 2))
-    #expect(elsewhere.record.imageID != first.record.imageID)
+    #expect(elsewhere.record.fileID != first.record.fileID)
   }
 
   @Test func noPlaintextLeavesTheOwner() throws {

@@ -17,22 +17,23 @@ import Testing
 
   private static func subject(
     _ patient: String = "", born: String = "", study: String = ""
-  ) -> ImageIdentity {
-    ImageIdentity(
-      tags: ImageTags(dicom: DicomTags(patientID: patient, studyUid: study, birthDate: born)))
+  ) -> FileIdentity {
+    FileIdentity(
+      tags: FileMetadata(
+        dicom: DicomAttributes(patientID: patient, studyUid: study, birthDate: born)))
   }
 
   /// Tokens for a new image each time.
   private static func tokens(
-    _ subject: ImageIdentity = subject(), labels: [String: String] = [:], owner: String = "mo-1",
+    _ subject: FileIdentity = subject(), labels: [String: String] = [:], owner: String = "mo-1",
     image: UInt8
   ) throws -> SubjectTokens {
     var identity = subject
     identity.tags?.labels = labels.map { Label(key: $0, value: $1) }
     return SubjectTokens(
       of: try #require(identity.tags),
-      imageID: try #require(ImageID([UInt8](repeating: image, count: 16))),
-      naming: try ImageNaming(owner: owner, keys: keys))
+      fileID: try #require(FileID([UInt8](repeating: image, count: 16))),
+      naming: try SiteNaming(owner: owner, keys: keys))
   }
 
   /// The reference was computed with Python's hmac and hashlib.

@@ -27,7 +27,7 @@ final class InteropServers: Sendable {
       SlaveCloudMethods.getShadow.name: [.master],
       SlaveCloudMethods.deleteShadows.name: [.operator],
       ImageUserMethods.queryImages.name: [.master],
-      ImageUserMethods.getImage.name: [.master],
+      ImageUserMethods.getFile.name: [.master],
       ImageUserMethods.userStatus.name: [.master],
     ],
     open: [KeyControlMethods.join.name])
@@ -119,7 +119,7 @@ final class InteropServers: Sendable {
       return SlaveStatusReply()
     }
     // Never reads, so all data stays in its window.
-    router.streaming(ImageUserMethods.getImage) { _ in try await hang(hung) }
+    router.streaming(ImageUserMethods.getFile) { _ in try await hang(hung) }
     router.unary(KeyControlMethods.join) { _, _ in JoinReply() }
     router.unary(ImageUserMethods.userStatus) { _, _ in
       guard let server = drain.withLock({ $0 }) else { return NodeStatusReply() }

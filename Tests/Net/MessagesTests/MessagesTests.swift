@@ -7,9 +7,9 @@ import TestSupport
 import Testing
 
 @Suite(.computes) struct MessagesTests {
-  private static func record(_ entropy: SeededEntropy) -> ImageRecord {
-    ImageRecord(
-      imageID: entropy.bytes(16),
+  private static func record(_ entropy: SeededEntropy) -> ObjectRecord {
+    ObjectRecord(
+      fileID: entropy.bytes(16),
       owner: "mo-\(entropy.uniform(below: 100))",
       pictures: (0..<entropy.uniform(below: 4)).map { frame in
         let code = MaskedCode(
@@ -83,7 +83,7 @@ import Testing
   @Test func amplificationIsBounded() {
     let bytes = bomb(2_000_000)
     #expect(throws: WireError.tooLarge(limitBytes: 1 << 20)) {
-      try ListImagesReply(decoding: bytes, memoryLimitBytes: 1 << 20)
+      try ListFilesReply(decoding: bytes, memoryLimitBytes: 1 << 20)
     }
   }
 
@@ -93,17 +93,17 @@ import Testing
     var (fits, tooMany) = (0, 1 << 20)
     while tooMany - fits > 100 {
       let count = (fits + tooMany) / 2
-      if (try? ListImagesReply(decoding: bomb(count))) != nil {
+      if (try? ListFilesReply(decoding: bomb(count))) != nil {
         fits = count
       } else {
         tooMany = count
       }
     }
-    let reply = try ListImagesReply(decoding: bomb(fits))
+    let reply = try ListFilesReply(decoding: bomb(fits))
     #expect(reply.encoded() == bomb(fits))
   }
 
-  /// A `ListImagesReply` with so many empty records.
+  /// A `ListFilesReply` with so many empty records.
   private func bomb(_ count: Int) -> [UInt8] {
     [UInt16](repeating: UInt16(0x0a).littleEndian, count: count).withUnsafeBytes { [UInt8]($0) }
   }
@@ -115,7 +115,7 @@ import Testing
       let name = String(cString: method.service.pointee.name) + "/" + String(cString: method.method)
       #expect(names.insert(name).inserted)
     }
-    #expect(names.contains(MasterCloudMethods.putImage.name))
+    #expect(names.contains(MasterCloudMethods.putObject.name))
     #expect(names.contains(KeyControlMethods.join.name))
     #expect(names.count == sfm_registered_method_count)
   }
@@ -134,7 +134,7 @@ import Testing
         "TakeEmergencyAccess", "OrderErasure",
       ])
     #expect(KeyControlMethods.rotateKeys.idempotency == .unknown)
-    #expect(MasterCloudMethods.putImage.idempotency == .idempotent)
+    #expect(MasterCloudMethods.putObject.idempotency == .idempotent)
     #expect(SlaveCloudMethods.getShadow.idempotency == .noSideEffects)
   }
 

@@ -19,7 +19,7 @@ enum AbuseMethods {
   static let stuckOnce = Method<Empty, Empty>(
     "test/StuckOnce", clientStreams: false, serverStreams: false)
   /// Takes a message that can be small on the wire and large in memory.
-  static let swell = Method<ListImagesReply, Empty>(
+  static let swell = Method<ListFilesReply, Empty>(
     "test/Swell", clientStreams: false, serverStreams: false)
   /// Answers with 100,000 bytes.
   static let large = Method<Empty, ListShadowsReply>(

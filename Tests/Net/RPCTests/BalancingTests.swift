@@ -157,7 +157,7 @@ import Testing
       (unreachable, .unreachable), (connectionLost, .lost),
       (RPCError.notLeader(term: 1).answered, .good),
       (RPCError(.notFound, "gone").answered, .good),
-      (RPCError(.imageTooLarge, "").answered, .good),
+      (RPCError(.fileTooLarge, "").answered, .good),
       (RPCError(.resourceExhausted, "full").asUnsent, .none),
       (RPCError(.cancelled, "the caller cancelled"), .none),
       (RPCError(.deadlineExceeded, "late"), .failed),

@@ -10,7 +10,7 @@ import Testing
 @Suite(.calls) struct RetryPlanTests {
   @Test func onlySafeCallsAreRepeated() {
     let notFound = RPCError(.notFound, "gone").answered
-    let full = RPCError(.imageTooLarge, "too large").answered
+    let full = RPCError(.fileTooLarge, "too large").answered
     let aborted = RPCError(.aborted, "conflict").answered
     let late = RPCError(.deadlineExceeded, "late").answered
     let refused = RPCError(.unauthenticated, "bad certificate").asUnsent

@@ -22,8 +22,8 @@ struct RandomDescriptors {
     return Descriptor(appearance: numbers[..<48], content: Array(numbers[48...]))
   }
 
-  static func image(_ number: Int) -> ImageID {
-    guard let id = ImageID((0..<16).map { UInt8(truncatingIfNeeded: number >> (8 * (15 - $0))) })
+  static func image(_ number: Int) -> ObjectID {
+    guard let id = ObjectID((0..<16).map { UInt8(truncatingIfNeeded: number >> (8 * (15 - $0))) })
     else { preconditionFailure("16 bytes are an image id") }
     return id
   }

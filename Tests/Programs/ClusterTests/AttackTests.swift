@@ -28,11 +28,11 @@ import Testing
           TrustMethods.createToken, .init(roles: "mcs", name: "mcs-9", lifetimeSeconds: 600),
           at: "kce-1"),
         thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1"),
-        thief.tries(TrustMethods.orderErasure, .init(imageIDs: [id]), at: "kce-1"),
+        thief.tries(TrustMethods.orderErasure, .init(fileIDs: [id]), at: "kce-1"),
         thief.tries(SlaveCloudMethods.deleteShadows, .init(), at: "scs-1"),
-        thief.tries(MasterCloudMethods.deleteImage, .init(imageID: id), at: "mcs-1"),
-        thief.tries(ImageOwnerMethods.removeImage, .init(imageID: id), at: "mo-2"),
-        thief.tries(ImageOwnerMethods.removeImage, .init(imageID: id), at: "mo-1"),
+        thief.tries(MasterCloudMethods.deleteImage, .init(fileID: id), at: "mcs-1"),
+        thief.tries(ImageOwnerMethods.removeImage, .init(fileID: id), at: "mo-2"),
+        thief.tries(ImageOwnerMethods.removeImage, .init(fileID: id), at: "mo-1"),
         thief.tries(ImageUserMethods.userStatus, .init(), at: "mu-2"),
       ]
       #expect(attempts.allSatisfy { $0 == .permissionDenied }, "\(attempts)")
@@ -62,11 +62,11 @@ import Testing
         var (opened, named) = (0, 0)
         for key in try await thief.keys().held.values {
           let ring = KeyRing(keys: [KeyID(.identity(of: "north/mo-2"), 1): key])
-          let ids = try digests.map(ImageNaming(owner: "north/mo-2", keys: ring).imageID).map(
+          let ids = try digests.map(SiteNaming(owner: "north/mo-2", keys: ring).fileID).map(
             \.bytes)
-          named += records.count { ids.contains($0.imageID) }
+          named += records.count { ids.contains($0.fileID) }
           opened += records.count {
-            (try? DataKeyWrap.unwrap($0.wrappedDataKey, under: key, imageID: ImageID($0.imageID)!))
+            (try? DataKeyWrap.unwrap($0.wrappedDataKey, under: key, fileID: FileID($0.fileID)!))
               != nil
           }
         }
@@ -166,7 +166,7 @@ import Testing
           group.addTask {
             for _ in 0..<40 {
               _ = try await owner.unary(
-                ImageOwnerMethods.removeImage, .init(imageID: SystemEntropy().bytes(16)),
+                ImageOwnerMethods.removeImage, .init(fileID: SystemEntropy().bytes(16)),
                 Thief.options)
             }
           }

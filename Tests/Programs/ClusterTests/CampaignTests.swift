@@ -41,8 +41,8 @@ extension EndToEndTests {
         let thief = try Thief(of: cluster.state(node), in: cluster)
         let answers = await [
           thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1"),
-          thief.tries(MasterCloudMethods.listImages, .init(), at: "mcs-1"),
-          thief.tries(ImageOwnerMethods.listOwnImages, .init(), at: "mo-1"),
+          thief.tries(MasterCloudMethods.listFiles, .init(), at: "mcs-1"),
+          thief.tries(ImageOwnerMethods.listEntries, .init(), at: "mo-1"),
         ]
         #expect(answers.allSatisfy { $0 == .permissionDenied }, "\(node): \(answers)")
       }

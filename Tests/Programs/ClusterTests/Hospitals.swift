@@ -250,12 +250,12 @@ final class Thief: Sendable {
   }
 
   /// All records that the masters list for the member.
-  func records() async throws -> [ImageRecord] {
-    var records: [ImageRecord] = []
+  func records() async throws -> [ObjectRecord] {
+    var records: [ObjectRecord] = []
     while true {
-      let request = ListImagesRequest(after: records.last?.imageID ?? [])
+      let request = ListFilesRequest(after: records.last?.fileID ?? [])
       let page = try await atLeader {
-        try await call(MasterCloudMethods.listImages, request, at: $0)
+        try await call(MasterCloudMethods.listFiles, request, at: $0)
       }
       records += page.records
       if !page.more { return records }

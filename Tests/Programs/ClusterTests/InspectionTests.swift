@@ -26,7 +26,7 @@ import Testing
         #expect(try await status("Health/Check", "--node", node) == 0, "\(node)")
       }
       #expect(try await status("Health/Check", "--node", "scs-9") == 66)
-      #expect(try await status("HasImages", "--node", "mcs-2") == 77)
+      #expect(try await status("HasFiles", "--node", "mcs-2") == 77)
       #expect(try await status("RotateKeys", "--node", "kce", "--json-in", #"{"kinds":1}"#) == 65)
       #expect(try await status("CompleteID", "--node", "mo") == 64)
       #expect(try await status("Nothing", "--node", "mo") == 66)
@@ -42,7 +42,7 @@ import Testing
       // The second call keeps the existing file.
       for code: Int32 in [0, 74] {
         #expect(
-          try await status("GetImage", "--node", "mu", "--json-in", request, "--bulk-out", out)
+          try await status("GetFile", "--node", "mu", "--json-in", request, "--bulk-out", out)
             == code)
       }
       #expect(try Data(contentsOf: URL(fileURLWithPath: out)) == bytes)

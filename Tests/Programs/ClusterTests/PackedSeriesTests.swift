@@ -107,7 +107,7 @@ import Testing
         Thief(of: cluster.state("mcs-1"), in: cluster),
         Thief(of: cluster.state("mo-1"), in: cluster)
       )
-      let id = try #require(ImageID(hex: files[13].id))
+      let id = try #require(FileID(hex: files[13].id))
       let salt = try await owner.records()[0].files[13].salt
       let before = try await master.shadows()
       try await cluster.require([

@@ -20,8 +20,8 @@ import Testing
     [TestCluster.withWeb, "--training"] + (SafetyCheck.isFull ? ["--pacs"] : [])
 
   /// Requests that aim at the site "main" and at the cluster.
-  private func targets(_ record: ImageRecord, campaign: [UInt8]) -> [[String: String]] {
-    let id = "\"\(record.imageID.hex)\""
+  private func targets(_ record: ObjectRecord, campaign: [UInt8]) -> [[String: String]] {
+    let id = "\"\(record.fileID.hex)\""
     let common = [
       "image_id": id, "digits": id, "receiver": "\"north\"", "accepts": "true", "version": "1",
       "new_name": "\"loot\"", "lifetime_seconds": "600", "reason": "\"curious\"", "count": "10",

@@ -160,7 +160,7 @@ private struct Attack: Sendable {
 
   private var forged: ErasureOrder {
     var order = genuine
-    (order.number, order.imageIDs, order.orderedAtMilliseconds) = (order.number + 1, ids, .max)
+    (order.number, order.fileIDs, order.orderedAtMilliseconds) = (order.number + 1, ids, .max)
     return order
   }
 
@@ -193,7 +193,7 @@ private struct Attack: Sendable {
   private func attack(slave: String) async throws {
     let names = try await thief.call(SlaveCloudMethods.listShadows, .init(), at: slave).names
     for order in [forged, genuine, nil] {
-      let request = DeleteShadowsRequest(names: names, order: order, owner: "mo-1", imageIDs: ids)
+      let request = DeleteShadowsRequest(names: names, order: order, owner: "mo-1", fileIDs: ids)
       _ = await thief.tries(SlaveCloudMethods.deleteShadows, request, at: slave)
     }
     for name in names {
@@ -204,10 +204,10 @@ private struct Attack: Sendable {
   /// Claims to lead, and sends the commands that erase or hide all images.
   private func attack(master: String) async throws {
     let commands: [[LogCommand.Command]] = [
-      [.eraseImages(EraseImages(imageIDs: ids, order: forged))],
-      [.eraseImages(EraseImages(imageIDs: ids, removedUntilMilliseconds: .max))],
-      ids.map { .deleteImage(DeleteImage(imageID: $0, owner: "mo-1")) }
-        + [.eraseImages(EraseImages(imageIDs: ids, removedUntilMilliseconds: 1000))],
+      [.eraseFiles(EraseFiles(fileIDs: ids, order: forged))],
+      [.eraseFiles(EraseFiles(fileIDs: ids, removedUntilMilliseconds: .max))],
+      ids.map { .deleteImage(DeleteImage(fileID: $0, owner: "mo-1")) }
+        + [.eraseFiles(EraseFiles(fileIDs: ids, removedUntilMilliseconds: 1000))],
     ]
     for list in commands {
       guard let view = try? await thief.call(ConsensusMethods.consensusStatus, Empty(), at: master)

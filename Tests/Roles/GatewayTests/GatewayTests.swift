@@ -11,7 +11,7 @@ import Testing
 
 @Suite(.calls) struct GatewayTests {
   private let outage = RPCError(.unavailable, "no master")
-  private let tooLarge = RPCError(.imageTooLarge, "too large")
+  private let tooLarge = RPCError(.fileTooLarge, "too large")
 
   @Test func objectsSurviveAnOutageAndACrashUnchanged() async throws {
     try await Hospital.run { hospital in
@@ -53,7 +53,7 @@ import Testing
     }
   }
 
-  @Test(arguments: [Reason.imageTooLarge, .readerLost])
+  @Test(arguments: [Reason.fileTooLarge, .readerLost])
   func refusedObjectsStayUntilRetriedDiscardedOrReplaced(reason: Reason) async throws {
     try await Hospital.run { hospital in
       hospital.change { $0.siteError = RPCError(.internalError, "no", reason: reason) }

@@ -142,7 +142,7 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     let bytes = try file.file.read(at: UInt64(head.dataSetOffset), count: Int(file.sizeBytes))
     change { $0.stored[head.dataSet.string(.instanceUID)!] = bytes }
     let isDamaged = state.damaged.contains(head.dataSet.string(.instanceUID)!)
-    return StoreImageReply(tags: ImageTags(damage: isDamaged ? "pixels are missing" : ""))
+    return StoreImageReply(tags: FileMetadata(damage: isDamaged ? "pixels are missing" : ""))
   }
 
   /// It leaves the last one to be sent alone.

@@ -17,7 +17,7 @@ import Testing
     let fixture = try OwnerFixture(
       network: await .withRealMaster(), models: ModelSet(model, encoder: encoder))
     var ids: [[UInt8]] = []
-    for index in 0..<3 { ids.append(try await fixture.store(TestImages.png(index)).imageID) }
+    for index in 0..<3 { ids.append(try await fixture.store(TestImages.png(index)).fileID) }
     try await fixture.owner.countCodes()
     #expect(fixture.owner.backlog.withLock { $0.imagesToEmbed } == 3, "uploads do not embed")
 
@@ -37,9 +37,9 @@ import Testing
     var damaged = try await fixture.owner.record(ids[0], .background())
     let revision = damaged.revision
     damaged.pictures[0].sealedEmbedding[99] ^= 1
-    let change = RecodedImage(imageID: ids[0], previousDigest: revision, pictures: damaged.pictures)
+    let change = RecodedObject(fileID: ids[0], previousDigest: revision, pictures: damaged.pictures)
     // The masters refuse a call that has one malformed image. The others must not wait for it.
-    let malformed = RecodedImage(imageID: [1], previousDigest: revision, pictures: damaged.pictures)
+    let malformed = RecodedObject(fileID: [1], previousDigest: revision, pictures: damaged.pictures)
     #expect(try await fixture.owner.setCodes([malformed, change]) == 1)
     let owner = fixture.restarted(with: model, encoder: encoder)
     #expect(try await owner.recode() == (3, 1))

@@ -106,7 +106,7 @@ final class OwnerFixture: Sendable {
     let fixture = try OwnerFixture(network: await .withRealMaster())
     let reply = try await fixture.store(kind.bytes, name: "/data/\(kind.name)")
     #expect(!reply.existed)
-    let id = try #require(ImageID(reply.imageID))
+    let id = try #require(FileID(reply.fileID))
     let stored = try await fixture.network.fetch(id)
     #expect(reply.sealedBytes == UInt64(stored.sealed.count))
     #expect(reply.shadowBytes > reply.sealedBytes, "shadows are redundant")
@@ -126,7 +126,7 @@ final class OwnerFixture: Sendable {
     let first = try await fixture.store(TestImages.png())
     let second = try await fixture.store(TestImages.png(), name: "copy.png")
     #expect(second.existed)
-    #expect(second.imageID == first.imageID)
+    #expect(second.fileID == first.fileID)
     #expect(fixture.master.received().count == 1, "the bytes are sent once")
     #expect(fixture.master.images().count == 1)
     await fixture.stop()
@@ -140,7 +140,7 @@ final class OwnerFixture: Sendable {
     let first = try await fixture.store(file)
     let second = try await fixture.store(file)
     #expect(second.existed)
-    #expect(second.imageID == first.imageID)
+    #expect(second.fileID == first.fileID)
     await fixture.stop()
   }
 
@@ -151,7 +151,7 @@ final class OwnerFixture: Sendable {
     let error = await fixture.refusal(bytes)
     #expect(error?.code == .invalidArgument)
     #expect([.notAnImage, .undecodableImage].contains(error?.reason))
-    #expect(fixture.master.calls(MasterCloudMethods.putImage) == 0)
+    #expect(fixture.master.calls(MasterCloudMethods.putObject) == 0)
     await fixture.stop()
   }
 
@@ -162,11 +162,11 @@ final class OwnerFixture: Sendable {
       _ = try await fixture.store(TestImages.png(), labels: [tag])
     }
     #expect((error?.code, error?.reason) == (.invalidArgument, .unusableLabels))
-    #expect(fixture.master.calls(MasterCloudMethods.putImage) == 0)
+    #expect(fixture.master.calls(MasterCloudMethods.putObject) == 0)
     await fixture.stop()
   }
 
-  @Test(arguments: [(UInt64.max, Reason.imageTooLarge), (1 << 40, .noRoomForUpload)])
+  @Test(arguments: [(UInt64.max, Reason.fileTooLarge), (1 << 40, .noRoomForUpload)])
   func tooLargeFilesAreRefusedBeforeTheirBytes(size: UInt64, reason: Reason) async throws {
     let fixture = try OwnerFixture()
     let call = try await fixture.client.open(
@@ -176,7 +176,7 @@ final class OwnerFixture: Sendable {
     let error = await refusalOf { _ = try await call.receiveOnly() }
     #expect((error?.code, error?.reason) == (.resourceExhausted, reason))
     #expect(fixture.owner.imagesInWork.load == (0, 0, 0))
-    #expect(fixture.master.calls(MasterCloudMethods.putImage) == 0)
+    #expect(fixture.master.calls(MasterCloudMethods.putObject) == 0)
     await fixture.stop()
   }
 
@@ -232,9 +232,9 @@ final class OwnerFixture: Sendable {
   @Test func uploadContinuesWhenTheMasterReturns() async throws {
     let fixture = try OwnerFixture()
     let away = RPCError(.unavailable, "not yet")
-    fixture.master.fail(MasterCloudMethods.putImage, with: [away, away])
+    fixture.master.fail(MasterCloudMethods.putObject, with: [away, away])
     #expect(try await !fixture.store(TestImages.png()).existed)
-    #expect(fixture.master.calls(MasterCloudMethods.putImage) == 3)
+    #expect(fixture.master.calls(MasterCloudMethods.putObject) == 3)
     let received = fixture.master.received()
     #expect(Set(received.map(\.sealed)).count == 1, "each attempt sends the same bytes")
     await fixture.stop()
@@ -243,14 +243,14 @@ final class OwnerFixture: Sendable {
   @Test func refusalsOfTheMasterReachTheCaller() async throws {
     let fixture = try OwnerFixture()
     let full = RPCError(.failedPrecondition, "no slaves", reason: .notEnoughSlaves)
-    fixture.master.fail(MasterCloudMethods.putImage, with: [full])
+    fixture.master.fail(MasterCloudMethods.putObject, with: [full])
     #expect(await fixture.refusal(TestImages.png()) == full)
     await fixture.stop()
   }
 
   @Test func callsToASilentMasterEndAtTheDeadline() async throws {
     let fixture = try OwnerFixture()
-    fixture.master.stop(MasterCloudMethods.putImage, at: TestGate())
+    fixture.master.stop(MasterCloudMethods.putObject, at: TestGate())
     let error = await fixture.refusal(TestImages.png(), timeout: .seconds(2))
     #expect(error?.code == .deadlineExceeded)
     #expect(fixture.master.images().isEmpty)
@@ -260,7 +260,7 @@ final class OwnerFixture: Sendable {
   @Test func cancellingTheCallStopsTheUpload() async throws {
     let fixture = try OwnerFixture()
     let gate = TestGate()
-    fixture.master.stop(MasterCloudMethods.putImage, at: gate)
+    fixture.master.stop(MasterCloudMethods.putObject, at: gate)
     let call = try await fixture.open(TestImages.png())
     await gate.reached()
     call.cancel()
@@ -277,7 +277,7 @@ final class OwnerFixture: Sendable {
       $0.queueLimit = 1
     }
     let gate = TestGate()
-    fixture.master.stop(MasterCloudMethods.putImage, at: gate)
+    fixture.master.stop(MasterCloudMethods.putObject, at: gate)
     // One worker allows 16 images in work. One caller gets 12 of these places.
     let uploads = (0..<13).map { index in
       Task { try await fixture.store(TestImages.png(index)) }
@@ -294,7 +294,7 @@ final class OwnerFixture: Sendable {
 
   @Test func anUploaderOfAnotherSiteIsRefused() async throws {
     let fixture = try OwnerFixture()
-    let request = RemoveImageRequest(imageID: try await fixture.store(TestImages.png()).imageID)
+    let request = RemoveImageRequest(fileID: try await fixture.store(TestImages.png()).fileID)
     let stranger = try fixture.network.channel(
       to: fixture.server.address, of: .imageOwner, as: .uploader, "north/person")
     let error = await refusalOf {

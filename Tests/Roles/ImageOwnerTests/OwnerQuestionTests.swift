@@ -12,19 +12,19 @@ import Testing
     let fixture = try OwnerFixture()
     let stored = try await fixture.store(TestImages.png())
     // More than one request to the master can contain.
-    var request = CheckImagesRequest(
+    var request = CheckFilesRequest(
       fileDigests: (0..<1500).map { sha256(Array("\($0)".utf8)) })
     request.fileDigests[1200] = sha256(TestImages.png())
-    let before = fixture.master.calls(MasterCloudMethods.hasImages)
-    let reply = try await fixture.ask(ImageOwnerMethods.checkImages, request)
-    #expect(fixture.master.calls(MasterCloudMethods.hasImages) == before + 2)
+    let before = fixture.master.calls(MasterCloudMethods.hasFiles)
+    let reply = try await fixture.ask(ImageOwnerMethods.checkFiles, request)
+    #expect(fixture.master.calls(MasterCloudMethods.hasFiles) == before + 2)
     #expect(reply.stored.count == 1500)
     #expect(reply.stored.firstIndex(of: true) == 1200)
     #expect(reply.stored.count { $0 } == 1)
-    #expect(reply.imageIDs[1200] == stored.imageID)
+    #expect(reply.fileIDs[1200] == stored.fileID)
     request.fileDigests = [[1, 2]]
     let error = await refusalOf { [request] in
-      _ = try await fixture.ask(ImageOwnerMethods.checkImages, request)
+      _ = try await fixture.ask(ImageOwnerMethods.checkFiles, request)
     }
     #expect(error?.code == .invalidArgument)
     await fixture.stop()
@@ -32,15 +32,15 @@ import Testing
 
   @Test func aRemovalHidesTheImageAndIsAuditedByOwnerAndMaster() async throws {
     let fixture = try OwnerFixture(network: await .withRealMaster())
-    var request = RemoveImageRequest(imageID: try await fixture.store(TestImages.png()).imageID)
+    var request = RemoveImageRequest(fileID: try await fixture.store(TestImages.png()).fileID)
     #expect(try await fixture.ask(ImageOwnerMethods.removeImage, request).existed)
-    let list = try await fixture.ask(ImageOwnerMethods.listOwnImages, ListOwnImagesRequest())
+    let list = try await fixture.ask(ImageOwnerMethods.listEntries, ListEntriesRequest())
     #expect(list.images.isEmpty)
     #expect(try await !fixture.ask(ImageOwnerMethods.removeImage, request).existed)
-    let (audit, id) = (fixture.network.audit, request.imageID)
+    let (audit, id) = (fixture.network.audit, request.fileID)
     #expect(audit.callers(of: ImageOwnerMethods.removeImage, image: id) == ["person", "person"])
     #expect(audit.callers(of: MasterCloudMethods.deleteImage, image: id) == ["mo-1", "mo-1"])
-    request.imageID = [1]
+    request.fileID = [1]
     let error = await refusalOf { [request] in
       _ = try await fixture.ask(ImageOwnerMethods.removeImage, request)
     }
@@ -48,23 +48,23 @@ import Testing
     await fixture.stop()
   }
 
-  private func pages(of fixture: OwnerFixture, limit: UInt32 = 0) async throws -> [[OwnImage]] {
-    var request = ListOwnImagesRequest(limit: limit)
-    var pages: [[OwnImage]] = []
+  private func pages(of fixture: OwnerFixture, limit: UInt32 = 0) async throws -> [[FileEntry]] {
+    var request = ListEntriesRequest(limit: limit)
+    var pages: [[FileEntry]] = []
     while true {
-      let reply = try await fixture.ask(ImageOwnerMethods.listOwnImages, request)
+      let reply = try await fixture.ask(ImageOwnerMethods.listEntries, request)
       pages.append(reply.images)
       guard reply.more, let last = reply.images.last else { return pages }
-      request.after = last.imageID
+      request.after = last.fileID
     }
   }
 
   @Test func listingHasPagesAndReportsUnreadableImages() async throws {
     let fixture = try OwnerFixture()
-    var ids: [ImageID] = []
+    var ids: [FileID] = []
     for index in 0..<5 {
       let reply = try await fixture.store(TestImages.png(index), name: "\(index).png")
-      ids.append(try #require(ImageID(reply.imageID)))
+      ids.append(try #require(FileID(reply.fileID)))
     }
     ids.sort()
     fixture.master.alter(ids[1]) { $0.record.sealedTags[30] ^= 1 }
@@ -73,7 +73,7 @@ import Testing
     let pages = try await pages(of: fixture, limit: 2)
     #expect(pages.count == 2 && pages.allSatisfy { $0.count <= 2 })
     let listed = Array(pages.joined())
-    #expect(listed.map(\.imageID) == [0, 1, 3, 4].map { ids[$0].bytes })
+    #expect(listed.map(\.fileID) == [0, 1, 3, 4].map { ids[$0].bytes })
     #expect(listed[1].tags == nil)
     #expect(listed[1].problem.contains("authentication of the tags failed"))
     for image in [listed[0], listed[2], listed[3]] {
@@ -122,7 +122,7 @@ import Testing
     fixture.master.fail(
       MasterCloudMethods.deleteImage,
       with: [RPCError(.outcomeUnknown, "the outcome is unknown")])
-    let request = RemoveImageRequest(imageID: [UInt8](repeating: 1, count: 16))
+    let request = RemoveImageRequest(fileID: [UInt8](repeating: 1, count: 16))
     for _ in 0..<2 {
       _ = try await fixture.ask(ImageOwnerMethods.removeImage, request)
     }

@@ -24,7 +24,7 @@ import Testing
   init() async throws {
     fixture = try OwnerFixture(network: await .withRealMaster())
     for file in files {
-      ids.append(try await fixture.store(file, labels: [.init(key: "patient", value: "7")]).imageID)
+      ids.append(try await fixture.store(file, labels: [.init(key: "patient", value: "7")]).fileID)
     }
   }
 
@@ -37,7 +37,7 @@ import Testing
       #expect(record.coding == Coding(codeSpace: model.codeSpace, model: model.id))
       let expected = model.description(of: try PictureFile(file).frame(0).measured)
       let stored = try PlainPicture(
-        record.pictures[0], in: #require(ImageID(id)), of: record.collectionName,
+        record.pictures[0], in: #require(FileID(id)), of: record.collectionName,
         opener: DescriptorOpener(owner.keys.ring))
       let masker = CodeMasker(codeSpace: model.codeSpace, keys: owner.keys.ring)
       #expect(try stored.code.code == masker.current(expected.code).code)
@@ -47,7 +47,7 @@ import Testing
   }
 
   private var fetches: [Int] {
-    ids.map { fixture.network.audit.callers(of: MasterCloudMethods.fetchImage, image: $0).count }
+    ids.map { fixture.network.audit.callers(of: MasterCloudMethods.fetchFiles, image: $0).count }
   }
 
   @Test func eachModelFetchesAnImageOnceEvenIfItIsWithheld() async throws {

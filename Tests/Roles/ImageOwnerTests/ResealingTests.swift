@@ -29,27 +29,27 @@ import Testing
   private func store(_ index: Int, _ labels: [Label] = [], into collection: String = "")
     async throws -> [UInt8]
   {
-    try await fixture.store(TestImages.png(index), labels: labels, into: collection).imageID
+    try await fixture.store(TestImages.png(index), labels: labels, into: collection).fileID
   }
 
-  private func record(_ id: [UInt8]) async throws -> ImageRecord {
+  private func record(_ id: [UInt8]) async throws -> ObjectRecord {
     let deadline = SystemClock().monotonicNanoseconds() + 300_000_000_000
     return try await fixture.owner.record(
       id, CallContext(method: "test", caller: nil, deadlineNanoseconds: deadline))
   }
 
   private func original(_ id: [UInt8], keys: KeyRing = TestImages.keys()) async throws -> [UInt8] {
-    let stored = try await fixture.network.fetch(#require(ImageID(id)))
+    let stored = try await fixture.network.fetch(#require(FileID(id)))
     let opener = ImageOpener(keys: keys)
     return try opener.file(from: stored.sealed, of: opener.open(stored.record))
   }
 
   private func remove(_ id: [UInt8]) async throws {
-    _ = try await fixture.ask(ImageOwnerMethods.removeImage, RemoveImageRequest(imageID: id))
+    _ = try await fixture.ask(ImageOwnerMethods.removeImage, RemoveImageRequest(fileID: id))
   }
 
   private func move(_ id: [UInt8], to collection: String) async -> RPCError? {
-    let request = MoveImageRequest(imageID: id, collection: collection)
+    let request = MoveImageRequest(fileID: id, collection: collection)
     return await refusalOf { _ = try await fixture.ask(ImageOwnerMethods.moveImage, request) }
   }
 
@@ -80,8 +80,8 @@ import Testing
     let before = try await record(id)
     try await remove(id)
     let removed = try await fixture.ask(
-      ImageOwnerMethods.listOwnImages, ListOwnImagesRequest(removed: true))
-    #expect(removed.images.map(\.imageID) == [id])
+      ImageOwnerMethods.listEntries, ListEntriesRequest(removed: true))
+    #expect(removed.images.map(\.fileID) == [id])
     #expect(try await store(0, patient, into: "research") == id)
     let after = try await record(id)
     #expect(after.collection == "research" && after.sealedTag == before.sealedTag)
@@ -125,7 +125,7 @@ import Testing
     ids.append(try await store(2))
     #expect(try await fixture.owner.rewrap() == 2)
     #expect(await fixture.network.keyUsage()?.filter { $0.records > 0 } == [])
-    _ = try await fixture.ask(ImageOwnerMethods.restoreImage, RemoveImageRequest(imageID: ids[1]))
+    _ = try await fixture.ask(ImageOwnerMethods.restoreImage, RemoveImageRequest(fileID: ids[1]))
     let keys = TestImages.keys(imageVersions: 2, indexVersions: 2, older: .retired)
     let model = try TestImages.model()
     for (index, id) in ids.enumerated() {
@@ -138,7 +138,7 @@ import Testing
           == masker.current(model.description(of: image).code).code)
       if index == 2 { continue }
       let place = SealedDescriptor.Place(
-        imageID: try #require(ImageID(id)), frame: 0, encoder: encoder.id)
+        fileID: try #require(FileID(id)), frame: 0, encoder: encoder.id)
       let picture = found.pictures[0]
       for (sealed, part) in [
         (picture.sealedRegions, SealedDescriptor.Part.regions),

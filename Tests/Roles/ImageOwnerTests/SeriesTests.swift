@@ -36,28 +36,28 @@ import Testing
   }
 
   private func stored() async throws -> [[UInt8]] {
-    try await store(files).map { try #require($0?.imageID) }
+    try await store(files).map { try #require($0?.fileID) }
   }
 
   /// In pages that end inside a pack.
-  private func listed(removed: Bool = false) async throws -> [OwnImage] {
-    var (request, images) = (ListOwnImagesRequest(limit: 17, removed: removed), [OwnImage]())
+  private func listed(removed: Bool = false) async throws -> [FileEntry] {
+    var (request, images) = (ListEntriesRequest(limit: 17, removed: removed), [FileEntry]())
     while true {
-      let page = try await fixture.ask(ImageOwnerMethods.listOwnImages, request)
+      let page = try await fixture.ask(ImageOwnerMethods.listEntries, request)
       images += page.images
       guard page.more, let last = page.images.last else { return images }
       request.after = last.position
     }
   }
 
-  private func records() async throws -> [ImageRecord] {
+  private func records() async throws -> [ObjectRecord] {
     let token = try owner.naming.token(.series, "1.3.1")
     return try await owner.ask(
       MasterCloudMethods.listRecords, .init(selection: .token(token)), .background()
     ).records
   }
 
-  private func keySlice(_ number: UInt32, of pack: ImageRecord) async throws -> [UInt8] {
+  private func keySlice(_ number: UInt32, of pack: ObjectRecord) async throws -> [UInt8] {
     guard case .pack(let file) = try await owner.pictures(of: pack),
       case .whole(let bytes) = try await file(number)
     else { return [] }
@@ -84,30 +84,30 @@ import Testing
     async let one = store(Array(files[..<30]))
     async let other = store(Array(files[10...]))
     _ = try await (one, other)
-    #expect(try await Set(listed().map(\.imageID)).count == 40)
+    #expect(try await Set(listed().map(\.fileID)).count == 40)
     #expect(try await records().map(\.fileCount).sorted() == [10, 30])
     await fixture.stop()
   }
 
   @Test func oneFileIsRemovedRestoredAndCorrected() async throws {
     let ids = try await stored()
-    #expect(try await fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: ids[3])).existed)
-    #expect(try await listed(removed: true).map(\.imageID) == [ids[3]])
+    #expect(try await fixture.ask(ImageOwnerMethods.removeImage, .init(fileID: ids[3])).existed)
+    #expect(try await listed(removed: true).map(\.fileID) == [ids[3]])
     #expect(try await listed().count == 39)
     let asked = CheckInstancesRequest(instanceUids: ["1.4.1.3", "1.4.1.4"])
     #expect(
       try await fixture.ask(ImageOwnerMethods.checkInstances, asked).instances.map(\.intact) == [
         false, true,
       ])
-    #expect(try await fixture.store(files[3]).imageID == ids[3])
+    #expect(try await fixture.store(files[3]).fileID == ids[3])
     #expect(try await listed().count == 40)
 
     let corrected = TestFiles.series(40, [.patientName: "Right^Name"])
     #expect(try await store(Array(corrected[4...5])).allSatisfy { $0 == nil })
     let reply = try await fixture.store(corrected[4])
     #expect(reply.removedIDs == [ids[4]])
-    #expect(try await fixture.ask(ImageOwnerMethods.restoreImage, .init(imageID: ids[4])).existed)
-    #expect(try await listed(removed: true).map(\.imageID) == [reply.imageID])
+    #expect(try await fixture.ask(ImageOwnerMethods.restoreImage, .init(fileID: ids[4])).existed)
+    #expect(try await listed(removed: true).map(\.fileID) == [reply.fileID])
     // A copy that has lost its pixels replaces nothing, also if the stored one is no key slice.
     #expect(try await fixture.store(files[0].dropLast(999)).existed)
     await fixture.stop()
@@ -119,10 +119,10 @@ import Testing
       let request = LabelImagesRequest(target: target, labels: [Label(key: key, value: "x")])
       return try await fixture.ask(ImageOwnerMethods.labelImages, request).changed
     }
-    #expect(try await label(.imageID(ids[2]), "one") == 1)
+    #expect(try await label(.fileID(ids[2]), "one") == 1)
     #expect(try await label(.uid("1.4.1.3"), "other") == 1)
     #expect(try await label(.seriesOf(ids[9]), "all") == 40)
-    #expect(try await label(.imageID(ids[2]), "one") == 0)
+    #expect(try await label(.fileID(ids[2]), "one") == 0)
     let keys = try await listed().map { $0.tags?.labels.map(\.key) }
     #expect(keys[1...4] == [["all"], ["all", "one"], ["all", "other"], ["all"]])
     await fixture.stop()
@@ -131,7 +131,7 @@ import Testing
   @Test func newKeysAndModelsAndWithholdingChangeOnlyTheRecord() async throws {
     let ids = try await stored()
     let number = try await records()[0].pictures[0].frame
-    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: ids[Int(number)]))
+    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(fileID: ids[Int(number)]))
     let withheld = try await fixture.ask(
       ImageOwnerMethods.withholdPatient, .init(patient: "ID-1", withheld: true))
     #expect(withheld.images == 40)

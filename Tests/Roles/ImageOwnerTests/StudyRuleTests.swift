@@ -78,8 +78,8 @@ import Testing
   @Test func aLargeRemainderTravelsWithTheFileAndSurvivesARestoration() async throws {
     var large = site.slice()
     large.set(DicomTag(0x0029, 0x1010, .ob), bytes: SystemEntropy().bytes(70_000))
-    let id = try await site.store(large, into: "research").imageID
-    _ = try await site.fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: id))
+    let id = try await site.store(large, into: "research").fileID
+    _ = try await site.fixture.ask(ImageOwnerMethods.removeImage, .init(fileID: id))
     try await site.store(large, into: "research")
     #expect(try await site.fetch(id).file == large.file())
     #expect(try await site.fetchElsewhere(id).file.count < 2000)

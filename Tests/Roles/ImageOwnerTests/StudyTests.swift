@@ -65,28 +65,28 @@ import Testing
     try await fixture.store(set.file(), name: "MILLER.dcm", into: collection)
   }
 
-  func listed(_ request: ListOwnImagesRequest = .init(studyUid: "1.2.1")) async throws
-    -> [OwnImage]
+  func listed(_ request: ListEntriesRequest = .init(studyUid: "1.2.1")) async throws
+    -> [FileEntry]
   {
-    try await fixture.ask(ImageOwnerMethods.listOwnImages, request).images
+    try await fixture.ask(ImageOwnerMethods.listEntries, request).images
   }
 
   private func undo(_ id: [UInt8]) async throws {
-    #expect(try await fixture.ask(ImageOwnerMethods.restoreImage, .init(imageID: id)).existed)
+    #expect(try await fixture.ask(ImageOwnerMethods.restoreImage, .init(fileID: id)).existed)
   }
 
   func fetch(_ id: [UInt8], as user: String = "mu-1", keys: KeyRing = TestImages.keys())
     async throws
-    -> (record: ImageRecord, tags: ImageTags, file: [UInt8])
+    -> (record: ObjectRecord, tags: FileMetadata, file: [UInt8])
   {
-    let stored = try await fixture.network.fetch(#require(ImageID(id)), as: user)
+    let stored = try await fixture.network.fetch(#require(FileID(id)), as: user)
     let opener = ImageOpener(keys: keys)
     let opened = try opener.open(stored.record)
     return (stored.record, opened.tags, try opener.file(from: stored.sealed, of: opened))
   }
 
   func fetchElsewhere(_ id: [UInt8]) async throws -> (
-    record: ImageRecord, tags: ImageTags, file: [UInt8]
+    record: ObjectRecord, tags: FileMetadata, file: [UInt8]
   ) {
     try await fixture.network.publish(TestImages.keys(grants: Self.grants))
     let name = KeyName.image(CollectionName(owner: "mo-1", name: "research"))
@@ -95,12 +95,12 @@ import Testing
   }
 
   @Test func otherSitesGetPseudonymsAndTheOwnSiteGetsTheOriginal() async throws {
-    let id = try await store(slice(), into: "research").imageID
+    let id = try await store(slice(), into: "research").fileID
     try await store(slice(2))
     let labels = [Label(key: "patient", value: "P-4711")]
     let png = try await fixture.store(
       TestImages.png(), name: "MILLER.png", labels: labels, into: "research")
-    for id in [id, png.imageID] {
+    for id in [id, png.fileID] {
       let far = try await fetchElsewhere(id)
       #expect(far.record.sealedIdentity.isEmpty && far.record.sealedRemainder.isEmpty)
       for secret in ["MILLER", "P-4711", "A-0815", "20200304", "1.2.3.1"] {
@@ -112,10 +112,10 @@ import Testing
     }
     let own = try await fetch(id)
     #expect(own.file == slice().file() && own.tags.dicom?.patientName == "MILLER")
-    let request = ListImagesRequest(studyToken: try #require(own.record.tokens).study)
+    let request = ListFilesRequest(studyToken: try #require(own.record.tokens).study)
     for (user, count) in [("mu-1", 2), ("north/mu-1", 1), ("south/mu-1", 0)] {
       let records = try await fixture.network.masterChannel(as: .imageUser, user)
-        .unary(MasterCloudMethods.listImages, request, options).records
+        .unary(MasterCloudMethods.listFiles, request, options).records
       #expect(records.count == count)
       #expect(
         records.allSatisfy {
@@ -127,7 +127,7 @@ import Testing
   }
 
   @Test func theIdentitySurvivesAThiefAnotherUploadAndNewKeys() async throws {
-    let id = try await store(slice(), into: "research").imageID
+    let id = try await store(slice(), into: "research").fileID
     let good = try await fetch(id).record
     var bad = try RecordResealer(keys: TestImages.keys()).resealed(good, into: "research")
     bad.sealedRemainder = []
@@ -136,7 +136,7 @@ import Testing
       .init(record: bad, previousDigest: good.revision), options)
     try await undo(id)
     #expect(try await fetch(id).file == slice().file())
-    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: id))
+    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(fileID: id))
     try await store(slice(), into: "research")
     try await fixture.network.publish(TestImages.keys(imageVersions: 2, older: .closed))
     #expect(await fixture.network.keyUsage()?.count { $0.records > 0 } == 2)
@@ -147,14 +147,14 @@ import Testing
   }
 
   @Test func copiesOfAnInstanceAreStoredOnceAndCorrectionsReplaceThem() async throws {
-    let first = try await store(slice()).imageID
+    let first = try await store(slice()).fileID
     let lossy = DicomTag(0x0028, 0x2110, .cs)
     for copy in [
       slice().file(transferSyntax: TransferSyntax.implicitLittleEndian),
       slice(shade: 2, [lossy: "01"]).file(),
       Array(slice().file().dropLast(100)),
     ] {
-      #expect(try await fixture.store(copy) == StoreImageReply(imageID: first, existed: true))
+      #expect(try await fixture.store(copy) == StoreImageReply(fileID: first, existed: true))
     }
     #expect(
       await fixture.refusal(slice(shade: 2, [lossy: "01", .patientID: "2"]).file())?.reason
@@ -163,17 +163,17 @@ import Testing
     let corrected = try await store(slice(1, [.patientName: "MUELLER"]))
     #expect(corrected.removedIDs == [first])
     #expect(
-      try await changes(since: position).changes.filter { $0.record == nil }.map(\.imageID) == [
+      try await changes(since: position).changes.filter { $0.record == nil }.map(\.fileID) == [
         first
       ])
     try await undo(first)
-    #expect(try await listed().map(\.imageID) == [first])
+    #expect(try await listed().map(\.fileID) == [first])
     try await store(slice(1, [.patientName: "MUELLER"]))
-    #expect(try await listed().map(\.imageID) == [corrected.imageID])
+    #expect(try await listed().map(\.fileID) == [corrected.fileID])
     await fixture.stop()
   }
 
-  private func changes(since position: ChangePosition?) async throws -> ImageChanges {
+  private func changes(since position: ChangePosition?) async throws -> ObjectChanges {
     let call = try await fixture.network.masterChannel(as: .imageUser, "mu-1").open(
       MasterCloudMethods.streamChanges, options)
     try await call.sendLast(StreamChangesRequest(position: position))
@@ -251,7 +251,7 @@ import Testing
 
   @Test func aCorrectionReplacesAnImageButDoesNotShareIt() async throws {
     var values: [DicomTag: String] = [.modality: "US", .bodyPart: "LIVER"]
-    let first = try await store(slice(1, values), into: "default").imageID
+    let first = try await store(slice(1, values), into: "default").fileID
     values[DicomTag(0x0020, 0x0060, .cs)] = "L"
     #expect(try await store(slice(1, values)).removedIDs == [first])
     #expect(try await listed().map(\.collection) == ["default"])
@@ -267,8 +267,8 @@ import Testing
     // The fake master ignores the selection of a list.
     let fake = try OwnerFixture()
     _ = try await fake.store(slice().file())
-    for request in [ListOwnImagesRequest(studyUid: "1.9"), .init(patient: "2")] {
-      #expect(try await fake.ask(ImageOwnerMethods.listOwnImages, request).images.isEmpty)
+    for request in [ListEntriesRequest(studyUid: "1.9"), .init(patient: "2")] {
+      #expect(try await fake.ask(ImageOwnerMethods.listEntries, request).images.isEmpty)
     }
     await fake.stop()
     await fixture.stop()
@@ -279,13 +279,14 @@ import Testing
       owner: "mo-1", model: fixture.owner.models.model, keys: TestImages.keys(),
       pseudonymises: false
     )
-    let file = try PlainImage(bytes: slice(1, [.modality: "US"]).file(), path: "a.dcm", labels: [])
+    let file = try IncomingFile(
+      bytes: slice(1, [.modality: "US"]).file(), path: "a.dcm", labels: [])
     #expect(try sealer.seal(file, into: "default").tags.burntInText)
     await fixture.stop()
   }
 
   @Test func rejectedInstancesAndOwnAnswersAreDropped() async throws {
-    let id = try await store(slice()).imageID
+    let id = try await store(slice()).fileID
     #expect(try await store(note).removedIDs == [id])
     let answer = DataSet.answer(
       to: slice(), pixels: [1, 2, 3, 4], width: 2, height: 2, seriesUID: "1.5", instanceUID: "1.6",
@@ -311,13 +312,13 @@ import Testing
     for (set, setting) in zip(heads, ["allow_faces", "allow_faces", "allow_burnt_in_text"]) {
       let reply = try await fixture.store(set.file(), into: "research")
       #expect(reply.staysAtSite.contains("\(setting) = true"))
-      #expect(try await fetch(reply.imageID).record.collection == "default")
-      let move = MoveImageRequest(imageID: reply.imageID, collection: "research")
+      #expect(try await fetch(reply.fileID).record.collection == "default")
+      let move = MoveImageRequest(fileID: reply.fileID, collection: "research")
       let refusal = await refusalOf { _ = try await fixture.ask(ImageOwnerMethods.moveImage, move) }
       #expect(refusal?.message.contains(setting) == true)
     }
     let allowed = try await store(slice(4, frames: 9, [.bodyPart: "BRAIN"]))
-    #expect(try await fetchElsewhere(allowed.imageID).tags.mayShowFace)
+    #expect(try await fetchElsewhere(allowed.fileID).tags.mayShowFace)
     await fixture.stop()
   }
 
@@ -326,16 +327,16 @@ import Testing
     let damaged = Array(slice(4).file().dropLast(100))
     for file in [report("text").file(), named.file(), slice(3, [.modality: "US"]).file(), damaged] {
       let reply = try await fixture.store(file, into: "research")
-      let stored = try await fetch(reply.imageID)
+      let stored = try await fetch(reply.fileID)
       #expect(
         reply.staysAtSite != "" && stored.record.collection == "default" && stored.file == file)
-      let move = MoveImageRequest(imageID: reply.imageID, collection: "research")
+      let move = MoveImageRequest(fileID: reply.fileID, collection: "research")
       #expect(
         await refusalOf { _ = try await fixture.ask(ImageOwnerMethods.moveImage, move) }?.reason
           == .staysAtSite)
     }
     let allowed = try await store(slice(5, [.modality: "US", .bodyPart: "LIVER"]))
-    #expect(try await fetchElsewhere(allowed.imageID).tags.pseudonymised)
+    #expect(try await fetchElsewhere(allowed.fileID).tags.pseudonymised)
     await fixture.stop()
   }
 
@@ -351,10 +352,10 @@ import Testing
   }
 
   @Test func labelsFindTheirImagesByAnyName() async throws {
-    let first = try await store(slice()).imageID
+    let first = try await store(slice()).fileID
     try await store(slice(2))
     try await store(slice(3, [.seriesUID: "1.2.7"]))
-    #expect(try await label(.imageID(first), ["a": "1"]) == [1, 1])
+    #expect(try await label(.fileID(first), ["a": "1"]) == [1, 1])
     #expect(try await label(.fileDigest(sha256(slice().file())), ["a": "1"]) == [1, 0])
     #expect(try await label(.uid("1.2.3.2"), ["b": "2"]) == [1, 1])
     #expect(try await label(.uid("1.2.2"), ["c": "3"]) == [2, 2])
@@ -364,7 +365,7 @@ import Testing
     #expect(try await label(.accession("A-0815"), ["e": "6"], patients: ["other"]) == [0, 0])
     for target in [
       LabelImagesRequest.Target.uid("1.9"), .accession("B"),
-      .imageID(.init(repeating: 0, count: 16)),
+      .fileID(.init(repeating: 0, count: 16)),
     ] {
       #expect(try await label(target, ["e": "6"]) == [0, 0])
     }
@@ -373,31 +374,31 @@ import Testing
   }
 
   @Test func labelsOfAStudyReachLaterImagesAndCorrectionsKeepTheirOwn() async throws {
-    let first = try await store(slice()).imageID
-    let document = try await store(report("Mr Miller is ill")).imageID
-    try await label(.imageID(first), ["report": "wrong"])
+    let first = try await store(slice()).fileID
+    let document = try await store(report("Mr Miller is ill")).fileID
+    try await label(.fileID(first), ["report": "wrong"])
     try await label(.accession("A-0815"), ["diagnosis": "C71", "report": "imported"])
     #expect(try await fetch(first).tags.labels["report"] == "imported")
-    try await label(.imageID(first), ["key": "yes"])
-    let later = try await fetch(store(slice(2)).imageID).tags.labels
+    try await label(.fileID(first), ["key": "yes"])
+    let later = try await fetch(store(slice(2)).fileID).tags.labels
     #expect(later.text == "diagnosis=C71" && later["report"] == "imported")
     #expect(try await fetch(document).tags.labels["report"] == "Mr Miller is ill")
-    let corrected = try await store(slice(1, [.patientName: "MUELLER"])).imageID
+    let corrected = try await store(slice(1, [.patientName: "MUELLER"])).fileID
     #expect(try await fetch(corrected).tags.labels.text == "diagnosis=C71 key=yes")
-    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: corrected))
+    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(fileID: corrected))
     try await store(slice(1, [.patientName: "MUELLER"]))
     #expect(try await fetch(corrected).tags.labels.text == "diagnosis=C71 key=yes")
-    let moved = try await store(slice(1, [.patientID: "2", .studyUID: "1.9"])).imageID
+    let moved = try await store(slice(1, [.patientID: "2", .studyUID: "1.9"])).fileID
     #expect(try await fetch(moved).tags.labels == [])
     await fixture.stop()
   }
 
   @Test func otherSitesGetOnlyADiagnosisOfOneWord() async throws {
-    let dicom = try await store(slice(), into: "research").imageID
-    let png = try await fixture.store(TestImages.png(), into: "research").imageID
+    let dicom = try await store(slice(), into: "research").fileID
+    let png = try await fixture.store(TestImages.png(), into: "research").fileID
     for id in [dicom, png] {
       try await label(
-        .imageID(id),
+        .fileID(id),
         [
           "diagnosis": "C71.1", "diagnosis_system": "ICD-10", "diagnosis_date": "20200304",
           "grade": "4", "patient": "case-17", "report": "ill",
@@ -408,26 +409,26 @@ import Testing
       #expect(far.fileName.hasPrefix(id.hex))
     }
     for value in ["as her sister", "Miller", "P-4711", "see-A-0815"] {
-      try await label(.imageID(dicom), ["diagnosis": value])
+      try await label(.fileID(dicom), ["diagnosis": value])
       #expect(try await fetchElsewhere(dicom).tags.labels == [], "\(value)")
     }
     await fixture.stop()
   }
 
   @Test func aPatientThatALabelNamesLaterCanBeWithheld() async throws {
-    let early = try await fixture.store(TestImages.png(0), into: "research").imageID
-    let late = try await fixture.store(TestImages.png(1), into: "research").imageID
-    try await label(.imageID(early), ["patient": "17"])
+    let early = try await fixture.store(TestImages.png(0), into: "research").fileID
+    let late = try await fixture.store(TestImages.png(1), into: "research").fileID
+    try await label(.fileID(early), ["patient": "17"])
     let reply = try await fixture.ask(
       ImageOwnerMethods.withholdPatient, .init(patient: "17", withheld: true))
     #expect(reply.images == 1)
-    try await label(.imageID(late), ["patient": "17"])
+    try await label(.fileID(late), ["patient": "17"])
     #expect(try await listed(.init(patient: "17")).map(\.collection) == ["default", "default"])
     await fixture.stop()
   }
 
   @Test func sixtyFourFramesAreIndexed() async throws {
-    let (record, _, _) = try await fetch(store(slice(frames: 70)).imageID)
+    let (record, _, _) = try await fetch(store(slice(frames: 70)).fileID)
     #expect(record.pictures.count == 64 && record.pictures.last?.frame == 69)
     await fixture.stop()
   }

@@ -46,7 +46,7 @@ extension UserFixture {
   }
 
   /// Marks the only record of a patient, as its owner would.
-  func withhold(patientOf image: ImageID) async throws {
+  func withhold(patientOf image: FileID) async throws {
     let old = try await network.fetch(image).record
     var record = try RecordResealer(keys: TestImages.keys()).resealed(old, into: "default")
     record.withheld = true

@@ -16,7 +16,7 @@ private let (axial, sagittal) = ("1\\0\\0\\0\\1\\0", "0\\1\\0\\0\\0\\-1")
 
 extension ListedItem {
   fileprivate var series: SeriesEntry? { if case .series(let entry) = item { entry } else { nil } }
-  fileprivate var file: OwnImage? { if case .file(let image) = item { image } else { nil } }
+  fileprivate var file: FileEntry? { if case .file(let image) = item { image } else { nil } }
 }
 
 extension UserFixture {
@@ -138,7 +138,7 @@ extension UserFixture {
 
   @Test func aRowFollowsItsFilesAndAReportGoesWithItsFile() async throws {
     let fixture = try UserFixture()
-    var ids: [ImageID] = []
+    var ids: [FileID] = []
     for index in [3, 1, 2] { ids.append(try await fixture.store(scan(index, patient: 1))) }
     // The same study UID does not give another patient's report to the series.
     try await fixture.store(report("fracture", patient: 2))
@@ -146,13 +146,13 @@ extension UserFixture {
     let row = try #require(
       try await fixture.series(.init(modalities: ["MR"], text: "nodule")).first)
     #expect(
-      row.central?.imageID == ids[2].bytes && row.slices == 3 && row.labels["report"] == "nodule")
+      row.central?.fileID == ids[2].bytes && row.slices == 3 && row.labels["report"] == "nodule")
     for id in [document, ids[2]] { fixture.master.delete(id) }
     #expect(try await fixture.series(.init(text: "nodule")).isEmpty)
     let request = ListSeriesRequest(filter: .init(modalities: ["MR"]), withFiles: true)
     let items = try await fixture.items(request).items
     #expect(items.first?.series?.files == 2 && items.first?.series?.labels == [])
-    #expect(items.compactMap(\.file?.imageID) == [ids[1].bytes, ids[0].bytes])
+    #expect(items.compactMap(\.file?.fileID) == [ids[1].bytes, ids[0].bytes])
     for id in ids { fixture.master.delete(id) }
     #expect(try await fixture.items(request).items.isEmpty)
     await fixture.stop()
@@ -188,7 +188,7 @@ extension UserFixture {
     // A sagittal reference picture in an axial series is no axial slice.
     let reference = try await fixture.store(
       scan(4, patient: 1, [.modality: "CT", orientation: sagittal]))
-    #expect(try await !fixture.search(query).results.contains { $0.imageID == reference.bytes })
+    #expect(try await !fixture.search(query).results.contains { $0.fileID == reference.bytes })
     await fixture.stop()
   }
 
@@ -241,19 +241,19 @@ extension UserFixture {
     let results = try await fixture.search(scan(3, patient: 9)) { $0.everySeries = true }.results
     #expect(results.map(\.series?.slices) == [4, 1] && results.map(\.slice) == [3, 1])
     #expect(results.first?.series?.labels.count == 4)
-    #expect(fixture.master.calls(MasterCloudMethods.fetchImage) == 0)
+    #expect(fixture.master.calls(MasterCloudMethods.fetchFiles) == 0)
     await fixture.stop()
   }
 
   @Test func aStoredPictureOrSeriesIsAQueryThatOmitsItself() async throws {
     let fixture = try UserFixture()
-    var ids: [ImageID] = []
+    var ids: [FileID] = []
     for index in 1...3 {
       ids.append(try await fixture.store(scan(index, patient: 1)))
       try await fixture.store(scan(index, patient: 10 + index))
     }
     try await fixture.store(scan(1, patient: 1, [.seriesUID: "1.7", .instanceUID: "1.8"]))
-    let first = QueryImagesHeader.Stored.imageID(ids[0].bytes)
+    let first = QueryImagesHeader.Stored.fileID(ids[0].bytes)
     let others = try await fixture.found(.init(count: 9, stored: first))
     #expect(others.first == "ID-11" && others.count == 3)
     #expect(try await fixture.found(.init(count: 9, everySeries: true, stored: first)).count == 4)

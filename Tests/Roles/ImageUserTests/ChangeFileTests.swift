@@ -10,11 +10,11 @@ import Testing
 
 /// The readable part of the index on disk is always a valid earlier state.
 @Suite(.calls) struct ChangeFileTests {
-  private static func changes(_ number: UInt8, startsAgain: Bool = false) -> ImageChanges {
-    let change = ImageChange(
-      imageID: [UInt8](repeating: number, count: 16),
-      record: ImageRecord(owner: String(repeating: "o", count: 3 * Int(number))))
-    return ImageChanges(startsAgain: startsAgain, changes: [change], images: UInt64(number))
+  private static func changes(_ number: UInt8, startsAgain: Bool = false) -> ObjectChanges {
+    let change = ObjectChange(
+      fileID: [UInt8](repeating: number, count: 16),
+      record: ObjectRecord(owner: String(repeating: "o", count: 3 * Int(number))))
+    return ObjectChanges(startsAgain: startsAgain, changes: [change], images: UInt64(number))
   }
 
   private static let written = [changes(1, startsAgain: true), changes(2), changes(3)]
@@ -25,8 +25,8 @@ import Testing
     for changes in Self.written { try file.append(changes) }
   }
 
-  private func all(_ file: ChangeFile) throws -> [ImageChanges] {
-    var all: [ImageChanges] = []
+  private func all(_ file: ChangeFile) throws -> [ObjectChanges] {
+    var all: [ObjectChanges] = []
     while let changes = try file.next() { all.append(changes) }
     return all
   }
@@ -89,14 +89,14 @@ import Testing
     let folder = try TemporaryDirectory()
     let path = folder.path("index")
     let first = try UserFixture(indexPath: path)
-    var ids: [ImageID] = []
+    var ids: [FileID] = []
     for index in 0..<3 { ids.append(try await first.store(TestImages.png(index))) }
     #expect(try await first.search(TestImages.png(0)).results.count == 3)
     first.master.delete(ids[0])
     ids.append(try await first.store(TestImages.png(3)))
     let second = try UserFixture(indexPath: path, network: first.network, node: "mu-2")
     let results = try await second.search(TestImages.png(3)).results
-    #expect(Set(results.map(\.imageID)) == Set(ids[1...].map(\.bytes)))
+    #expect(Set(results.map(\.fileID)) == Set(ids[1...].map(\.bytes)))
     #expect(second.master.changeRequests.map { $0.position?.index ?? 0 } == [0, 3])
     await second.stop()
     await first.stop()

@@ -22,7 +22,7 @@ import Testing
   }
 
   /// Replaces the embedding in a record with that of another file.
-  private func claim(embeddingOf file: [UInt8], in record: inout ImageRecord, owner: String)
+  private func claim(embeddingOf file: [UInt8], in record: inout ObjectRecord, owner: String)
     async throws
   {
     let input = ShownImage(try ImageDecoder.decode(file).image).fitted(side: 224)
@@ -36,7 +36,7 @@ import Testing
 
   @Test func picturesOfAnyEncoderOrNoneAreFound() async throws {
     let other = try TestEncoder.model(seed: 2)
-    var ids: [ImageID] = []
+    var ids: [FileID] = []
     for (index, used) in [encoder, other, nil, encoder].enumerated() {
       ids.append(try await fixture.store(TestImages.png(index), encoder: used))
     }
@@ -45,7 +45,7 @@ import Testing
         network: fixture.network, node: "mu-2", models: ModelSet(TestImages.model(), encoder: own))
       for (index, id) in ids.enumerated() {
         let (summary, results) = try await fixture.search(TestImages.png(index))
-        #expect(results.count == 4 && results[0].imageID == id.bytes)
+        #expect(results.count == 4 && results[0].fileID == id.bytes)
         #expect(results[0].likeness == .samePicture && summary.imagesToEmbed == waiting)
         #expect(summary.encoder == own?.configuration.name ?? "")
         #expect(summary.remarks.contains(.noEncoder) == (own == nil))
@@ -57,7 +57,7 @@ import Testing
   }
 
   @Test func aHeadIsFittedNamedAndForgetsAnErasedPicture() async throws {
-    var ids: [ImageID] = []
+    var ids: [FileID] = []
     for index in 0..<60 {
       ids.append(
         try await fixture.store(
@@ -68,7 +68,7 @@ import Testing
       async throws -> (head: HeadStatus?, right: Int)
     {
       let (summary, results) = try await fixture.search(TestEncoder.tinted(index), change: change)
-      let places = results.compactMap { result in ids.firstIndex { $0.bytes == result.imageID } }
+      let places = results.compactMap { result in ids.firstIndex { $0.bytes == result.fileID } }
       return (summary.head, places.count { $0 % 2 == index % 2 })
     }
     try await eventually { try await search().head?.pictures == 60 }
@@ -129,11 +129,11 @@ import Testing
     for index in 1..<12 { try await fixture.store(picture(index), encoder: encoder) }
     let sought = try await fixture.store(picture(13, spotAt: 48), encoder: encoder)
     let (summary, results) = try await search()
-    #expect(results.first?.imageID == sought.bytes && results.count == 13)
+    #expect(results.first?.fileID == sought.bytes && results.count == 13)
     #expect(!summary.remarks.contains(.regionIgnored))
     // Damaged tokens cost the place, but not the result.
     fixture.master.alter(sought) { $0.record.pictures[0].sealedRegions[100] ^= 1 }
-    #expect(try await search().results.firstIndex { $0.imageID == sought.bytes } ?? 0 > 10)
+    #expect(try await search().results.firstIndex { $0.fileID == sought.bytes } ?? 0 > 10)
     await fixture.stop()
   }
 

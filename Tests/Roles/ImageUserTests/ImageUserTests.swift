@@ -13,11 +13,11 @@ import Testing
     let id = try await fixture.store(kind.bytes, name: kind.name)
     let (header, file) = try await fixture.get(id.bytes)
     #expect(file == kind.bytes)
-    #expect(header.imageID == id.bytes)
+    #expect(header.fileID == id.bytes)
     #expect(header.owner == "mo-1")
     #expect(header.tags?.fileName == kind.name)
     #expect(
-      fixture.network.audit.callers(of: ImageUserMethods.getImage, image: id.bytes) == ["person"])
+      fixture.network.audit.callers(of: ImageUserMethods.getFile, image: id.bytes) == ["person"])
     #expect(fixture.network.audit.alarms == [])
     await fixture.stop()
   }
@@ -39,7 +39,7 @@ import Testing
     fixture.master.alter(first) { $0 = other }
     let swapped = await fixture.refusalOfGet(first.bytes)
     #expect((swapped?.code, swapped?.reason) == (.dataLoss, .foreignRecord))
-    fixture.master.alter(first) { $0.record.imageID = first.bytes }
+    fixture.master.alter(first) { $0.record.fileID = first.bytes }
     let renamed = await fixture.refusalOfGet(first.bytes)
     #expect((renamed?.code, renamed?.reason) == (.dataLoss, .sealBroken))
     await fixture.stop()
@@ -71,7 +71,7 @@ import Testing
     let fixture = try UserFixture()
     #expect(await fixture.refusalOfGet([1, 2])?.code == .invalidArgument)
     let absent = await fixture.refusalOfGet(Array(repeating: 9, count: 16))
-    #expect((absent?.code, absent?.reason) == (.notFound, .noSuchImage))
+    #expect((absent?.code, absent?.reason) == (.notFound, .notStored))
     await fixture.stop()
   }
 
@@ -79,10 +79,10 @@ import Testing
     let fixture = try UserFixture()
     let id = try await fixture.store(TestImages.png())
     let away = RPCError(.unavailable, "not yet")
-    fixture.master.fail(MasterCloudMethods.fetchImage, with: [away, away])
+    fixture.master.fail(MasterCloudMethods.fetchFiles, with: [away, away])
     #expect(try await fixture.get(id.bytes).file == TestImages.png())
     fixture.master.fail(
-      MasterCloudMethods.fetchImage, with: Array(repeating: away, count: 100))
+      MasterCloudMethods.fetchFiles, with: Array(repeating: away, count: 100))
     #expect(await fixture.refusalOfGet(id.bytes) == away)
     await fixture.stop()
   }

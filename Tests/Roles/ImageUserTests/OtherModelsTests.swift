@@ -36,7 +36,7 @@ import Testing
     #expect(byCode.count == (codeSpace == "new" ? 1 : 3))
 
     _ = try await fixture.masterChannel.unary(
-      MasterCloudMethods.deleteImage, DeleteImageRequest(imageID: id.bytes), fixture.options)
+      MasterCloudMethods.deleteImage, DeleteImageRequest(fileID: id.bytes), fixture.options)
     try await expectReports(of: 1)
     await fixture.stop()
   }

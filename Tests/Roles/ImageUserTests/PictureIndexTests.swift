@@ -9,8 +9,8 @@ import Testing
 
 /// The index follows the masters and reports what is missing.
 @Suite(.calls) struct PictureIndexTests {
-  private static func found(_ results: [QueryResult]) -> Set<ImageID> {
-    Set(results.compactMap { ImageID($0.imageID) })
+  private static func found(_ results: [QueryResult]) -> Set<FileID> {
+    Set(results.compactMap { FileID($0.fileID) })
   }
 
   @Test func findsPicturesStoredBeforeTheQuery() async throws {
@@ -18,7 +18,7 @@ import Testing
     for index in 0..<4 {
       let id = try await fixture.store(TestImages.png(index))
       let (summary, results) = try await fixture.search(TestImages.png(index))
-      #expect(results.first?.imageID == id.bytes)
+      #expect(results.first?.fileID == id.bytes)
       #expect(results.count == index + 1)
       #expect(
         (summary.rankedImages, summary.storedImages) == (UInt64(index) + 1, UInt64(index) + 1))
@@ -49,18 +49,18 @@ import Testing
   @Test func nextCandidateReplacesADeletedPicture() async throws {
     let (fixture, ids) = try await UserFixture.storing(5)
     let plan = try await fixture.search(TestImages.png(2)).results.compactMap {
-      ImageID($0.imageID)
+      FileID($0.fileID)
     }
     #expect(plan.first == ids[2])
     let gate = TestGate()
-    fixture.master.stop(MasterCloudMethods.fetchImage, at: gate)
+    fixture.master.stop(MasterCloudMethods.fetchFiles, at: gate)
     let call = try await fixture.open(TestImages.png(2), count: 3)
     await gate.reached()
     for id in [plan[0], plan[2]] { fixture.master.delete(id) }
     gate.open()
     var answers: [UserFixture.Answer] = []
     while let answer = try await fixture.next(call) { answers.append(answer) }
-    #expect(answers.map(\.result.imageID) == [plan[1], plan[3], plan[4]].map(\.bytes))
+    #expect(answers.map(\.result.fileID) == [plan[1], plan[3], plan[4]].map(\.bytes))
     #expect(answers.map(\.result.rank) == [1, 2, 3])
     #expect(answers.allSatisfy { !$0.file.isEmpty })
     await fixture.stop()
@@ -87,7 +87,7 @@ import Testing
     fixture.master.alterChanges { messages in
       messages.map { message in
         var message = message
-        message.changes.removeAll { $0.imageID == ids[1].bytes }
+        message.changes.removeAll { $0.fileID == ids[1].bytes }
         return message
       }
     }
@@ -161,7 +161,7 @@ import Testing
     }
     let (summary, results) = try await fixture.search(TestImages.png(3))
     #expect(fixture.master.searches.count == 1)
-    #expect(results.first?.imageID == ids[3].bytes && results.first?.likeness == .samePicture)
+    #expect(results.first?.fileID == ids[3].bytes && results.first?.likeness == .samePicture)
     #expect(Self.found(results) == Set(ids[..<5]))
     #expect((summary.rankedImages, summary.storedImages) == (5, 6))
     #expect(!summary.byCode)
@@ -193,9 +193,9 @@ import Testing
     let other = try await fixture.store(TestImages.png(4), patient: "B")
     let results = try await fixture.search(TestImages.png(2)).results
     #expect(results.count == 2)
-    #expect(results[0].likeness == .samePicture && results[1].imageID == other.bytes)
+    #expect(results[0].likeness == .samePicture && results[1].fileID == other.bytes)
     let all = try await fixture.search(TestImages.png(2)) { $0.everySeries = true }.results
-    #expect(Set(all.map(\.imageID)).count == 5)
+    #expect(Set(all.map(\.fileID)).count == 5)
     await fixture.stop()
   }
 

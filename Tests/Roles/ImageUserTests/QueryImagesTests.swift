@@ -25,7 +25,7 @@ import Testing
       #expect(answer.result.tags?.fileDigest == sha256(answer.file))
     }
     #expect(Set(answers.map(\.file)).isSubset(of: originals(8)))
-    #expect(Set(answers.map(\.result.imageID)).count == 6)
+    #expect(Set(answers.map(\.result.fileID)).count == 6)
     await fixture.stop()
   }
 
@@ -51,8 +51,8 @@ import Testing
     let new = try await fixture.store(TestImages.png(1), keys: keys)
     let (summary, results) = try await fixture.search(TestImages.png(1)) { $0.byCode = true }
     #expect(summary.byCode)
-    #expect(Set(results.map(\.imageID)) == [old.bytes, new.bytes])
-    #expect(results.first { $0.imageID == new.bytes }?.distance == 0)
+    #expect(Set(results.map(\.fileID)) == [old.bytes, new.bytes])
+    #expect(results.first { $0.fileID == new.bytes }?.distance == 0)
     #expect(results.map(\.distance) == results.map(\.distance).sorted())
     #expect(results.allSatisfy { $0.likeness == .unspecified })
     #expect(fixture.master.searches.map { $0.codes.map(\.indexKeyVersion) } == [[1, 2]])
@@ -64,16 +64,16 @@ import Testing
     let (fixture, _) = try await UserFixture.storing(4)
     let plan = try await fixture.query(TestImages.png(0), withImages: false)
     let gate = TestGate()
-    fixture.master.stopBulk(of: try #require(ImageID(plan[1].result.imageID)), at: gate)
+    fixture.master.stopBulk(of: try #require(FileID(plan[1].result.fileID)), at: gate)
     let call = try await fixture.open(TestImages.png(0))
     let first = try #require(try await fixture.next(call))
-    #expect(first.result.imageID == plan[0].result.imageID)
+    #expect(first.result.fileID == plan[0].result.fileID)
     #expect(sha256(first.file) == first.result.tags?.fileDigest)
     await gate.reached()
     gate.open()
     var rest: [UserFixture.Answer] = []
     while let answer = try await fixture.next(call) { rest.append(answer) }
-    #expect(rest.map(\.result.imageID) == plan.dropFirst().map(\.result.imageID))
+    #expect(rest.map(\.result.fileID) == plan.dropFirst().map(\.result.fileID))
     #expect(rest.allSatisfy { !$0.file.isEmpty })
     await fixture.stop()
   }
@@ -81,13 +81,13 @@ import Testing
   @Test func failedResultsAreListedAndOthersFollow() async throws {
     let (fixture, _) = try await UserFixture.storing(6)
     let plan = try await fixture.query(TestImages.png(0), withImages: false)
-    let ids = try plan.map { try #require(ImageID($0.result.imageID)) }
+    let ids = try plan.map { try #require(FileID($0.result.fileID)) }
     fixture.master.failImage(
       ids[0], with: RPCError(.notEnoughShadows, "only 2 of 3 slaves"))
     fixture.master.alter(ids[2]) { $0.sealed[200] ^= 1 }
     fixture.master.alter(ids[3]) { $0.record.wrappedDataKey[30] ^= 1 }
     let answers = try await fixture.query(TestImages.png(0))
-    #expect(answers.map(\.result.imageID) == ids.map(\.bytes))
+    #expect(answers.map(\.result.fileID) == ids.map(\.bytes))
     #expect(answers.map(\.result.rank) == [1, 2, 3, 4, 5, 6])
     let statuses = answers.map(\.result.imageStatus)
     #expect(
@@ -108,7 +108,7 @@ import Testing
   @Test func fetchesNoMoreImagesThanRequested() async throws {
     let (fixture, _) = try await UserFixture.storing(6)
     let found = try await fixture.query(TestImages.png(0), count: 2)
-    #expect(found.count == 2 && fixture.master.requestedImages == [found.map(\.result.imageID)])
+    #expect(found.count == 2 && fixture.master.requestedImages == [found.map(\.result.fileID)])
     await fixture.stop()
   }
 
@@ -136,7 +136,7 @@ import Testing
     let large = await refusalOf {
       _ = try await fixture.query(Array(repeating: 0, count: (4 << 20) + 1))
     }
-    #expect((large?.code, large?.reason) == (.resourceExhausted, .imageTooLarge))
+    #expect((large?.code, large?.reason) == (.resourceExhausted, .fileTooLarge))
     let both = await refusalOf {
       _ = try await fixture.search(TestImages.png()) {
         ($0.byCode, $0.region) = (true, PictureRegion())
@@ -149,7 +149,7 @@ import Testing
 
   @Test func deadlineEndsAllCalls() async throws {
     let (fixture, _) = try await UserFixture.storing(4)
-    fixture.master.stop(MasterCloudMethods.searchImages, at: TestGate())
+    fixture.master.stop(MasterCloudMethods.searchCodes, at: TestGate())
     let error = await refusalOf {
       let call = try await fixture.open(TestImages.png(0), timeout: .seconds(2)) {
         $0.byCode = true
@@ -164,7 +164,7 @@ import Testing
     let (fixture, _) = try await UserFixture.storing(4)
     let plan = try await fixture.query(TestImages.png(0), withImages: false)
     let gate = TestGate()
-    fixture.master.stopBulk(of: try #require(ImageID(plan[1].result.imageID)), at: gate)
+    fixture.master.stopBulk(of: try #require(FileID(plan[1].result.fileID)), at: gate)
     let call = try await fixture.open(TestImages.png(0))
     _ = try await fixture.next(call)
     await gate.reached()

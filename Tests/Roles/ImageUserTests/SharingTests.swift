@@ -31,7 +31,7 @@ import Testing
     return images
   }
 
-  private func move(_ id: ImageID, to collection: String, _ fixture: UserFixture) async throws {
+  private func move(_ id: FileID, to collection: String, _ fixture: UserFixture) async throws {
     let old = try await network.fetch(id).record
     let request = ResealImageRequest(
       record: try RecordResealer(keys: TestImages.keys()).resealed(old, into: collection),
@@ -41,14 +41,14 @@ import Testing
   }
 
   /// Copies bytes from the victim's descriptor and seals the result correctly.
-  private func copy(_ bytes: Range<Int>, of victim: ImageRecord, to record: inout ImageRecord)
+  private func copy(_ bytes: Range<Int>, of victim: ObjectRecord, to record: inout ObjectRecord)
     throws
   {
     let keys = TestImages.keys()
-    func place(_ record: ImageRecord) throws -> SealedDescriptor.Place {
-      .init(imageID: try #require(ImageID(record.imageID)), frame: 0, codeSpace: "radiology-1")
+    func place(_ record: ObjectRecord) throws -> SealedDescriptor.Place {
+      .init(fileID: try #require(FileID(record.fileID)), frame: 0, codeSpace: "radiology-1")
     }
-    func text(_ record: ImageRecord) throws -> [UInt8] {
+    func text(_ record: ObjectRecord) throws -> [UInt8] {
       try DescriptorOpener(keys).open(
         record.pictures[0].sealedDescriptor, .whole, of: place(record), owner: record.owner,
         collection: record.collection)
@@ -111,8 +111,8 @@ import Testing
     let kept = try await fixture.store(TestImages.png(1))
     #expect(await indexed(fixture) == 2)
     _ = try await fixture.masterChannel.unary(
-      MasterCloudMethods.deleteImage, DeleteImageRequest(imageID: gone.imageID), fixture.options)
-    let traces = [gone.imageID, gone.pictures[0].sealedDescriptor]
+      MasterCloudMethods.deleteImage, DeleteImageRequest(fileID: gone.fileID), fixture.options)
+    let traces = [gone.fileID, gone.pictures[0].sealedDescriptor]
     for trace in traces { #expect(try folder.files(containing: trace) != []) }
     // A purge can time out on a busy machine. The daemon retries it too.
     await eventually { (try? await fixture.user.purge(through: 0)) == [] }

@@ -31,7 +31,7 @@ import Testing
     let second = try UserFixture(network: first.network, node: "mu-2", folder: first.folder)
     _ = try await second.user.purge(through: 0)
     #expect(
-      try await second.search([]) { $0.stored = .queryID(kept) }.results.first?.imageID
+      try await second.search([]) { $0.stored = .queryID(kept) }.results.first?.fileID
         == ids[1].bytes)
     _ = try await second.user.purge(through: 9)
     #expect(await refusalOf { _ = try await second.frame(.queryID(kept)) }?.reason == .noSuchQuery)
@@ -65,7 +65,7 @@ import Testing
       let keys = network.keySource(TestImages.keys(indexVersions: versions))
       return try CaseLists(SealedFolder(folder.path("l"), keys: keys), logger: network.log.logger)
     }
-    let entry = CaseListEntry(imageID: id, note: "a secret note")
+    let entry = CaseListEntry(fileID: id, note: "a secret note")
     let change = ChangeListRequest(listID: id, create: true, name: "mine", put: [entry, entry])
     _ = try await open(versions: 1).apply(change, by: anna)
     let lists = try open(versions: 2)
@@ -85,23 +85,23 @@ import Testing
 
   @Test func withheldAndErasedCasesLeaveTheLists() async throws {
     let fixture = try UserFixture(network: await .withRealMaster())
-    var ids: [ImageID] = []
+    var ids: [FileID] = []
     for index in 0..<3 { ids.append(try await fixture.store(scan(index, patient: index))) }
     func change(put: [[UInt8]]) async throws -> [[UInt8]] {
       let request = ChangeListRequest(
-        listID: id, create: true, name: "a", put: put.map { CaseListEntry(imageID: $0) })
+        listID: id, create: true, name: "a", put: put.map { CaseListEntry(fileID: $0) })
       return try await fixture.client.unary(ImageUserMethods.changeList, request, fixture.options)
-        .entries.map(\.imageID)
+        .entries.map(\.fileID)
     }
-    #expect(await refusalOf { _ = try await change(put: [id]) }?.reason == .noSuchImage)
+    #expect(await refusalOf { _ = try await change(put: [id]) }?.reason == .notStored)
     #expect(try await change(put: ids.map(\.bytes)).count == 3)
     try await fixture.withhold(patientOf: ids[0])
     _ = try await fixture.masterChannel.unary(
-      MasterCloudMethods.deleteImage, DeleteImageRequest(imageID: ids[1].bytes), fixture.options)
+      MasterCloudMethods.deleteImage, DeleteImageRequest(fileID: ids[1].bytes), fixture.options)
     #expect(try await change(put: []) == [ids[2].bytes])
     _ = try await fixture.user.purge(through: 9)
     #expect(
-      try await fixture.user.shelf.lists.list(id).entries.map(\.imageID) == [
+      try await fixture.user.shelf.lists.list(id).entries.map(\.fileID) == [
         ids[0].bytes, ids[2].bytes,
       ])
     await fixture.stop()

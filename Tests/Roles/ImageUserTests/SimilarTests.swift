@@ -88,8 +88,8 @@ import Testing
   }
 
   @Test func ageAndSexCarryNoOtherText() {
-    #expect(DicomTags(age: "054Y", sex: "F").ageAndSex == "54 y F")
-    #expect(DicomTags(age: "103Y", sex: "").ageAndSex == "90+ y")
-    #expect(DicomTags(age: "Miller", sex: "Anna").ageAndSex == "")
+    #expect(DicomAttributes(age: "054Y", sex: "F").ageAndSex == "54 y F")
+    #expect(DicomAttributes(age: "103Y", sex: "").ageAndSex == "90+ y")
+    #expect(DicomAttributes(age: "Miller", sex: "Anna").ageAndSex == "")
   }
 }

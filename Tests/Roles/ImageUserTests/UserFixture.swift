@@ -79,9 +79,9 @@ final class UserFixture: Sendable {
   /// A fixture whose master has the first images of ``TestImages/png(_:)``.
   static func storing(
     _ count: Int, network: TestNetwork? = nil
-  ) async throws -> (UserFixture, [ImageID]) {
+  ) async throws -> (UserFixture, [FileID]) {
     let fixture = try UserFixture(network: network)
-    var ids: [ImageID] = []
+    var ids: [FileID] = []
     for index in 0..<count { ids.append(try await fixture.store(TestImages.png(index))) }
     return (fixture, ids)
   }
@@ -93,13 +93,13 @@ final class UserFixture: Sendable {
     labels: KeyValuePairs<String, String> = [:],
     keys: KeyRing = TestImages.keys(), owner: String = "mo-1", into collection: String = "default",
     model: HashModel? = nil, encoder: EncoderModel? = nil,
-    forge: (inout ImageRecord) async throws -> Void = { _ in }
-  ) async throws -> ImageID {
+    forge: (inout ObjectRecord) async throws -> Void = { _ in }
+  ) async throws -> FileID {
     let sealer = ImageSealer(
       owner: owner, model: try model ?? TestImages.model(), keys: keys)
     let labels = [Label](labels) + [Label(key: "patient", value: patient ?? "")]
     var sealed = try sealer.seal(
-      PlainImage(bytes: bytes, path: name, labels: labels), into: collection)
+      IncomingFile(bytes: bytes, path: name, labels: labels), into: collection)
     if let encoder {
       sealed.record.pictures = try await RecordEmbedder(encoder: encoder, keys: keys).embedded(
         sealed.record, frames: [0], from: .file(.whole(bytes)), by: user.readers
@@ -109,15 +109,15 @@ final class UserFixture: Sendable {
     return try await put(sealed, as: owner)
   }
 
-  func put(_ sealed: SealedImage, as owner: String = "mo-1") async throws -> ImageID {
+  func put(_ sealed: SealedObject, as owner: String = "mo-1") async throws -> FileID {
     let channel = try network.masterChannel(as: .imageOwner, owner)
     defer { channel.close() }
-    let call = try await channel.open(MasterCloudMethods.putImage, options)
-    try await call.send(PutImageHeader(record: sealed.record))
+    let call = try await channel.open(MasterCloudMethods.putObject, options)
+    try await call.send(PutObjectHeader(record: sealed.record))
     try await call.send(bulk: sealed.bytes)
     try await call.finishSending()
     _ = try await call.receiveOnly()
-    return try #require(ImageID(sealed.record.imageID))
+    return try #require(FileID(sealed.record.fileID))
   }
 
   typealias QueryCall = ClientCall<QueryImagesHeader, QueryReply>
@@ -170,9 +170,9 @@ final class UserFixture: Sendable {
     return (summary, results)
   }
 
-  func get(_ id: [UInt8]) async throws -> (header: GetImageHeader, file: [UInt8]) {
-    let call = try await client.open(ImageUserMethods.getImage, options)
-    try await call.sendLast(GetImageRequest(imageID: id))
+  func get(_ id: [UInt8]) async throws -> (header: GetFileHeader, file: [UInt8]) {
+    let call = try await client.open(ImageUserMethods.getFile, options)
+    try await call.sendLast(GetFileRequest(fileID: id))
     let header = try #require(try await call.receiveMessage())
     let file = try await call.receiveBulk(count: header.fileBytes, maximum: 1 << 30)
     #expect(try await call.receiveMessage() == nil)

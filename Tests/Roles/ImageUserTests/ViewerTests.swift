@@ -42,17 +42,18 @@ extension UserFixture {
     let sealer = ImageSealer(
       owner: "mo-1", model: try TestImages.model(), keys: TestImages.keys(),
       pseudonymises: false)
-    let id = try await fixture.put(sealer.seal(PlainImage(bytes: file, path: "a.dcm", labels: [])))
+    let id = try await fixture.put(
+      sealer.seal(IncomingFile(bytes: file, path: "a.dcm", labels: [])))
     // All stripes are destroyed but the header's, and those of the seventh frame.
     fixture.master.alter(id) { stored in
       for stripe in [1, 2, 3, 4, 5, 8, 9, 10, 11] { stored.sealed[stripe << 19 + 9000] ^= 1 }
     }
-    let (header, bytes) = try await fixture.frame(.imageID(id.bytes), values: true, number: 7)
+    let (header, bytes) = try await fixture.frame(.fileID(id.bytes), values: true, number: 7)
     #expect((header.frameNumber, header.frames) == (7, 12))
     #expect(sha256(bytes) == sha256(frames[6].withUnsafeBytes { Array($0) }))
     for (number, reason) in [(UInt32(3), Reason.sealBroken), (13, .noSuchFrame)] {
       let error = await refusalOf {
-        _ = try await fixture.frame(.imageID(id.bytes), number: number)
+        _ = try await fixture.frame(.fileID(id.bytes), number: number)
       }
       #expect(error?.reason == reason)
     }
@@ -71,7 +72,7 @@ extension UserFixture {
         DicomTag(0x0020, 0x0037, .ds): "0\\1\\0\\-0.6\\0\\-0.8",
       ])
     let id = try await fixture.store(file).bytes
-    let (header, bytes) = try await fixture.frame(.imageID(id), values: true)
+    let (header, bytes) = try await fixture.frame(.fileID(id), values: true)
     let display = try #require(header.display)
     func words(_ bytes: [UInt8]) -> [Double] {
       bytes.withUnsafeBytes { $0.bindMemory(to: UInt16.self).map(Double.init) }
@@ -86,16 +87,16 @@ extension UserFixture {
     #expect([display.right, display.down] == ["P", "FR"])
     #expect(
       [header.width, header.height, header.displayWidth, header.displayHeight] == [64, 64, 64, 128])
-    #expect(try await ImageDecoder.decode(fixture.frame(.imageID(id)).bytes).image.height == 128)
+    #expect(try await ImageDecoder.decode(fixture.frame(.fileID(id)).bytes).image.height == 128)
     #expect(
-      await refusalOf { _ = try await fixture.frame(.imageID(id), number: 2) }?.reason
+      await refusalOf { _ = try await fixture.frame(.fileID(id), number: 2) }?.reason
         == .noSuchFrame)
     await fixture.stop()
   }
 
   @Test func withheldPatientsAndTheQuerysOwnAreLeftOut() async throws {
     let fixture = try UserFixture(network: await .withRealMaster())
-    var ids: [ImageID] = []
+    var ids: [FileID] = []
     for (index, patient) in [(1, 1), (2, 2), (3, 3), (0, 4)] {
       ids.append(try await fixture.store(scan(index, patient: patient)))
     }
@@ -105,15 +106,15 @@ extension UserFixture {
     let found = try await fixture.search(scan(0, patient: 1)) {
       ($0.filter, $0.otherPatients) = (consented, true)
     }
-    #expect(found.results.map(\.imageID) == [ids[2].bytes])
+    #expect(found.results.map(\.fileID) == [ids[2].bytes])
     #expect(try await fixture.search(scan(0, patient: 1)).results.count == 4)
     #expect(try await fixture.listing(ListSeriesRequest(filter: consented)).items.count == 3)
     #expect(
-      try await fixture.listing(ListSeriesRequest(filter: consented, imageIDs: [ids[1].bytes]))
+      try await fixture.listing(ListSeriesRequest(filter: consented, fileIDs: [ids[1].bytes]))
         .items.isEmpty)
     #expect(
-      await refusalOf { _ = try await fixture.frame(.imageID(ids[1].bytes)) }?.reason
-        == .noSuchImage)
+      await refusalOf { _ = try await fixture.frame(.fileID(ids[1].bytes)) }?.reason
+        == .notStored)
     await fixture.stop()
   }
 
@@ -151,12 +152,12 @@ extension UserFixture {
       keys: TestImages.keys(collections: ["research"]), network: network, node: "north/mu-1")
     for index in 1...7 {
       let id = try await fixture.store(scan(index, patient: 2), into: "research")
-      _ = try await fixture.frame(.imageID(id.bytes))
+      _ = try await fixture.frame(.fileID(id.bytes))
     }
     let closed = try await fixture.store(scan(9, patient: 3))
     #expect(
-      await refusalOf { _ = try await fixture.frame(.imageID(closed.bytes)) }?.reason
-        == .noSuchImage)
+      await refusalOf { _ = try await fixture.frame(.fileID(closed.bytes)) }?.reason
+        == .notStored)
     await fixture.stop()
   }
 }

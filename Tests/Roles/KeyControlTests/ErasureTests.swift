@@ -21,7 +21,7 @@ import Testing
   @Test func aReceiptWaitsForAllNodesAndNamesUnreachedDisks() throws {
     try rules.revoke("stolen")
     let id = [UInt8](repeating: 7, count: 16)
-    let order = try rules.change { try $0.order(ErasureOrder(imageIDs: [id]), Decision(), at: $1) }
+    let order = try rules.change { try $0.order(ErasureOrder(fileIDs: [id]), Decision(), at: $1) }
     var leader = LeaderReport(
       voters: ["mcs"], slaves: ["scs"], appliedIndex: 9,
       erasure: ErasureOutcome(number: order.number, awaitedSlaves: ["scs"]))
@@ -59,7 +59,7 @@ import Testing
     let orders = try [1, 2].map { byte in
       try rules.change {
         try $0.order(
-          ErasureOrder(imageIDs: [[UInt8](repeating: byte, count: 16)]), Decision(), at: $1)
+          ErasureOrder(fileIDs: [[UInt8](repeating: byte, count: 16)]), Decision(), at: $1)
       }
     }
     var reports = NodeReports()

@@ -18,7 +18,7 @@ struct ChangeReader {
   private(set) var restarts = 0
   private(set) var messages = 0
 
-  mutating func take(_ message: ImageChanges) {
+  mutating func take(_ message: ObjectChanges) {
     messages += 1
     #expect(message.encoded().count < 900_000)
     if message.startsAgain {
@@ -26,7 +26,7 @@ struct ChangeReader {
       restarts += 1
     }
     for change in message.changes {
-      images[change.imageID] = change.record?.pictures
+      images[change.objectID] = change.record?.pictures
     }
     position = message.position ?? ChangePosition()
   }
@@ -40,7 +40,7 @@ struct ChangeReader {
     let user = try #require(Identity(cluster: "test", role: .imageUser, node: "mu-1"))
     let access = CollectionAccess(of: user, grants: [])
     for _ in 0..<messages {
-      let changes = try ImageChanges(page, startsAgain: startsAgain, for: user, with: access)
+      let changes = try ObjectChanges(page, startsAgain: startsAgain, for: user, with: access)
       for part in changes.parts(after: startsAgain ? nil : position) { take(part) }
       if page.isLast { return }
       try await between()
@@ -86,19 +86,19 @@ struct ChangingState {
     epochs[number, default: 0] += 1
     let entropy = SeededEntropy(seed: seed)
     var record = TestImage(seed: seed, bytes: 10).record
-    (record.imageID, record.owner) = (Self.id(number), "mo-1")
+    (record.objectID, record.owner) = (Self.id(number), "mo-1")
     record.pictures = (0..<pictures).map { frame in
       SearchablePicture(
         frame: UInt32(frame), code: MaskedCode(test: UInt64(number)), entropy: entropy,
         hasRegions: true)
     }
     let epoch = epochs[number]!
-    let begin = BeginUpload(imageID: record.imageID, epoch: epoch, owner: "mo-1")
+    let begin = BeginUpload(objectID: record.objectID, epoch: epoch, owner: "mo-1")
     let commit = CommitUpload(record: record, epoch: epoch)
     try await apply([
       LogCommand(command: .beginUpload(begin)), LogCommand(command: .commitUpload(commit)),
     ])
-    images[record.imageID] = record.pictures.map {
+    images[record.objectID] = record.pictures.map {
       SearchablePicture(
         frame: $0.frame, code: $0.code, sealedDescriptor: $0.sealedDescriptor,
         sealedEmbedding: $0.sealedEmbedding, encoder: $0.encoder)
@@ -140,7 +140,7 @@ struct ChangingState {
     try await changing.store(9)
     try await changing.delete(9)
     let page = try await changing.state.changes(after: reader.position, mayBeBehind: false).page
-    #expect(page.items.map(\.imageID) == [1, 2, 9].map(ChangingState.id))
+    #expect(page.items.map(\.objectID) == [1, 2, 9].map(ChangingState.id))
     #expect(page.items.map { $0.record == nil } == [true, false, true])
     #expect(page.isLast && page.images == [CollectionName(owner: "mo-1"): 4])
     try await reader.read(changing.state)
@@ -166,7 +166,7 @@ struct ChangingState {
     try await reader.read(changing.state)
     #expect(reader.images == changing.images && reader.position == position)
     let found = try await changing.state.search([MaskedCode(test: 1)], count: 5)
-    #expect(found.map(\.record.imageID) == [ChangingState.id(1)])
+    #expect(found.map(\.record.objectID) == [ChangingState.id(1)])
   }
 
   /// With 64 pictures for each image, a page has a few dozen images.
@@ -346,10 +346,10 @@ struct ChangingState {
 @Suite(.calls) struct ChangeMessageTests {
   /// One entry of the log can re-code a thousand images.
   @Test func aLargePageIsSplitAndOnlyItsLastPartAdvancesTheReader() {
-    let record = ImageRecord(sealedTags: [UInt8](repeating: 1, count: 64 << 10))
-    let changes = (0..<40).map { ImageChange(imageID: [$0], record: record) }
+    let record = ObjectRecord(sealedTags: [UInt8](repeating: 1, count: 64 << 10))
+    let changes = (0..<40).map { ObjectChange(objectID: [$0], record: record) }
     let (before, after) = (ChangePosition(index: 1), ChangePosition(index: 2))
-    let parts = ImageChanges(changes: changes, position: after).parts(after: before)
+    let parts = ObjectChanges(changes: changes, position: after).parts(after: before)
     #expect(
       parts.flatMap(\.changes) == changes && parts.allSatisfy { $0.encoded().count < 900_000 })
     #expect(parts.map(\.position) == Array(repeating: before, count: parts.count - 1) + [after])

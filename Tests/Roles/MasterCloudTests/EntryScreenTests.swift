@@ -57,17 +57,17 @@ import Testing
   }
 
   @Test func anEarlyErasureNeedsTheOfficersSignatures() async throws {
-    let order = ErasureOrder(number: 1, site: "main", imageIDs: [[1]])
+    let order = ErasureOrder(number: 1, site: "main", objectIDs: [[1]])
     var widened = authority.signed(order)
-    widened.imageIDs.append([2])
+    widened.objectIDs.append([2])
     let expiry = now - 14 * 86_400_000
     for (erase, isTaken) in [
-      (EraseImages(order: authority.signed(order)), true), (EraseImages(order: order), false),
-      (EraseImages(order: try TestAuthority().signed(order)), false),
-      (EraseImages(order: widened), false), (EraseImages(removedUntilMilliseconds: expiry), true),
-      (EraseImages(removedUntilMilliseconds: expiry + 86_400_000), false),
+      (EraseFiles(order: authority.signed(order)), true), (EraseFiles(order: order), false),
+      (EraseFiles(order: try TestAuthority().signed(order)), false),
+      (EraseFiles(order: widened), false), (EraseFiles(removedUntilMilliseconds: expiry), true),
+      (EraseFiles(removedUntilMilliseconds: expiry + 86_400_000), false),
     ] {
-      #expect(try await takes(entry(.eraseImages(erase)), from: .master) == isTaken, "\(erase)")
+      #expect(try await takes(entry(.eraseFiles(erase)), from: .master) == isTaken, "\(erase)")
     }
     #expect(try await !takes(entry(.tick(Empty()), at: 2 * now), from: .master))
   }
@@ -83,14 +83,14 @@ import Testing
     }
     let uploads = records.flatMap { record -> [LogCommand.Command] in
       [
-        .beginUpload(BeginUpload(imageID: record.imageID, epoch: 1, owner: "mo-1")),
+        .beginUpload(BeginUpload(objectID: record.objectID, epoch: 1, owner: "mo-1")),
         .commitUpload(CommitUpload(record: record, epoch: 1)),
       ]
     }
     _ = try await state.apply(
-      (uploads + [.erase(records[0].imageID)]).map { LogCommand(command: $0) }, first: 1)
+      (uploads + [.erase(records[0].objectID)]).map { LogCommand(command: $0) }, first: 1)
     try await state.install(folder.path("snapshot"), base: empty)
-    #expect(trail.events.map(\.images) == records.map { [$0.imageID] })
+    #expect(trail.events.map(\.images) == records.map { [$0.objectID] })
     #expect(trail.events.map(\.isAlarm) == [false, true])
   }
 

@@ -26,11 +26,12 @@ import Testing
     _ = try await image.put(on: owner)
 
     let other = TestImage(seed: 2, bytes: 3000, code: 5)
-    let put = PutImageHeader(record: other.record)
-    await owner.storm(MasterCloudMethods.putImage, like: put, bulk: other.sealed, limit: Self.limit)
-    let has = HasImagesRequest(imageIDs: [image.record.imageID])
-    await owner.storm(MasterCloudMethods.hasImages, like: has, limit: Self.limit)
-    let delete = DeleteImageRequest(imageID: [UInt8](repeating: 3, count: 16))
+    let put = PutObjectHeader(record: other.record)
+    await owner.storm(
+      MasterCloudMethods.putObject, like: put, bulk: other.sealed, limit: Self.limit)
+    let has = HasFilesRequest(objectIDs: [image.record.objectID])
+    await owner.storm(MasterCloudMethods.hasFiles, like: has, limit: Self.limit)
+    let delete = DeleteImageRequest(objectID: [UInt8](repeating: 3, count: 16))
     await owner.storm(MasterCloudMethods.deleteImage, like: delete, limit: Self.limit)
     await owner.storm(MasterCloudMethods.restoreImage, like: delete, limit: Self.limit)
     await owner.storm(MasterCloudMethods.listRecords, like: ListRecordsRequest(), limit: Self.limit)
@@ -38,17 +39,17 @@ import Testing
     await owner.storm(MasterCloudMethods.resealImage, like: other.resealing(), limit: Self.limit)
     let codes = SetCodesRequest(images: [other.recoding(MaskedCode(test: 1))])
     await owner.storm(MasterCloudMethods.setCodes, like: codes, limit: Self.limit)
-    let search = SearchImagesRequest(codes: [MaskedCode(test: 3)], count: 5)
-    await user.storm(MasterCloudMethods.searchImages, like: search, limit: Self.limit)
-    let fetched = FetchImageRequest(imageIDs: [image.record.imageID])
-    await user.storm(MasterCloudMethods.fetchImage, like: fetched, limit: Self.limit)
+    let search = SearchCodesRequest(codes: [MaskedCode(test: 3)], count: 5)
+    await user.storm(MasterCloudMethods.searchCodes, like: search, limit: Self.limit)
+    let fetched = FetchFilesRequest(objectIDs: [image.record.objectID])
+    await user.storm(MasterCloudMethods.fetchFiles, like: fetched, limit: Self.limit)
     await user.storm(
       MasterCloudMethods.streamChanges, like: StreamChangesRequest(), limit: Self.limit)
-    let regions = FetchRegionsRequest(imageIDs: [image.record.imageID])
+    let regions = FetchRegionsRequest(objectIDs: [image.record.objectID])
     await user.storm(MasterCloudMethods.fetchRegions, like: regions, limit: Self.limit)
     #expect(
       await user.storm(
-        MasterCloudMethods.listImages, like: ListImagesRequest(), limit: Self.limit) > 10)
+        MasterCloudMethods.listFiles, like: ListFilesRequest(), limit: Self.limit) > 10)
     await person.storm(MasterCloudMethods.setQuota, like: SetQuotaRequest(), limit: Self.limit)
     await person.storm(
       MasterCloudMethods.setSlaveCondition, like: SetSlaveConditionRequest(), limit: Self.limit)
@@ -64,7 +65,7 @@ import Testing
     #expect(
       await master.storm(ConsensusMethods.installSnapshot, like: snapshot, limit: Self.limit) == 0)
 
-    #expect(try await fetch(image.record.imageID, on: user).bytes == image.sealed)
+    #expect(try await fetch(image.record.objectID, on: user).bytes == image.sealed)
     let last = TestImage(seed: 3, bytes: 2000, code: 9)
     let none = SetQuotaRequest(owner: "mo-1")
     _ = try await person.unary(
@@ -76,7 +77,7 @@ import Testing
       keys: harness.keys)
     for kept in [image, last] {
       #expect(
-        try await fetch(kept.record.imageID, on: again.channel(.imageUser, "mu-1")).bytes
+        try await fetch(kept.record.objectID, on: again.channel(.imageUser, "mu-1")).bytes
           == kept.sealed)
     }
     await again.stopAll()
@@ -107,7 +108,7 @@ import Testing
       try slave.restart(verifying: true)
     }
     try await eventually {
-      try await fetch(image.record.imageID, on: harness.channel(.imageUser, "mu-1")).bytes
+      try await fetch(image.record.objectID, on: harness.channel(.imageUser, "mu-1")).bytes
         == image.sealed
     }
     // A replaced master tells all slaves that the other masters have an older copy. An operator
@@ -127,7 +128,7 @@ import Testing
         MasterCloudMethods.acceptState, Empty(), CallOptions(timeout: .seconds(30)))
     }
     #expect(
-      try await fetch(image.record.imageID, on: harness.channel(.imageUser, "mu-1")).bytes
+      try await fetch(image.record.objectID, on: harness.channel(.imageUser, "mu-1")).bytes
         == image.sealed)
     await harness.stopAll()
   }

@@ -13,10 +13,10 @@ import Testing
 @Suite(.calls, .teardown) struct FetchBatchTests {
   private func fetch(_ images: [TestImage], from harness: MasterHarness) async throws -> [[UInt8]] {
     let call = try await harness.user.open(
-      MasterCloudMethods.fetchImage, CallOptions(timeout: .seconds(300)))
-    try await call.sendLast(FetchImageRequest(imageIDs: images.map(\.id)))
+      MasterCloudMethods.fetchFiles, CallOptions(timeout: .seconds(300)))
+    try await call.sendLast(FetchFilesRequest(objectIDs: images.map(\.id)))
     let records = try #require(await call.receiveMessage()).records
-    #expect(records.map(\.imageID) == images.prefix(records.count).map(\.id))
+    #expect(records.map(\.objectID) == images.prefix(records.count).map(\.id))
     var bodies: [[UInt8]] = []
     for record in records {
       bodies.append(try await call.receiveBulk(count: record.sealedBytes, maximum: 1 << 26))
@@ -34,9 +34,9 @@ import Testing
       // A deleted shadow can still be read, so the slave must destroy it.
       slave.follow(harness.authority.bulletin())
       let order = harness.authority.signed(
-        ErasureOrder(number: 1, site: "main", imageIDs: [image.id]))
+        ErasureOrder(number: 1, site: "main", objectIDs: [image.id]))
       let request = DeleteShadowsRequest(
-        names: [place.name], order: order, owner: "mo-1", imageIDs: [image.id])
+        names: [place.name], order: order, owner: "mo-1", objectIDs: [image.id])
       let reply = try await harness.channel(to: slave).ask(SlaveCloudMethods.deleteShadows, request)
       #expect(reply.destroyed == 1)
     }

@@ -14,15 +14,15 @@ import Testing
   @Test func otherOwnersStoreImagesInTime() async throws {
     let harness = try await MasterHarness { $0.maximumUploadBytesInMemory = 64 << 20 }
     let greedy = try (0..<40).map { _ in try harness.channel(.imageOwner, "mo-greedy") }
-    var held: [ClientCall<PutImageHeader, PutImageReply>] = []
+    var held: [ClientCall<PutObjectHeader, PutObjectReply>] = []
     for (number, channel) in greedy.enumerated() {
       for part in 0..<4 {
-        var header = PutImageHeader(
+        var header = PutObjectHeader(
           record: TestImage(seed: UInt64(1000 + 4 * number + part), bytes: 100).record)
         header.record?.sealedBytes = 4 << 20
         guard
           let call = try? await channel.open(
-            MasterCloudMethods.putImage, CallOptions(timeout: .seconds(200)))
+            MasterCloudMethods.putObject, CallOptions(timeout: .seconds(200)))
         else { continue }
         try? await call.send(header)
         // Memory is counted only when bytes arrive.
@@ -50,11 +50,11 @@ import Testing
     let harness = try await MasterHarness { $0.maximumFetchBytesInMemory = 16 << 20 }
     let image = try await harness.store(TestImage(seed: 1, bytes: 3 << 20))
     let greedy = try harness.channel(.imageUser, "mu-greedy")
-    let request = FetchImageRequest(imageIDs: [image.record.imageID])
-    var held: [ClientCall<FetchImageRequest, FetchImageHeader>] = []
+    let request = FetchFilesRequest(objectIDs: [image.record.objectID])
+    var held: [ClientCall<FetchFilesRequest, FetchFilesHeader>] = []
     for _ in 0..<20 {
       let call = try await greedy.open(
-        MasterCloudMethods.fetchImage, CallOptions(timeout: .seconds(100)))
+        MasterCloudMethods.fetchFiles, CallOptions(timeout: .seconds(100)))
       try await call.sendLast(request)
       held.append(call)
     }
@@ -71,8 +71,8 @@ import Testing
     let harness = try await MasterHarness(slaves: 3)
     let image = try await harness.store(TestImage(seed: 1, bytes: 4 << 20))
     let call = try await harness.user.open(
-      MasterCloudMethods.fetchImage, CallOptions(timeout: .seconds(60)))
-    try await call.sendLast(FetchImageRequest(imageIDs: [image.record.imageID]))
+      MasterCloudMethods.fetchFiles, CallOptions(timeout: .seconds(60)))
+    try await call.sendLast(FetchFilesRequest(objectIDs: [image.record.objectID]))
     // More than the header: the image waits.
     await eventually { harness.server.waitingBytes > 100_000 }
     #expect(harness.server.waitingBytes <= 1 << 20)

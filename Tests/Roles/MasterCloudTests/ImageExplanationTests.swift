@@ -10,7 +10,7 @@ import Testing
 
 /// The explanation of an image's shadows. Its numbers must be consistent.
 extension RepairTests {
-  private static func states(_ reply: ExplainImageReply) -> [ShadowState: Int] {
+  private static func states(_ reply: ExplainObjectReply) -> [ShadowState: Int] {
     reply.shadows.reduce(into: [:]) { $0[$1.state, default: 0] += 1 }
   }
 
@@ -27,10 +27,10 @@ extension RepairTests {
       .good, .good, .away, .away, .leaving, .leaving, .lost, .lost,
     ]
     let places = availability.indices.map {
-      ImageSharing.Place(index: UInt32($0), slave: "scs-\($0)", name: [UInt8($0)])
+      ObjectSharing.Place(index: UInt32($0), slave: "scs-\($0)", name: [UInt8($0)])
     }
-    func check(threshold: Int) -> ImageHealth {
-      ImageHealth(
+    func check(threshold: Int) -> ObjectHealth {
+      ObjectHealth(
         places, threshold: threshold, availability: { availability[Int($0.dropFirst(4))!] },
         isBad: { $0.index % 2 == 1 })
     }

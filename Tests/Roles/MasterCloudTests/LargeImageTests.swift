@@ -29,7 +29,7 @@ import Testing
   @Test func anyRangeComesBack() async throws {
     let harness = try await harness()
     let image = try await harness.store(image())
-    let (id, count) = (image.record.imageID, image.sealed.count)
+    let (id, count) = (image.record.objectID, image.sealed.count)
     for range in [0..<count, 0..<1, Self.window - 3..<2 * Self.window + 9, count - 7..<count] {
       let isEqual =
         try await fetch(id, on: harness.user, range: range).bytes == Array(image.sealed[range])
@@ -61,7 +61,7 @@ import Testing
   @Test func repairRebuildsAllWindows() async throws {
     let harness = try await harness()
     let image = try await harness.store(image())
-    let before = try #require(try await harness.master.state.image(image.record.imageID))
+    let before = try #require(try await harness.master.state.image(image.record.objectID))
     let holders = before.placements.map { place in harness.slaves.first { $0.node == place.slave }!
     }
     await holders[0].kill()
@@ -76,7 +76,7 @@ import Testing
   @Test func shadowsThatAreDamagedAtDifferentPlacesRepairEachOther() async throws {
     let harness = try await harness()
     let image = try await harness.store(image())
-    let stored = try #require(try await harness.master.state.image(image.record.imageID))
+    let stored = try #require(try await harness.master.state.image(image.record.objectID))
     for (place, offset) in zip(stored.placements, [100_000, 2_500_000, 4_400_000]) {
       let folder = try #require(harness.slaves.first { $0.node == place.slave }).directory
       let name = try #require(
@@ -87,8 +87,8 @@ import Testing
     #expect(try await harness.returns(image))
     func verified() async throws -> UInt32 {
       try await harness.channel(.operator, "ada").ask(
-        MasterCloudMethods.explainImage,
-        ExplainImageRequest(imageID: image.record.imageID, verify: true)
+        MasterCloudMethods.explainObject,
+        ExplainObjectRequest(objectID: image.record.objectID, verify: true)
       ).good
     }
     #expect(try await verified() == 1)

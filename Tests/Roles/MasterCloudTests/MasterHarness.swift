@@ -267,7 +267,7 @@ final class MasterHarness: Sendable {
 
   /// Whether the user gets the image as the owner stored it.
   func returns(_ image: TestImage) async throws -> Bool {
-    try await fetch(image.record.imageID, on: user).bytes == image.sealed
+    try await fetch(image.record.objectID, on: user).bytes == image.sealed
   }
 
   /// Inspects all slaves and runs one round of repair.
@@ -325,8 +325,9 @@ extension ShadowBody {
 extension LogCommand.Command {
   /// Erases an image of the site "main" by an order of its own.
   static func erase(_ id: [UInt8], order number: UInt64 = .random(in: 1...1 << 60)) -> Self {
-    .eraseImages(
-      EraseImages(imageIDs: [id], order: ErasureOrder(number: number, site: "main", imageIDs: [id]))
+    .eraseFiles(
+      EraseFiles(
+        objectIDs: [id], order: ErasureOrder(number: number, site: "main", objectIDs: [id]))
     )
   }
 }
@@ -393,14 +394,14 @@ extension SearchablePicture {
 
 /// An image as an owner sends it, with random bytes instead of an encrypted file.
 struct TestImage: Sendable {
-  var record = ImageRecord()
+  var record = ObjectRecord()
   var sealed: [UInt8]
   var code: UInt64 { record.pictures[0].code?.code ?? 0 }
 
   init(seed: UInt64, bytes: Int, code: UInt64 = 0) {
     let entropy = SeededEntropy(seed: seed)
     sealed = entropy.bytes(bytes)
-    record.imageID = entropy.bytes(16)
+    record.objectID = entropy.bytes(16)
     record.pictures = [
       SearchablePicture(frame: 0, code: MaskedCode(test: code), entropy: entropy)
     ]
@@ -414,10 +415,10 @@ struct TestImage: Sendable {
 
   func put(
     on channel: Channel, timeout: Duration = .seconds(300)
-  ) async throws(RPCError) -> PutImageReply {
-    let call = try await channel.open(MasterCloudMethods.putImage, CallOptions(timeout: timeout))
+  ) async throws(RPCError) -> PutObjectReply {
+    let call = try await channel.open(MasterCloudMethods.putObject, CallOptions(timeout: timeout))
     do throws(RPCError) {
-      try await call.send(PutImageHeader(record: record))
+      try await call.send(PutObjectHeader(record: record))
       try await call.send(bulk: sealed)
       try await call.finishSending()
     } catch {
@@ -457,11 +458,11 @@ extension Channel {
 func fetch(
   _ id: [UInt8], on channel: Channel, maximumAge: UInt64 = 0, range: Range<Int>? = nil,
   timeout: Duration = .seconds(300)
-) async throws(RPCError) -> (record: ImageRecord, bytes: [UInt8]) {
-  let call = try await channel.open(MasterCloudMethods.fetchImage, CallOptions(timeout: timeout))
+) async throws(RPCError) -> (record: ObjectRecord, bytes: [UInt8]) {
+  let call = try await channel.open(MasterCloudMethods.fetchFiles, CallOptions(timeout: timeout))
   try await call.sendLast(
-    FetchImageRequest(
-      imageIDs: [id], maximumAgeMilliseconds: maximumAge, range: range.map(ByteRange.init)))
+    FetchFilesRequest(
+      objectIDs: [id], maximumAgeMilliseconds: maximumAge, range: range.map(ByteRange.init)))
   guard let header = try await call.receiveMessage(), let record = header.records.first else {
     throw RPCError(.internalError, "no header")
   }

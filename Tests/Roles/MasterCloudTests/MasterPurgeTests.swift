@@ -14,7 +14,7 @@ import Testing
     let harness = try await MasterHarness(slaves: 3, background: false)
     let gone = try await harness.store(TestImage(seed: 1, bytes: 100)).record
     try await harness.master.state.commit()
-    #expect(try await harness.owner.delete(DeleteImageRequest(imageID: gone.imageID)))
+    #expect(try await harness.owner.delete(DeleteImageRequest(objectID: gone.objectID)))
     #expect(try harness.directory.files(containing: gone.wrappedDataKey) != [])
     let images = (2..<10).map { TestImage(seed: $0, bytes: 100) }
     let uploads = Task { for image in images { _ = try await harness.store(image) } }

@@ -20,7 +20,7 @@ import Testing
       let reply = try await image.put(on: harness.owner)
       #expect(!reply.existed)
       #expect((3...5).contains(reply.shadows))
-      let (record, sealed) = try await fetch(image.record.imageID, on: harness.user)
+      let (record, sealed) = try await fetch(image.record.objectID, on: harness.user)
       #expect(sealed == image.sealed)
       #expect(record.owner == "mo-1")
       #expect(record.wrappedDataKey == image.record.wrappedDataKey)
@@ -35,7 +35,7 @@ import Testing
     let harness = try await MasterHarness()
     let image = TestImage(seed: 1, bytes: 10_000)
     // Store the image four times concurrently and once afterwards.
-    let replies = try await withThrowingTaskGroup(of: PutImageReply?.self) { group in
+    let replies = try await withThrowingTaskGroup(of: PutObjectReply?.self) { group in
       for _ in 0..<4 {
         group.addTask {
           do {
@@ -47,7 +47,7 @@ import Testing
           }
         }
       }
-      return try await group.reduce(into: [PutImageReply?]()) { $0.append($1) }
+      return try await group.reduce(into: [PutObjectReply?]()) { $0.append($1) }
     }
     #expect(replies.compactMap { $0 }.filter { !$0.existed }.count == 1)
     #expect(try await image.put(on: harness.owner).existed)
@@ -74,9 +74,9 @@ import Testing
     // "Already stored" would be wrong, because the other owner's file is not stored.
     let error = await rpcError { try await image.put(on: other) }
     #expect(error?.code == .alreadyExists && error?.reason == .idTaken)
-    let request = HasImagesRequest(imageIDs: [image.record.imageID])
+    let request = HasFilesRequest(objectIDs: [image.record.objectID])
     let reply = try await other.unary(
-      MasterCloudMethods.hasImages, request, CallOptions(timeout: .seconds(30)))
+      MasterCloudMethods.hasFiles, request, CallOptions(timeout: .seconds(30)))
     #expect(reply.stored == [false])
   }
 
@@ -96,10 +96,10 @@ import Testing
   @Test func theMaximumAgeOfAReadIsOneDay() async throws {
     let harness = try await MasterHarness(slaves: 3)
     let image = try await harness.store(TestImage(seed: 1, bytes: 1000))
-    let found = try await fetch(image.record.imageID, on: harness.user, maximumAge: 86_400_000)
+    let found = try await fetch(image.record.objectID, on: harness.user, maximumAge: 86_400_000)
     #expect(found.bytes == image.sealed)
     let refusal = await rpcError {
-      try await fetch(image.record.imageID, on: harness.user, maximumAge: 86_400_001)
+      try await fetch(image.record.objectID, on: harness.user, maximumAge: 86_400_001)
     }
     #expect(refusal?.code == .invalidArgument)
   }
@@ -122,7 +122,7 @@ import Testing
       #expect(try await harness.returns(image))
     }
     await harness.slaves[2].kill()
-    let error = await rpcError { try await fetch(image.record.imageID, on: harness.user) }
+    let error = await rpcError { try await fetch(image.record.objectID, on: harness.user) }
     #expect(error?.reason == .notEnoughShadows)
     // The slaves may come back, so the image is not lost.
     #expect(error?.code == .unavailable)
@@ -149,7 +149,7 @@ import Testing
       slaves: 3, extra: [SlowSlave("scs-9", authority)],
       sharing: Sharing(threshold: 3, shadowCount: 4), authority: authority, clock: clock)
     let image = try await harness.store(TestImage(seed: 1, bytes: 1000))
-    let (master, id) = (harness.master, image.record.imageID)
+    let (master, id) = (harness.master, image.record.objectID)
     let placements = try #require(try await master.state.image(id)).placements
     func lastSlaves() -> Set<String?> {
       Set((0..<100).map { _ in master.reader.order(placements).last?.slave })
@@ -173,7 +173,7 @@ import Testing
     let harness = try await MasterHarness()
     let image = try await harness.store(TestImage(seed: 1, bytes: 2000))
     var request = DeleteImageRequest(
-      imageID: image.record.imageID, client: [UInt8](repeating: 3, count: 16), sequence: 1)
+      objectID: image.record.objectID, client: [UInt8](repeating: 3, count: 16), sequence: 1)
     for _ in 0..<2 { #expect(try await harness.owner.delete(request)) }
     request.sequence = 2
     #expect(try await !harness.owner.delete(request))
@@ -186,11 +186,11 @@ import Testing
     let harness = try await MasterHarness()
     let stranger = try harness.channel(.imageOwner, "mo-2")
     let image = try await harness.store(TestImage(seed: 1, bytes: 5000, code: 0xbeef))
-    let request = DeleteImageRequest(imageID: image.record.imageID)
+    let request = DeleteImageRequest(objectID: image.record.objectID)
     #expect(await rpcError { try await stranger.delete(request) }?.code == .permissionDenied)
     #expect(try await harness.owner.delete(request))
     #expect(try await !harness.owner.delete(request))
-    let missing = await rpcError { try await fetch(image.record.imageID, on: harness.user) }
+    let missing = await rpcError { try await fetch(image.record.objectID, on: harness.user) }
     #expect(missing?.code == .notFound)
     #expect(try await Self.search(0xbeef, 5, on: harness.user).isEmpty)
     try await harness.work { try await harness.shadowsOnSlaves() == 0 }
@@ -202,9 +202,9 @@ import Testing
   static func search(
     _ code: UInt64, _ count: UInt32, on user: Channel
   ) async throws(RPCError) -> [SearchResult] {
-    let request = SearchImagesRequest(codes: [MaskedCode(test: code)], count: count)
+    let request = SearchCodesRequest(codes: [MaskedCode(test: code)], count: count)
     let call = try await user.open(
-      MasterCloudMethods.searchImages, CallOptions(timeout: .seconds(60)))
+      MasterCloudMethods.searchCodes, CallOptions(timeout: .seconds(60)))
     try await call.sendLast(request)
     var results: [SearchResult] = []
     while let result = try await call.receiveMessage() { results.append(result) }
@@ -221,11 +221,11 @@ import Testing
     }
     let expected = images.sorted {
       let (left, right) = ($0.code, $1.code)
-      return (left.nonzeroBitCount, ImageID($0.record.imageID)!)
-        < (right.nonzeroBitCount, ImageID($1.record.imageID)!)
+      return (left.nonzeroBitCount, ObjectID($0.record.objectID)!)
+        < (right.nonzeroBitCount, ObjectID($1.record.objectID)!)
     }
     let results = try await Self.search(0, 5, on: harness.user)
-    #expect(results.map(\.record?.imageID) == expected.prefix(5).map(\.record.imageID))
+    #expect(results.map(\.record?.objectID) == expected.prefix(5).map(\.record.objectID))
     #expect(results.map(\.distance) == [0, 1, 1, 1, 2])
     #expect(results.map(\.rank) == [1, 2, 3, 4, 5])
   }
@@ -244,14 +244,14 @@ import Testing
     let image = try await harness.store(TestImage(seed: 1, bytes: 4000))
     let wrong = KeyRing.master(seed: 8)
     let again = try await harness.restart(keys: .unchanging(wrong))
-    let error = await rpcError { try await fetch(image.record.imageID, on: again.user) }
+    let error = await rpcError { try await fetch(image.record.objectID, on: again.user) }
     #expect(error?.code == .dataLoss && error?.reason == .thresholdUnreadable)
   }
 
   @Test func invalidRecordsAreRefused() async throws {
     let harness = try await MasterHarness()
     let changes: [@Sendable (inout TestImage) -> Void] = [
-      { $0.record.imageID = [1, 2, 3] },
+      { $0.record.objectID = [1, 2, 3] },
       { $0.record.collection = "" }, { $0.record.collection = "a:b" },
       { $0.record.patientToken = [1] },
       { ($0.record.withheld, $0.record.collection) = (true, "research") },

@@ -26,7 +26,7 @@ import Testing
     pack.record.tokens = StudyTokens(study: random.bytes(16), series: random.bytes(16))
     (pack.record.fileCount, pack.record.partBytes) = (5, parts.map { UInt32($0.count) })
     pack.record.files = zip(UInt32(0)..., ids).map {
-      PackedFile(number: $0, imageID: $1, instanceToken: random.bytes(16), salt: random.bytes(16))
+      ObjectFile(number: $0, objectID: $1, instanceToken: random.bytes(16), salt: random.bytes(16))
     }
   }
 
@@ -54,11 +54,11 @@ import Testing
   private func erase(_ numbers: [Int], _ harness: MasterHarness, order: UInt64? = nil) async throws
   {
     let named = numbers.map { ids[$0] }
-    let erase = EraseImages(
-      imageIDs: named, removedUntilMilliseconds: .max >> 1,
-      order: order.map { ErasureOrder(number: $0, site: "main", imageIDs: named) },
+    let erase = EraseFiles(
+      objectIDs: named, removedUntilMilliseconds: .max >> 1,
+      order: order.map { ErasureOrder(number: $0, site: "main", objectIDs: named) },
       completesOrder: true)
-    try await harness.master.log.propose(.eraseImages(erase)).check()
+    try await harness.master.log.propose(.eraseFiles(erase)).check()
   }
 
   @Test func repairSkipsAnErasedFileAndRebuildsTheOthers() async throws {
@@ -66,7 +66,7 @@ import Testing
     _ = try await pack.put(on: harness.owner)
     #expect(await intact(harness) == [0, 1, 2, 3, 4])
     try await erase([1, 4], harness, order: 1)
-    let before = try #require(try await harness.master.state.image(pack.record.imageID))
+    let before = try #require(try await harness.master.state.image(pack.record.objectID))
     let holders = before.placements.map { place in harness.slaves.first { $0.node == place.slave }!
     }
     await holders[0].kill()
@@ -81,20 +81,21 @@ import Testing
     let harness = try await harness()
     _ = try await pack.put(on: harness.owner)
     for id in ids[..<2] {
-      try await harness.owner.ask(MasterCloudMethods.deleteImage, .init(imageID: id))
+      try await harness.owner.ask(MasterCloudMethods.deleteImage, .init(objectID: id))
     }
     var status = try await harness.status()
     #expect((status.images, status.removedImages) == (3, 2))
     // Its only picture belongs to a removed file.
-    let search = SearchImagesRequest(codes: [MaskedCode(test: 0)], count: 5)
+    let search = SearchCodesRequest(codes: [MaskedCode(test: 0)], count: 5)
     let call = try await harness.user.open(
-      MasterCloudMethods.searchImages, CallOptions(timeout: .seconds(300)))
+      MasterCloudMethods.searchCodes, CallOptions(timeout: .seconds(300)))
     try await call.sendLast(search)
     #expect(try await call.receiveMessage() == nil)
     // Without an order only removed files expire.
     try await erase([0, 1, 2], harness)
     #expect(
-      try await !harness.owner.ask(MasterCloudMethods.restoreImage, .init(imageID: ids[0])).existed)
+      try await !harness.owner.ask(MasterCloudMethods.restoreImage, .init(objectID: ids[0])).existed
+    )
     #expect(await intact(harness) == [2, 3, 4])
     try await erase([2, 3, 4], harness, order: 1)
     status = try await harness.status()
@@ -106,11 +107,11 @@ import Testing
 
   @Test func aPackWithFalseOrTakenFilesIsRefused() async throws {
     let harness = try await harness()
-    let changes: [(inout ImageRecord) -> Void] = [
+    let changes: [(inout ObjectRecord) -> Void] = [
       { $0.fileCount = 4 }, { $0.partBytes[0] += 1 }, { $0.partBytes.removeLast() },
-      { $0.files[1].imageID = $0.files[0].imageID }, { $0.files[1].number = 0 },
+      { $0.files[1].objectID = $0.files[0].objectID }, { $0.files[1].number = 0 },
       { $0.files[1].salt = [] }, { $0.files[1].erased = true }, { $0.pictures[0].frame = 5 },
-      { $0.packID = $0.imageID }, { $0.files[1].imageID = $0.imageID },
+      { $0.packID = $0.objectID }, { $0.files[1].objectID = $0.objectID },
     ]
     for change in changes {
       var wrong = pack
@@ -120,7 +121,7 @@ import Testing
     }
     _ = try await pack.put(on: harness.owner)
     var (other, single) = (pack, TestImage(seed: 2, bytes: 99))
-    (other.record.imageID, single.record.imageID) = (single.record.imageID, ids[2])
+    (other.record.objectID, single.record.objectID) = (single.record.objectID, ids[2])
     let error = await #expect(throws: RPCError.self) { try await other.put(on: harness.owner) }
     #expect(error?.reason == .instanceExists)
     #expect(try await single.put(on: harness.owner).existed)

@@ -83,13 +83,13 @@ private struct RandomCluster {
   }
 
   private mutating func deleteOldestImage() async throws {
-    let request = DeleteImageRequest(imageID: images.removeFirst().record.imageID)
+    let request = DeleteImageRequest(objectID: images.removeFirst().record.objectID)
     _ = try await harness.owner.delete(request)
   }
 
   func expectReadableImages(step: Int) async throws {
     for image in images {
-      let stored = try #require(try await harness.master.state.image(image.record.imageID))
+      let stored = try #require(try await harness.master.state.image(image.record.objectID))
       #expect(Set(stored.placements.map(\.slave)).count == 4)
       #expect(try await harness.returns(image), "step \(step)")
     }

@@ -25,7 +25,7 @@ import Testing
     try await state.apply([LogCommand(command: command)], first: state.appliedIndex() + 1)[0]
   }
 
-  private static func record(_ seed: UInt64) -> ImageRecord {
+  private static func record(_ seed: UInt64) -> ObjectRecord {
     var record = TestImage(seed).record
     (record.owner, record.patientToken) = ("mo-1", [7])
     return record
@@ -36,15 +36,15 @@ import Testing
   }
 
   /// Begins an upload and returns its commit.
-  private func begin(_ record: ImageRecord, thresholdKey: UInt8 = 1) async throws
+  private func begin(_ record: ObjectRecord, thresholdKey: UInt8 = 1) async throws
     -> LogCommand.Command
   {
-    let epoch = try await state.lastEpoch(of: record.imageID) + 1
-    let placements = [ShadowPlacement(index: 1, slave: "scs-1", name: record.imageID)]
+    let epoch = try await state.lastEpoch(of: record.objectID) + 1
+    let placements = [ShadowPlacement(index: 1, slave: "scs-1", name: record.objectID)]
     try await apply(
       .beginUpload(
         BeginUpload(
-          imageID: record.imageID, epoch: epoch, placements: placements, owner: record.owner)))
+          objectID: record.objectID, epoch: epoch, placements: placements, owner: record.owner)))
     return .commitUpload(
       CommitUpload(
         record: record, epoch: epoch, encryptedThreshold: [0, 0, 0, thresholdKey],
@@ -55,7 +55,7 @@ import Testing
     var record = Self.record(1)
     record.tokens = StudyTokens(instance: [9])
     try await apply(begin(record))
-    let names = [[7], [9], record.imageID, [8]]
+    let names = [[7], [9], record.objectID, [8]]
     func ask(as owner: String = "mo-1") async throws -> CheckExcludedReply {
       try await state.read { try $0.records.exclusions(among: names, of: owner) }
     }
@@ -65,36 +65,36 @@ import Testing
     let second = try await ask()
     #expect(second.excluded == [true, false, false, false] && second.version != first.version)
     #expect(try await ask(as: "mo-2") == first)
-    try await apply(.erase(record.imageID))
+    try await apply(.erase(record.objectID))
     let third = try await ask()
     #expect(third.excluded == [true, true, true, false] && third.version != second.version)
   }
 
   /// One command of each kind for the image of this record.
-  private func commands(_ record: ImageRecord, thresholdKey: UInt8 = 2) async throws -> [LogCommand
+  private func commands(_ record: ObjectRecord, thresholdKey: UInt8 = 2) async throws -> [LogCommand
     .Command]
   {
-    let (id, owner) = (record.imageID, record.owner)
+    let (id, owner) = (record.objectID, record.owner)
     let stored = try await state.image(id)
     var new = record
     new.wrappedDataKey = stored?.record.revision ?? []
-    let recoded = RecodedImage(
-      imageID: id, previousDigest: new.wrappedDataKey, pictures: record.pictures)
+    let recoded = RecodedObject(
+      objectID: id, previousDigest: new.wrappedDataKey, pictures: record.pictures)
     return [
       .resealImage(ResealImage(record: new, previousDigest: new.wrappedDataKey)),
       .setCodes(SetCodes(owner: owner, images: [recoded])),
       .resealThreshold(
         ResealThreshold(
-          imageID: id, epoch: stored?.epoch ?? 0, encryptedThreshold: [0, 0, 0, thresholdKey])),
-      .deleteImage(DeleteImage(imageID: id, owner: owner)),
-      .restoreImage(RestoreImage(imageID: id, owner: owner)),
+          objectID: id, epoch: stored?.epoch ?? 0, encryptedThreshold: [0, 0, 0, thresholdKey])),
+      .deleteImage(DeleteImage(objectID: id, owner: owner)),
+      .restoreImage(RestoreImage(objectID: id, owner: owner)),
       .erase(id),
     ]
   }
 
   /// Compares all counters and the search index with the records. Returns the closed keys' usage.
   private func checkCounts() async throws -> [UInt64] {
-    let ids = try await state.imageIDs(after: [], limit: 100)
+    let ids = try await state.objectIDs(after: [], limit: 100)
     let rows = try await state.read { machine in
       try ids.compactMap { try machine.imageTable.row($0) }
     }
@@ -119,7 +119,7 @@ import Testing
     for entry in codings { #expect(Int(entry.images) == own.count { $0 == entry.coding }) }
     let codes = [MaskedCode(test: 0), MaskedCode(test: 0, keyVersion: 2)]
     #expect(
-      try await state.search(codes, count: 100).map(\.record.imageID) == visible.map(\.imageID))
+      try await state.search(codes, count: 100).map(\.record.objectID) == visible.map(\.objectID))
     return usage.map(\.records)
   }
 
@@ -133,7 +133,7 @@ import Testing
   }
 
   @Test func aPageOfChangesNeverEndsInsideAnEntry() async throws {
-    var images: [RecodedImage] = []
+    var images: [RecodedObject] = []
     for seed: UInt64 in 0..<60 {
       var record = Self.record(seed)
       record.pictures = (0..<64).map {
@@ -142,7 +142,8 @@ import Testing
       try await apply(begin(record))
       record.pictures[0].sealedDescriptor[9] ^= 1
       images.append(
-        .init(imageID: record.imageID, previousDigest: record.revision, pictures: record.pictures))
+        .init(objectID: record.objectID, previousDigest: record.revision, pictures: record.pictures)
+      )
     }
     let mark = try await state.read { try $0.changeLog.lastChange() }
     for start in [0, 20, 40] {
@@ -157,10 +158,10 @@ import Testing
   @Test func anExpiryThatCommitsAfterARestorationErasesNothing() async throws {
     let record = Self.record(1)
     try await apply(begin(record))
-    try await apply(.deleteImage(DeleteImage(imageID: record.imageID, owner: "mo-1")))
-    try await apply(.restoreImage(RestoreImage(imageID: record.imageID, owner: "mo-1")))
+    try await apply(.deleteImage(DeleteImage(objectID: record.objectID, owner: "mo-1")))
+    try await apply(.restoreImage(RestoreImage(objectID: record.objectID, owner: "mo-1")))
     try await apply(
-      .eraseImages(EraseImages(imageIDs: [record.imageID], removedUntilMilliseconds: .max)))
+      .eraseFiles(EraseFiles(objectIDs: [record.objectID], removedUntilMilliseconds: .max)))
     #expect(try await state.counts().images == 1)
   }
 
@@ -169,8 +170,8 @@ import Testing
     try await apply(begin(record))
     let commands: [(LogCommand.Command, UInt64)] = [
       (.tick(Empty()), 5000),
-      (.deleteImage(DeleteImage(imageID: record.imageID, owner: "mo-1")), 1),
-      (.eraseImages(EraseImages(imageIDs: [record.imageID], removedUntilMilliseconds: 4999)), 1),
+      (.deleteImage(DeleteImage(objectID: record.objectID, owner: "mo-1")), 1),
+      (.eraseFiles(EraseFiles(objectIDs: [record.objectID], removedUntilMilliseconds: 4999)), 1),
     ]
     _ = try await state.apply(
       commands.map { LogCommand(command: $0, proposedAtMilliseconds: $1) },
@@ -212,10 +213,10 @@ import Testing
       let field = LogCommand(command: command).encoded().prefix(1)
       for var variant in variants
       where LogCommand(command: variant.command).encoded().starts(with: field) {
-        try await apply(.erase(record.imageID))
+        try await apply(.erase(record.objectID))
         try await apply(begin(record))
         if case .resealThreshold(var reseal) = variant.command, reseal.epoch == 1 {
-          reseal.epoch = try await state.lastEpoch(of: record.imageID)
+          reseal.epoch = try await state.lastEpoch(of: record.objectID)
           variant.command = .resealThreshold(reseal)
         }
         _ = try await state.apply([variant], first: state.appliedIndex() + 1)

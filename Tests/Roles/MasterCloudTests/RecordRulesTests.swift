@@ -15,7 +15,7 @@ import Testing
   /// Checks a record on a master that knows only version 2 of the image key.
   private func refusal(version: UInt32, fingerprint named: [UInt8]) -> RPCError? {
     let key = KnownKey(kind: .image, version: 2, fingerprint: fingerprint, scope: "mo-1:a")
-    let record = ImageRecord(
+    let record = ObjectRecord(
       owner: "mo-1", imageKeyVersion: version, imageKeyFingerprint: named, collection: "a")
     do throws(RPCError) {
       try RecordRules.checkFingerprint(record, against: KeyRing(keys: [:], known: [key]))

@@ -61,7 +61,7 @@ private let moves = [
     func expectImages(_ count: Int, after harness: MasterHarness) async throws {
       let user = try harness.channel(.imageUser, "mu-1")
       for image in images.prefix(count) {
-        #expect(try await fetch(image.record.imageID, on: user).bytes == image.sealed)
+        #expect(try await fetch(image.record.objectID, on: user).bytes == image.sealed)
       }
       #expect(try await harness.master.state.counts().images == UInt64(count))
     }
@@ -179,7 +179,7 @@ private let moves = [
       slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     let images = try await RepairTests.put(1, on: harness)
     let state = harness.master.state
-    let stored = try #require(try await state.image(images[0].record.imageID))
+    let stored = try #require(try await state.image(images[0].record.objectID))
     let old = stored.placements[0]
     let holders = Set(stored.placements.map(\.slave))
     let free = try #require(harness.slaves.first { !holders.contains($0.node) }?.node)
@@ -194,7 +194,7 @@ private let moves = [
       Issue.record("the shadow cannot be read")
       return
     }
-    let name = ShadowName(imageID: stored.record.imageID, owner: "mo-1", slave: free).make(
+    let name = ShadowName(objectID: stored.record.objectID, owner: "mo-1", slave: free).make(
       storedAt: 0)
     let options = CallOptions(timeout: .seconds(60))
     try await ShadowWriter(slaves: harness.master.slaves).write(
@@ -208,7 +208,7 @@ private let moves = [
 
     try await harness.repairRound()
     let place = try #require(
-      try await state.image(images[0].record.imageID)?.placements.first { $0.index == old.index })
+      try await state.image(images[0].record.objectID)?.placements.first { $0.index == old.index })
     #expect(place.slave == free)
     #expect(place.name == name)
     #expect(try await state.pendingMoves().isEmpty)

@@ -28,7 +28,7 @@ import Testing
   /// Other bytes under the id of the image.
   private var replacement: TestImage {
     var other = TestImage(2)
-    other.record.imageID = image.id
+    other.record.objectID = image.id
     return other
   }
 
@@ -44,12 +44,12 @@ import Testing
     var copy = TestImage(2)
     copy.record.tokens = StudyTokens(instance: [UInt8](repeating: 7, count: 16))
     _ = try await copy.put(on: harness.owner)
-    _ = try await carryOut(ErasureOrder(number: 1, site: "main", imageIDs: [copy.id]))
+    _ = try await carryOut(ErasureOrder(number: 1, site: "main", objectIDs: [copy.id]))
     let record = copy.record
     let reasons = try await harness.master.state.read {
       [
         try $0.tokenTable.instanceRefusal(of: record, replacing: [])?.reason,
-        try $0.tokenTable.instanceRefusal(of: record, replacing: record.imageID)?.reason,
+        try $0.tokenTable.instanceRefusal(of: record, replacing: record.objectID)?.reason,
       ]
     }
     #expect(reasons == [.instanceErased, nil])
@@ -57,7 +57,7 @@ import Testing
 
   /// The sweep would move a shadow that returns to the trash, where no receipt names it.
   @Test func anErasureLeavesNothingToTheSweep() async throws {
-    _ = try await carryOut(ErasureOrder(number: 1, site: "main", imageIDs: [image.id]))
+    _ = try await carryOut(ErasureOrder(number: 1, site: "main", objectIDs: [image.id]))
     for slave in ["scs-1", "scs-2", "scs-3"] {
       #expect(try await harness.master.state.garbageCount(on: slave) == 0)
     }
@@ -88,8 +88,8 @@ import Testing
     // The new record says that it is not removed.
     try await again.owner.ask(MasterCloudMethods.resealImage, image.resealing())
     #expect(try await again.user.paths(to: image) == [])
-    let has = HasImagesRequest(imageIDs: [image.id])
-    #expect(try await again.owner.ask(MasterCloudMethods.hasImages, has).stored == [false])
+    let has = HasFilesRequest(objectIDs: [image.id])
+    #expect(try await again.owner.ask(MasterCloudMethods.hasFiles, has).stored == [false])
     #expect(try await again.owner.ask(MasterCloudMethods.restoreImage, image.removal).existed)
     #expect(try await again.user.paths(to: image) == everywhere)
   }
@@ -137,8 +137,8 @@ import Testing
     #expect(try await harness.status().missingKeys == [])
     let lost = try await harness.restart(keys: .unchanging(.master()), background: false)
     #expect(try await lost.status().missingKeys.map(\.key?.version) == [2])
-    let question = HasImagesRequest(imageIDs: [image.id])
-    #expect(try await lost.owner.ask(MasterCloudMethods.hasImages, question).stored == [false])
+    let question = HasFilesRequest(objectIDs: [image.id])
+    #expect(try await lost.owner.ask(MasterCloudMethods.hasFiles, question).stored == [false])
     #expect(try await lost.returns(lost.store(replacement)))
     #expect(try await lost.status().missingKeys == [])
   }
@@ -167,7 +167,7 @@ import Testing
     try await harness.channel(to: slave).ask(
       SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [stored.placements[0].name]))
     let garbage = ResealThreshold(
-      imageID: image.id, epoch: stored.epoch,
+      objectID: image.id, epoch: stored.epoch,
       encryptedThreshold: stored.encryptedThreshold.dropLast(4) + [0, 0, 0, 0])
     try await master.log.propose(.resealThreshold(garbage)).check()
     await checks.auditSlaves()
@@ -179,7 +179,7 @@ import Testing
   @Test func anOrderErasesOnlyImagesOfItsSiteAndEachIDOnce() async throws {
     let foreign = TestImage(2)
     _ = try await foreign.put(on: harness.channel(.imageOwner, "north/mo-1"))
-    let order = ErasureOrder(number: 5, site: "main", imageIDs: [image.id, foreign.id, image.id])
+    let order = ErasureOrder(number: 5, site: "main", objectIDs: [image.id, foreign.id, image.id])
     let expected = ErasureOutcome(number: 5, erasedImages: 1, unknownIDs: [foreign.id])
     #expect(try await carryOut(order) == expected)
     #expect(try await harness.master.state.image(image.id) == nil)
@@ -208,16 +208,16 @@ import Testing
       rpcError { try await stranger.ask(MasterCloudMethods.resealImage, reseal) },
       rpcError { try await replacement.put(on: stranger) },
     ]
-    #expect(refusals.map { $0?.reason } == [.notOwner, .noSuchImage, .idTaken])
+    #expect(refusals.map { $0?.reason } == [.notOwner, .notStored, .idTaken])
     let token = [UInt8](repeating: 7, count: 16)
     var other = TestImage(2)
     other.record.patientToken = token
     _ = try await other.put(on: harness.owner)
     for (caller, count) in [(stranger, 0), (harness.owner, 1)] {
       let lists = try await [
-        caller.ask(MasterCloudMethods.listRecords, .init(selection: .imageID(image.id))),
+        caller.ask(MasterCloudMethods.listRecords, .init(selection: .objectID(image.id))),
         caller.ask(MasterCloudMethods.listRecords, .init(selection: .token(token))),
-        caller.ask(MasterCloudMethods.listImages, .init(removed: true)),
+        caller.ask(MasterCloudMethods.listFiles, .init(removed: true)),
       ]
       #expect(lists.map(\.records.count) == [count, count, count])
     }

@@ -118,7 +118,7 @@ extension RepairTests {
     let clock = ManualClock()
     let progress = RepairProgress(clock: clock)
     progress.begin(images: 4, shadows: 8, bytes: 8000, fewestLossesSurvived: 1, lostImages: 0)
-    let id = try #require(ImageID([UInt8](repeating: 1, count: 16)))
+    let id = try #require(ObjectID([UInt8](repeating: 1, count: 16)))
     for _ in 0..<3 {
       progress.wrote(bytes: 1000, rebuilt: true)
       progress.finished(id, images: 1, shadows: 1, bytes: 1000, waiting: 0, problem: nil)
@@ -147,7 +147,7 @@ extension RepairTests {
         let harness = try await Self.harness(
           slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 4))
         let image = try #require(try await Self.put(1, on: harness).first)
-        let id = try #require(ImageID(image.record.imageID))
+        let id = try #require(ObjectID(image.record.objectID))
         let stored = try #require(try await harness.master.state.image(id.bytes))
         let victims = Array(stored.placements.map(\.slave).sorted().prefix(2))
         for victim in victims { try await Self.set(victim, .draining, on: harness) }

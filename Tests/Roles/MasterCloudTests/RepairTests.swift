@@ -45,7 +45,7 @@ import Testing
     _ images: [TestImage], on harness: MasterHarness, shadows: Int? = nil
   ) async throws {
     for image in images {
-      let stored = try #require(try await harness.master.state.image(image.record.imageID))
+      let stored = try #require(try await harness.master.state.image(image.record.objectID))
       let holders = stored.placements.map(\.slave)
       if let shadows { #expect(holders.count == shadows) }
       #expect(Set(holders).count == holders.count, "two shadows of an image on one slave")
@@ -73,10 +73,10 @@ import Testing
 
   static func explain(
     _ image: TestImage, on harness: MasterHarness, verify: Bool = false
-  ) async throws -> ExplainImageReply {
-    let request = ExplainImageRequest(imageID: image.record.imageID, verify: verify)
+  ) async throws -> ExplainObjectReply {
+    let request = ExplainObjectRequest(objectID: image.record.objectID, verify: verify)
     return try await harness.channel(.operator, "operator-1").unary(
-      MasterCloudMethods.explainImage, request, CallOptions(timeout: .seconds(120)))
+      MasterCloudMethods.explainObject, request, CallOptions(timeout: .seconds(120)))
   }
 
   static func set(
@@ -95,9 +95,9 @@ import Testing
 
   static func endangered(
     on harness: MasterHarness, lostOnly: Bool = false
-  ) async throws -> [EndangeredImage] {
+  ) async throws -> [EndangeredObject] {
     var request = ListEndangeredRequest(limit: 3, lostOnly: lostOnly)
-    var images: [EndangeredImage] = []
+    var images: [EndangeredObject] = []
     while true {
       let reply = try await harness.channel(.operator, "operator-1").unary(
         MasterCloudMethods.listEndangered, request, CallOptions(timeout: .seconds(120)))
@@ -157,11 +157,11 @@ import Testing
     for slave in harness.slaves[0...1] { await slave.kill() }
     try await harness.master.poller.poll()
     let findings = try await harness.master.survey.run()
-    var expected: [ImageID: Int] = [:]
+    var expected: [ObjectID: Int] = [:]
     for image in images {
-      let stored = try #require(try await harness.master.state.image(image.record.imageID))
+      let stored = try #require(try await harness.master.state.image(image.record.objectID))
       let lost = stored.placements.filter { ["scs-1", "scs-2"].contains($0.slave) }.count
-      if lost > 0 { expected[try #require(ImageID(image.record.imageID))] = 2 - lost }
+      if lost > 0 { expected[try #require(ObjectID(image.record.objectID))] = 2 - lost }
     }
     #expect(Set(findings.items.map(\.id)) == Set(expected.keys))
     #expect(findings.items.allSatisfy { expected[$0.id] == $0.margin })
@@ -178,7 +178,7 @@ import Testing
     try await harness.master.poller.poll()
     try await harness.repairRound()
     let lost = try await Self.endangered(on: harness, lostOnly: true)
-    #expect(Set(lost.map(\.imageID)) == Set(images.map(\.record.imageID)))
+    #expect(Set(lost.map(\.objectID)) == Set(images.map(\.record.objectID)))
     #expect(lost.allSatisfy { $0.missing == 1 && $0.lossesSurvived == 0 })
     var progress = harness.master.repair.progress.status
     #expect(progress.lostImages == 7)
@@ -209,7 +209,7 @@ import Testing
     // Reads with an old record must not blame the slaves.
     for _ in 0..<10 {
       for image in images {
-        let found = try await fetch(image.record.imageID, on: harness.user, maximumAge: 60_000)
+        let found = try await fetch(image.record.objectID, on: harness.user, maximumAge: 60_000)
         #expect(found.bytes == image.sealed)
       }
     }

@@ -50,7 +50,7 @@ import Testing
     let restored = try await Restored()
     let old = try await restored.restartWithTheCopy()
     let person = try old.channel(.operator, "alice")
-    let id = restored.first.record.imageID
+    let id = restored.first.record.objectID
     #expect(await rpcError { try await fetch(id, on: old.user) }?.reason == .stateOutdated)
     let refused = await rpcError { try await restored.second.put(on: old.owner) }
     #expect(refused?.reason == .stateOutdated)

@@ -29,10 +29,10 @@ import Testing
 
   private static func regions(
     _ ids: [[UInt8]], on channel: Channel
-  ) async throws(RPCError) -> [ImageRegions] {
+  ) async throws(RPCError) -> [ObjectRegions] {
     let call = try await channel.open(MasterCloudMethods.fetchRegions, options)
-    try await call.sendLast(FetchRegionsRequest(imageIDs: ids))
-    var messages: [ImageRegions] = []
+    try await call.sendLast(FetchRegionsRequest(objectIDs: ids))
+    var messages: [ObjectRegions] = []
     while let message = try await call.receiveMessage() { messages.append(message) }
     return messages
   }
@@ -44,26 +44,26 @@ import Testing
     for image in images { _ = try await image.put(on: harness.owner) }
     var expected = images[3].record
     for index in expected.pictures.indices { expected.pictures[index].sealedRegions = [] }
-    let fetched = try await fetch(expected.imageID, on: harness.user).record
+    let fetched = try await fetch(expected.objectID, on: harness.user).record
     #expect(fetched.pictures == expected.pictures)
     // Regions arrive in the requested order, without unknown images and images that have none, in
     // messages that fit a frame.
-    let asked = images.reversed().map(\.record.imageID) + [[UInt8](repeating: 0, count: 16)]
+    let asked = images.reversed().map(\.record.objectID) + [[UInt8](repeating: 0, count: 16)]
     let messages = try await Self.regions(asked, on: harness.user)
     #expect(messages.count > 1)
     #expect(messages.allSatisfy { $0.encoded().count < 900_000 })
     let found = messages.flatMap(\.regions)
     let wanted = images.dropLast().reversed().flatMap { image in
-      image.record.pictures.map { (image.record.imageID, $0) }
+      image.record.pictures.map { (image.record.objectID, $0) }
     }
-    #expect(found.map(\.imageID) == wanted.map(\.0))
+    #expect(found.map(\.objectID) == wanted.map(\.0))
     #expect(found.map(\.frame) == wanted.map(\.1.frame))
     #expect(found.map(\.sealedRegions) == wanted.map(\.1.sealedRegions))
     #expect(found.allSatisfy { $0.encoder == 7 })
-    let delete = DeleteImageRequest(imageID: images[0].record.imageID)
+    let delete = DeleteImageRequest(objectID: images[0].record.objectID)
     _ = try await harness.owner.delete(delete)
-    #expect(try await Self.regions([delete.imageID], on: harness.user).isEmpty)
-    for ids in [Array(repeating: delete.imageID, count: 1001), [[1, 2, 3]]] {
+    #expect(try await Self.regions([delete.objectID], on: harness.user).isEmpty)
+    for ids in [Array(repeating: delete.objectID, count: 1001), [[1, 2, 3]]] {
       let error = await rpcError { try await Self.regions(ids, on: harness.user) }
       #expect(error?.code == .invalidArgument)
     }
@@ -82,10 +82,10 @@ import Testing
     for count in 1...5 {
       let results = try await MasterServiceTests.search(0, UInt32(count), on: harness.user)
       let expected = [images[2], images[0], images[1]].prefix(count)
-      #expect(results.map(\.record?.imageID) == expected.map(\.record.imageID))
+      #expect(results.map(\.record?.objectID) == expected.map(\.record.objectID))
       #expect(results.map(\.distance) == Array([0, 1, 3].prefix(count)))
     }
-    let delete = DeleteImageRequest(imageID: images[0].record.imageID)
+    let delete = DeleteImageRequest(objectID: images[0].record.objectID)
     _ = try await harness.owner.delete(delete)
     #expect(try await MasterServiceTests.search(0xffff, 9, on: harness.user).count == 2)
   }
@@ -108,7 +108,7 @@ import Testing
       // The reply includes what was stored before the call.
       try await stream(&reader, on: harness.user)
       #expect(
-        reader.images[image.record.imageID]?.map(\.sealedDescriptor)
+        reader.images[image.record.objectID]?.map(\.sealedDescriptor)
           == image.record.pictures.map(\.sealedDescriptor))
     }
     #expect(reader.images.count == 3 && reader.restarts == 1)
@@ -131,12 +131,12 @@ import Testing
       return ring
     }
     let harness = try await MasterHarness(slaves: 3, keys: keys)
-    func put(_ change: (inout ImageRecord) -> Void) async -> RPCError? {
+    func put(_ change: (inout ObjectRecord) -> Void) async -> RPCError? {
       var image = Self.image(1, codes: [0])
       change(&image.record)
       return await rpcError { [image] in try await image.put(on: harness.owner) }
     }
-    let changes: [(Reason, (inout ImageRecord) -> Void)] = [
+    let changes: [(Reason, (inout ObjectRecord) -> Void)] = [
       (.unknownCodeSpace, { $0.pictures[0].code?.codeSpace = "eyes-2" }),
       (.unknownKeyVersion, { $0.pictures[0].code?.indexKeyVersion = 2 }),
       (.unknownKeyVersion, { $0.imageKeyVersion = 0 }),
@@ -162,8 +162,8 @@ import Testing
     }
     #expect(error == nil)
     clock.advance(seconds: 10)
-    let request = SearchImagesRequest(codes: [MaskedCode(test: 0, codeSpace: "feet-3")], count: 1)
-    let call = try await harness.user.open(MasterCloudMethods.searchImages, Self.options)
+    let request = SearchCodesRequest(codes: [MaskedCode(test: 0, codeSpace: "feet-3")], count: 1)
+    let call = try await harness.user.open(MasterCloudMethods.searchCodes, Self.options)
     try await call.sendLast(request)
     #expect(await rpcError { try await call.receiveMessage() }?.reason == .unknownCodeSpace)
   }
@@ -179,7 +179,7 @@ import Testing
       .master(thresholds: isKnown.withLock { $0 } ? 1...2 : 1...1)
     }
     let again = try await harness.restart(keys: keys)
-    let stored = try #require(try await again.master.state.image(image.record.imageID))
+    let stored = try #require(try await again.master.state.image(image.record.objectID))
     #expect(try EncryptedThreshold(parsing: stored.encryptedThreshold).keyVersion == 2)
     #expect(keys.ring.current(.threshold)?.version == 1)
     isKnown.withLock { $0 = true }

@@ -11,9 +11,9 @@ import Testing
 @testable import MasterState
 
 extension TestImage {
-  func recoding(_ code: MaskedCode) -> RecodedImage {
+  func recoding(_ code: MaskedCode) -> RecodedObject {
     let picture = SearchablePicture(frame: 0, code: code, entropy: SeededEntropy(seed: 99))
-    return RecodedImage(imageID: id, previousDigest: record.revision, pictures: [picture])
+    return RecodedObject(objectID: id, previousDigest: record.revision, pictures: [picture])
   }
 }
 
@@ -28,19 +28,19 @@ extension TestImage {
     try await harness.master.state.fillIndex()
   }
 
-  private func skipped(_ images: RecodedImage...) async throws -> UInt32 {
+  private func skipped(_ images: RecodedObject...) async throws -> UInt32 {
     try await harness.owner.ask(MasterCloudMethods.setCodes, .init(images: images)).skipped
   }
 
-  private func changes(after earlier: ImageChanges?) async throws -> ImageChanges? {
+  private func changes(after earlier: ObjectChanges?) async throws -> ObjectChanges? {
     let request = StreamChangesRequest(position: earlier?.position)
     return try await harness.user.collect(MasterCloudMethods.streamChanges, request).last
   }
 
   private func found(_ codes: [MaskedCode]) async throws -> [[UInt8]] {
-    let request = SearchImagesRequest(codes: codes, count: 9)
-    return try await harness.user.collect(MasterCloudMethods.searchImages, request).compactMap(
-      \.record?.imageID)
+    let request = SearchCodesRequest(codes: codes, count: 9)
+    return try await harness.user.collect(MasterCloudMethods.searchCodes, request).compactMap(
+      \.record?.objectID)
   }
 
   @Test func newCodesReachReadersAndTheIndexOnce() async throws {

@@ -13,7 +13,7 @@ import Testing
   init() throws {
     codec = ShadowCodec(
       try StripeLayout(secretByteCount: UInt64(secret.count), threshold: 2),
-      imageID: try #require(ImageID(SystemEntropy().bytes(16))), epoch: 1,
+      objectID: try #require(ObjectID(SystemEntropy().bytes(16))), epoch: 1,
       tagKey: SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: SystemEntropy()))
   }
 

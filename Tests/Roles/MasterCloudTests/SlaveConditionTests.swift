@@ -21,7 +21,7 @@ extension RepairTests {
     #expect(try await harness.status().slaves[1].placedShadows == UInt64(held))
     // The slave still serves its shadows but gets no new ones.
     let user = try harness.channel(.imageUser, "mu-1")
-    #expect(try await fetch(images[0].record.imageID, on: user).bytes == images[0].sealed)
+    #expect(try await fetch(images[0].record.objectID, on: user).bytes == images[0].sealed)
     let more = try await Self.put(5, on: harness, seed: 2)
     #expect(try await harness.master.state.shadowCount(on: "scs-2") == held)
     try await harness.repairRound()
@@ -44,16 +44,18 @@ extension RepairTests {
     let harness = try await Self.harness(slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 3))
     let images = try await Self.put(12, on: harness)
     // Placement is random, so the first image selects both slaves.
-    let first = try #require(try await harness.master.state.image(images[0].record.imageID))
+    let first = try #require(try await harness.master.state.image(images[0].record.objectID))
     let holds = (1...6).map { number in first.placements.contains { $0.slave == "scs-\(number)" } }
     let victim = try #require(holds.firstIndex(of: true))
     let spare = try #require(holds.firstIndex(of: false))
     let (lost, replacement) = ("scs-\(victim + 1)", "scs-\(spare + 1)")
     var had: Set<[UInt8]> = []
     for image in images {
-      let stored = try #require(try await harness.master.state.image(image.record.imageID))
+      let stored = try #require(try await harness.master.state.image(image.record.objectID))
       let holders = stored.placements.map(\.slave)
-      if holders.contains(lost), !holders.contains(replacement) { had.insert(image.record.imageID) }
+      if holders.contains(lost), !holders.contains(replacement) {
+        had.insert(image.record.objectID)
+      }
     }
     #expect(!had.isEmpty)
     await harness.slaves[victim].kill()
@@ -170,7 +172,7 @@ extension RepairTests {
     try await harness.master.poller.poll()
     let user = try harness.channel(.imageUser, "mu-1")
     for image in images {
-      #expect(try await fetch(image.record.imageID, on: user).bytes == image.sealed)
+      #expect(try await fetch(image.record.objectID, on: user).bytes == image.sealed)
     }
     await harness.stopAll()
   }

@@ -24,10 +24,10 @@ import Testing
           index: UInt32(index), slave: "scs-\(index)", name: Self.name(index))
       }
       let begin = BeginUpload(
-        imageID: id, epoch: 1, placements: placements, owner: "mo-1", sealedBytes: 100)
+        objectID: id, epoch: 1, placements: placements, owner: "mo-1", sealedBytes: 100)
       _ = try await apply(.beginUpload(begin))
       var record = TestImage(seed: 1, bytes: 100).record
-      (record.imageID, record.owner) = (id, "mo-1")
+      (record.objectID, record.owner) = (id, "mo-1")
       let commit = CommitUpload(record: record, epoch: 1, placements: placements)
       _ = try await apply(.commitUpload(commit))
     }
@@ -47,13 +47,13 @@ import Testing
       _ index: Int, from old: Int, to slave: String, as name: Int
     ) async throws -> LogOutcome {
       let begin = BeginMove(
-        imageID: id, epoch: 1, index: UInt32(index), oldName: Self.name(old), slave: slave,
+        objectID: id, epoch: 1, index: UInt32(index), oldName: Self.name(old), slave: slave,
         name: Self.name(name))
       return try await apply(.beginMove(begin))
     }
 
     mutating func commit(_ index: Int, as name: Int) async throws -> LogOutcome {
-      let commit = CommitMove(imageID: id, epoch: 1, index: UInt32(index), name: Self.name(name))
+      let commit = CommitMove(objectID: id, epoch: 1, index: UInt32(index), name: Self.name(name))
       return try await apply(.commitMove(commit))
     }
 
@@ -68,7 +68,7 @@ import Testing
   @Test func anAbortedMoveDoesNotBeginAgain() async throws {
     var stored = try await Stored()
     #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 11).status == 0)
-    let abort = AbortMove(imageID: stored.id, epoch: 1, index: 1, name: Stored.name(11))
+    let abort = AbortMove(objectID: stored.id, epoch: 1, index: 1, name: Stored.name(11))
     let outcome = try await stored.apply(.abortMove(abort))
     #expect(outcome.status == 0)
     #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 11).reason == .moveSwept)
@@ -79,7 +79,7 @@ import Testing
   /// The leader fails before its answer arrives, so the client asks the next leader.
   @Test func aRepeatedRequestGetsTheFirstAnswer() async throws {
     var stored = try await Stored()
-    let delete = DeleteImage(imageID: stored.id, owner: "mo-1")
+    let delete = DeleteImage(objectID: stored.id, owner: "mo-1")
     let client = [UInt8](repeating: 9, count: 16)
     func ask(_ sequence: UInt64, _ client: [UInt8]) async throws -> Bool {
       try await stored.apply(.deleteImage(delete), client: client, sequence: sequence).existed
@@ -111,7 +111,7 @@ import Testing
   @Test func anAdoptedShadowNeedsOneCommand() async throws {
     var stored = try await Stored()
     var adoption = BeginMove(
-      imageID: stored.id, epoch: 1, index: 1, oldName: Stored.name(1), slave: "scs-3",
+      objectID: stored.id, epoch: 1, index: 1, oldName: Stored.name(1), slave: "scs-3",
       name: Stored.name(11), adopted: true)
     for _ in 0..<2 {
       #expect(try await stored.apply(.beginMove(adoption)).status == 0)
@@ -156,7 +156,7 @@ import Testing
     #expect(try await stored.state.pendingMoves().isEmpty)
     #expect(try await stored.state.garbage(on: "scs-3", limit: 9) == [Stored.name(11)])
     #expect(try await stored.commit(1, as: 11).reason == .moveSwept)
-    #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 12).reason == .noSuchImage)
+    #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 12).reason == .notStored)
     #expect(try await stored.state.counts().shadows == 0)
   }
 
@@ -180,7 +180,7 @@ import Testing
     func begin(_ number: UInt8, _ bytes: UInt64, owner: String = "mo-1") async throws -> LogOutcome
     {
       let begin = BeginUpload(
-        imageID: [UInt8](repeating: number, count: 16), epoch: 1, owner: owner, sealedBytes: bytes)
+        objectID: [UInt8](repeating: number, count: 16), epoch: 1, owner: owner, sealedBytes: bytes)
       return try await stored.apply(.beginUpload(begin))
     }
     // 100 bytes are stored. Pending uploads count too.
@@ -189,7 +189,7 @@ import Testing
     #expect(try await begin(22, 1).reason == .quotaExceeded)
     #expect(try await begin(23, UInt64.max).reason == .quotaExceeded)
     #expect(try await begin(24, 1 << 40, owner: "mo-2").status == 0)
-    let abort = AbortUpload(imageID: [UInt8](repeating: 21, count: 16), epoch: 1)
+    let abort = AbortUpload(objectID: [UInt8](repeating: 21, count: 16), epoch: 1)
     _ = try await stored.apply(.abortUpload(abort))
     #expect(try await begin(22, 150).status == 0)
     let usage = try #require(try await stored.state.owners().first { $0.owner == "mo-1" })

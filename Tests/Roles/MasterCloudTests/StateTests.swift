@@ -22,32 +22,32 @@ import Testing
       let command: LogCommand.Command
       switch entropy.uniform(below: 9) {
       case 0:
-        command = .beginUpload(BeginUpload(imageID: id, epoch: epoch, placements: [placement]))
+        command = .beginUpload(BeginUpload(objectID: id, epoch: epoch, placements: [placement]))
       case 1:
         var record = TestImage(seed: UInt64(id[0]), bytes: 10, code: UInt64(id[0])).record
-        record.imageID = id
+        record.objectID = id
         record.owner = "mo-\(entropy.uniform(below: 2))"
         command = .commitUpload(
           CommitUpload(record: record, epoch: epoch, placements: [placement]))
       case 2:
-        command = .abortUpload(AbortUpload(imageID: id, epoch: epoch))
+        command = .abortUpload(AbortUpload(objectID: id, epoch: epoch))
       case 3:
         command = .erase(id, order: entropy.uniform(below: 1 << 20))
       case 4:
         command = .beginMove(
           BeginMove(
-            imageID: id, epoch: epoch, index: 1, oldName: placement.name,
+            objectID: id, epoch: epoch, index: 1, oldName: placement.name,
             slave: "scs-\(entropy.uniform(below: 3))",
             name: id.prefix(12) + [UInt8(epoch), 1, UInt8(entropy.uniform(below: 2)), 0]))
       case 5:
         command = .commitMove(
           CommitMove(
-            imageID: id, epoch: epoch, index: 1,
+            objectID: id, epoch: epoch, index: 1,
             name: id.prefix(12) + [UInt8(epoch), 1, UInt8(entropy.uniform(below: 2)), 0]))
       case 6:
         command = .abortMove(
           AbortMove(
-            imageID: id, epoch: epoch, index: 1,
+            objectID: id, epoch: epoch, index: 1,
             name: id.prefix(12) + [UInt8(epoch), 1, UInt8(entropy.uniform(below: 2)), 0]))
       case 7:
         command = .setSlaveCondition(
@@ -65,8 +65,8 @@ import Testing
   private static func contents(_ state: ClusterState) async throws -> [String] {
     var lines: [String] = []
     for record in try await state.records(after: [], limit: 100).records {
-      let image = try #require(try await state.image(record.imageID))
-      lines.append("\(image.record.imageID.hex) \(image.epoch) \(image.placements.count)")
+      let image = try #require(try await state.image(record.objectID))
+      lines.append("\(image.record.objectID.hex) \(image.epoch) \(image.placements.count)")
       #expect(!image.placements.isEmpty)
     }
     for slave in 0..<3 {
@@ -74,7 +74,7 @@ import Testing
         lines.append("garbage \(slave) \(name.hex)")
       }
     }
-    lines.append("\(try await state.pendingUploads().map(\.imageID.hex).sorted())")
+    lines.append("\(try await state.pendingUploads().map(\.objectID.hex).sorted())")
     lines.append("\(try await state.pendingMoves().map { "\($0)" }.sorted())")
     lines.append("\(try await state.decisions().sorted { $0.key < $1.key })")
     lines.append("\(try await state.owners())")
@@ -84,7 +84,7 @@ import Testing
 
   private static func changes(_ path: String) throws -> [String] {
     var lines: [String] = []
-    try Database(path: path).query("SELECT log_index, image_id, history FROM changes") {
+    try Database(path: path).query("SELECT log_index, object_id, history FROM changes") {
       (row) throws(DatabaseError) in
       lines.append("\(row.integer(0)) \(row.blob(1).hex) \(row.blob(2).hex)")
     }
@@ -124,9 +124,9 @@ import Testing
       try await rebuilt.fillIndex()
       for code in 0..<6 {
         let masked = MaskedCode(test: UInt64(code))
-        let kept = try await one.search([masked], count: 20).map(\.record.imageID)
-        let fresh = try await rebuilt.search([masked], count: 20).map(\.record.imageID)
-        let filled = try await two.search([masked], count: 20).map(\.record.imageID)
+        let kept = try await one.search([masked], count: 20).map(\.record.objectID)
+        let fresh = try await rebuilt.search([masked], count: 20).map(\.record.objectID)
+        let filled = try await two.search([masked], count: 20).map(\.record.objectID)
         #expect(kept == fresh)
         #expect(filled == fresh)
         #expect(Set(kept).count == kept.count)
@@ -151,7 +151,7 @@ import Testing
         garbage[slave] = Set(try await state.garbage(on: slave, limit: 1000))
       }
       for record in try await state.records(after: [], limit: 100).records {
-        let image = try #require(try await state.image(record.imageID))
+        let image = try #require(try await state.image(record.objectID))
         for placement in image.placements {
           #expect(garbage[placement.slave]?.contains(placement.name) == false)
         }
@@ -175,7 +175,7 @@ import Testing
     let state = try ClusterState(path: directory.path("state.sqlite"))
     try await state.fillIndex()
     let image = TestImage(seed: 1, bytes: 10)
-    func commit(_ change: (inout ImageRecord) -> Void) -> LogCommand {
+    func commit(_ change: (inout ObjectRecord) -> Void) -> LogCommand {
       var record = image.record
       change(&record)
       return LogCommand(
@@ -186,12 +186,12 @@ import Testing
     let begin = LogCommand(
       command: .beginUpload(
         BeginUpload(
-          imageID: image.record.imageID, epoch: 1,
+          objectID: image.record.objectID, epoch: 1,
           placements: [ShadowPlacement(), ShadowPlacement()])))
     var late = begin
     late.proposedAtMilliseconds = .max
     let hostile = [
-      late, commit { $0.sealedBytes = .max }, commit { $0.imageID = [1] },
+      late, commit { $0.sealedBytes = .max }, commit { $0.objectID = [1] },
       commit { $0.pictures[0].code?.bits = 200 }, commit { $0.pictures[0].code?.code = .max },
     ]
     let outcomes = try await state.apply([begin] + hostile, first: 1)
@@ -211,12 +211,12 @@ import Testing
     let count = 2 * RecordPage.scannedAtOnce + 10
     let rare = [3, count / 2, count - 2]
     for number in 0..<count {
-      var record = ImageRecord()
-      record.imageID.append(bigEndian: UInt64(number))
-      record.imageID.append(bigEndian: UInt64(0))
+      var record = ObjectRecord()
+      record.objectID.append(bigEndian: UInt64(number))
+      record.objectID.append(bigEndian: UInt64(0))
       record.owner = rare.contains(number) ? "mo-rare" : "mo-1"
       commands += [
-        LogCommand(command: .beginUpload(BeginUpload(imageID: record.imageID, epoch: 1))),
+        LogCommand(command: .beginUpload(BeginUpload(objectID: record.objectID, epoch: 1))),
         LogCommand(command: .commitUpload(CommitUpload(record: record, epoch: 1))),
       ]
     }
@@ -226,7 +226,7 @@ import Testing
     let first = try await state.records(after: [], limit: 2, RecordSelection(owner: "mo-rare"))
     #expect(first.records == Array(all.records[..<2]) && first.more)
     let rest = try await state.records(
-      after: first.records[1].imageID, limit: 2, RecordSelection(owner: "mo-rare"))
+      after: first.records[1].objectID, limit: 2, RecordSelection(owner: "mo-rare"))
     #expect(rest.records == [all.records[2]] && !rest.more)
     #expect(try await state.records(after: [], limit: 500).records.count == 500)
   }
@@ -260,8 +260,8 @@ import Testing
       for index in 0..<300 {
         group.addTask {
           var begin = BeginUpload(epoch: 1)
-          begin.imageID.append(bigEndian: UInt64(index))
-          begin.imageID.append(bigEndian: UInt64(0))
+          begin.objectID.append(bigEndian: UInt64(index))
+          begin.objectID.append(bigEndian: UInt64(0))
           let outcome = try await log.propose(LogCommand(command: .beginUpload(begin)))
           #expect(outcome.status == 0)
         }
@@ -302,7 +302,7 @@ import Testing
       let image = TestImage(seed: UInt64(number), bytes: 10)
       let placement = ShadowPlacement(slave: "scs-1", name: [UInt8](repeating: 1, count: bytes))
       let begin = BeginUpload(
-        imageID: image.record.imageID, epoch: 1, placements: [placement], owner: "mo-1")
+        objectID: image.record.objectID, epoch: 1, placements: [placement], owner: "mo-1")
       let command = LogCommand(command: .beginUpload(begin))
       return .init(entry: Entry(term: 1, payload: .command(command.encoded())), command: command)
     }
@@ -386,8 +386,8 @@ import Testing
     // Searches find the same images on both.
     try await sender.fillIndex()
     let code = MaskedCode(test: 0)
-    let found = try await receiver.search([code], count: 1000).map(\.record.imageID)
-    #expect(try await found == sender.search([code], count: 1000).map(\.record.imageID))
+    let found = try await receiver.search([code], count: 1000).map(\.record.objectID)
+    #expect(try await found == sender.search([code], count: 1000).map(\.record.objectID))
     #expect(!found.isEmpty)
     #expect(try await Self.contents(receiver) == Self.contents(sender))
     #expect(try await receiver.base() == base)

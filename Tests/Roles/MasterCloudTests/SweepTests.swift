@@ -68,7 +68,7 @@ actor CrashingLog: ReplicatedLog {
       deadlineNanoseconds: SystemClock().monotonicNanoseconds() + 60_000_000_000)
     await #expect(throws: RPCError(.unavailable, "killed")) {
       try await uploads.store(
-        image.record, id: ImageID(image.record.imageID)!, sealed: ArrivingImage(image.sealed),
+        image.record, id: ObjectID(image.record.objectID)!, sealed: ArrivingObject(image.sealed),
         replacing: [], within: context)
     }
     #expect(try await harnessKeys.shadowsOnSlaves() == 4)
@@ -91,10 +91,10 @@ actor CrashingLog: ReplicatedLog {
     let directory = try TemporaryDirectory("master")
     let state = try ClusterState(path: directory.path("state.sqlite"))
     let log = try await LoneVoter.open(directory: directory.path, state: state)
-    let begin = BeginUpload(imageID: [UInt8](repeating: 3, count: 16), epoch: 1)
+    let begin = BeginUpload(objectID: [UInt8](repeating: 3, count: 16), epoch: 1)
     _ = try await log.propose(LogCommand(command: .beginUpload(begin)))
     let active = ActiveSet<PendingUpload>()
-    let upload = PendingUpload(imageID: begin.imageID, epoch: 1)
+    let upload = PendingUpload(objectID: begin.objectID, epoch: 1)
     active.insert(upload)
     let sweeper = Sweeper(
       state: state, log: log,
@@ -116,7 +116,7 @@ actor CrashingLog: ReplicatedLog {
     let harness = try await MasterHarness(
       slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3), background: false)
     let image = try await harness.store(TestImage(seed: 6, bytes: 3000))
-    let stored = try #require(try await harness.master.state.image(image.record.imageID))
+    let stored = try #require(try await harness.master.state.image(image.record.objectID))
     let placement = stored.placements[0]
     let target = try #require(
       harness.slaves.map(\.node).first { node in
@@ -124,12 +124,12 @@ actor CrashingLog: ReplicatedLog {
       })
     let name = [UInt8](repeating: 4, count: 16)
     let begin = BeginMove(
-      imageID: image.record.imageID, epoch: stored.epoch, index: placement.index,
+      objectID: image.record.objectID, epoch: stored.epoch, index: placement.index,
       oldName: placement.name, slave: target, name: name)
     let command = LogCommand(command: .beginMove(begin))
     #expect(try await harness.master.log.propose(command).status == 0)
     let move = PendingMove(
-      imageID: image.record.imageID, epoch: stored.epoch, index: placement.index, slave: target,
+      objectID: image.record.objectID, epoch: stored.epoch, index: placement.index, slave: target,
       name: name)
     let active = ActiveSet<PendingMove>()
     active.insert(move)
@@ -141,6 +141,6 @@ actor CrashingLog: ReplicatedLog {
     active.remove(move)
     try await sweeper.sweep()
     #expect(try await harness.master.state.pendingMoves().isEmpty)
-    #expect(try await harness.master.state.image(image.record.imageID) == stored)
+    #expect(try await harness.master.state.image(image.record.objectID) == stored)
   }
 }

@@ -21,11 +21,11 @@ extension TestImage {
     record.pictures[0].embed(SeededEntropy(seed: seed))
   }
 
-  var id: [UInt8] { record.imageID }
-  var removal: DeleteImageRequest { DeleteImageRequest(imageID: id) }
+  var id: [UInt8] { record.objectID }
+  var removal: DeleteImageRequest { DeleteImageRequest(objectID: id) }
 
   /// A request that replaces this record by a changed one with another wrapped key.
-  func resealing(_ change: (inout ImageRecord) -> Void = { _ in }) -> ResealImageRequest {
+  func resealing(_ change: (inout ObjectRecord) -> Void = { _ in }) -> ResealImageRequest {
     var new = record
     change(&new)
     new.wrappedDataKey = sha256(new.encoded())
@@ -40,7 +40,7 @@ extension Channel {
     for path in ReadPath.allCases {
       do {
         if try await ids(on: path, image).contains(image.id) { paths.append(path) }
-      } catch let error as RPCError where error.reason == .noSuchImage {}
+      } catch let error as RPCError where error.reason == .notStored {}
     }
     return paths
   }
@@ -50,30 +50,30 @@ extension Channel {
     case .original:
       let found = try await fetch(image.id, on: self)
       #expect(found.bytes == image.sealed)
-      return [found.record.imageID]
+      return [found.record.objectID]
     case .record:
-      let request = FetchImageRequest(imageIDs: [image.id], withoutImage: true)
-      return try await collect(MasterCloudMethods.fetchImage, request).flatMap(\.records).map(
-        \.imageID)
+      let request = FetchFilesRequest(objectIDs: [image.id], withoutImage: true)
+      return try await collect(MasterCloudMethods.fetchFiles, request).flatMap(\.records).map(
+        \.objectID)
     case .search:
-      let request = SearchImagesRequest(codes: image.record.pictures.compactMap(\.code), count: 100)
-      return try await collect(MasterCloudMethods.searchImages, request).compactMap(
-        \.record?.imageID)
+      let request = SearchCodesRequest(codes: image.record.pictures.compactMap(\.code), count: 100)
+      return try await collect(MasterCloudMethods.searchCodes, request).compactMap(
+        \.record?.objectID)
     case .list:
       // The flag is for owners and must reveal nothing to a user.
-      return try await ask(MasterCloudMethods.listImages, ListImagesRequest(removed: true)).records
-        .map(\.imageID)
+      return try await ask(MasterCloudMethods.listFiles, ListFilesRequest(removed: true)).records
+        .map(\.objectID)
     case .changes:
       return try await collect(MasterCloudMethods.streamChanges, StreamChangesRequest()).flatMap(
         \.changes
-      ).map(\.imageID)
+      ).map(\.objectID)
     case .completion:
       let request = CompletionRequest(digits: String(image.id.hex.prefix(12)))
-      return try await ask(MasterCloudMethods.completeID, request).imageIDs
+      return try await ask(MasterCloudMethods.completeID, request).objectIDs
     case .regions:
-      let request = FetchRegionsRequest(imageIDs: [image.id])
+      let request = FetchRegionsRequest(objectIDs: [image.id])
       return try await collect(MasterCloudMethods.fetchRegions, request).flatMap(\.regions).map(
-        \.imageID)
+        \.objectID)
     }
   }
 }

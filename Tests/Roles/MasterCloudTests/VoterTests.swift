@@ -83,7 +83,7 @@ import Testing
 
   private static func commit(_ number: Int) -> [LogCommand] {
     let image = TestImage(seed: UInt64(number), bytes: 10, code: UInt64(number) & 0xffff)
-    let begin = BeginUpload(imageID: image.record.imageID, epoch: 1, owner: "mo-1")
+    let begin = BeginUpload(objectID: image.record.objectID, epoch: 1, owner: "mo-1")
     var commit = CommitUpload(record: image.record, epoch: 1)
     commit.record?.owner = "mo-1"
     return [LogCommand(command: .beginUpload(begin)), LogCommand(command: .commitUpload(commit))]

@@ -15,7 +15,7 @@ import Testing
 
   private func name(of id: [UInt8], owner: String = "mo-1", storedAt time: UInt64 = 5000) -> [UInt8]
   {
-    ShadowName(imageID: id, owner: owner, slave: "scs-1").make(storedAt: time)
+    ShadowName(objectID: id, owner: owner, slave: "scs-1").make(storedAt: time)
   }
 
   @Test func aDeletedShadowIsKeptForFourteenDaysDespiteRestartsAndPurges() async throws {
@@ -54,7 +54,7 @@ import Testing
 
   @Test func aGenuineOrderDestroysOnlyTheShadowsOfItsImages() async throws {
     let (slave, other) = (try ServedSlave(), [UInt8](repeating: 2, count: 16))
-    let plain = ErasureOrder(number: 1, site: "main", imageIDs: [id])
+    let plain = ErasureOrder(number: 1, site: "main", objectIDs: [id])
     let order = slave.authority.signed(plain, at: 6000)
     // Another image, the same id at another site, and the same file stored again.
     let spared = [name(of: other), name(of: id, owner: "north/mo"), name(of: id, storedAt: 7000)]
@@ -64,7 +64,7 @@ import Testing
       try await slave.call(
         SlaveCloudMethods.deleteShadows,
         DeleteShadowsRequest(
-          names: spared + [erased], order: order, owner: owner, imageIDs: [id, other])
+          names: spared + [erased], order: order, owner: owner, objectIDs: [id, other])
       ).destroyed
     }
     for forged in [plain, try TestAuthority().signed(plain)] {
@@ -96,10 +96,10 @@ import Testing
     try await call.finishSending()
     _ = try await call.receiveOnly()
     if isDeleted { try await slave.call(SlaveCloudMethods.deleteShadows, .init(names: [pack])) }
-    let plain = ErasureOrder(number: 1, site: "main", imageIDs: [id])
+    let plain = ErasureOrder(number: 1, site: "main", objectIDs: [id])
     func request(_ order: ErasureOrder) -> DeleteShadowsRequest {
       DeleteShadowsRequest(
-        order: order, owner: "mo-1", imageIDs: [id, other], packs: isDeleted ? [] : [pack])
+        order: order, owner: "mo-1", objectIDs: [id, other], packs: isDeleted ? [] : [pack])
     }
     let refusal = await rpcError {
       try await slave.call(SlaveCloudMethods.deleteShadows, request(plain))
@@ -130,10 +130,10 @@ import Testing
     #expect(
       await rpcError { try await slave.put([1], named: expected) }?.reason == .shadowNameTaken)
     let order = slave.authority.signed(
-      ErasureOrder(number: 1, site: "main", imageIDs: [id]), at: 6000)
+      ErasureOrder(number: 1, site: "main", objectIDs: [id]), at: 6000)
     try await slave.call(
       SlaveCloudMethods.deleteShadows,
-      .init(order: order, owner: "mo-1", imageIDs: [id], packs: [stored]))
+      .init(order: order, owner: "mo-1", objectIDs: [id], packs: [stored]))
     #expect(try await slave.keeps(body))
   }
 

@@ -80,7 +80,7 @@ import Testing
     let channel = try site.channel()
     let errors = [
       await #expect(throws: RPCError.self) {
-        try await channel.unary(ImageOwnerMethods.checkImages, .init(), options)
+        try await channel.unary(ImageOwnerMethods.checkFiles, .init(), options)
       },
       await #expect(throws: RPCError.self) {
         try await channel.unary(ImageOwnerMethods.removeImage, .init(), own)

@@ -35,9 +35,9 @@ final class WebFixture: Sendable {
         note(call.context)
         try await call.send(ListSeriesReply())
       }
-      router.unary(ImageOwnerMethods.checkImages) { _, call in
+      router.unary(ImageOwnerMethods.checkFiles) { _, call in
         note(call)
-        return CheckImagesReply()
+        return CheckFilesReply()
       }
       router.unary(ImageOwnerMethods.removeImage) { _, _ in RemoveImageReply() }
     }.server

@@ -20,7 +20,7 @@ import Testing
   private static func place(
     _ last: UInt8 = 0xFF, frame: UInt32 = 2, codeSpace: String = "radiology-1"
   ) throws -> Place {
-    Place(imageID: try SealedRecordTests.imageID(last), frame: frame, codeSpace: codeSpace)
+    Place(objectID: try SealedRecordTests.objectID(last), frame: frame, codeSpace: codeSpace)
   }
 
   private static func sealed(_ part: Part) throws -> [UInt8] {

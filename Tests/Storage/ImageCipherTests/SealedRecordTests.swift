@@ -18,13 +18,13 @@ import Testing
   /// Version, nonce and tag.
   static let overheadBytes = 1 + AES256GCM.nonceBytes + AES256GCM.tagBytes
 
-  static func imageID(_ last: UInt8 = 0xFF) throws -> ImageID {
-    try #require(ImageID([UInt8](hex: "00112233445566778899aabbccddee")! + [last]))
+  static func objectID(_ last: UInt8 = 0xFF) throws -> ObjectID {
+    try #require(ObjectID([UInt8](hex: "00112233445566778899aabbccddee")! + [last]))
   }
 
   static func wrapped() throws -> [UInt8] {
     DataKeyWrap.wrap(
-      dataKey, under: Vector.key, keyVersion: 7, imageID: try imageID(), entropy: entropy)
+      dataKey, under: Vector.key, keyVersion: 7, objectID: try objectID(), entropy: entropy)
   }
 
   static func failure<Result>(_ body: () throws -> Result) -> SealedRecordError? {
@@ -54,7 +54,7 @@ import Testing
     #expect(wrapped.count == DataKeyWrap.byteCount)
     #expect(try DataKeyWrap.keyVersion(of: wrapped) == 7)
     #expect(
-      try DataKeyWrap.unwrap(wrapped, under: Vector.key, imageID: Self.imageID()) == Self.dataKey)
+      try DataKeyWrap.unwrap(wrapped, under: Vector.key, objectID: Self.objectID()) == Self.dataKey)
     let sealed = SealedTags.seal(Self.tags, dataKey: Self.dataKey, entropy: Self.entropy)
     #expect(sealed.hex == Self.goldenTags)
     #expect(sealed.count == Self.tags.count + Self.overheadBytes)
@@ -62,25 +62,25 @@ import Testing
   }
 
   @Test func wrappingTwiceGivesDifferentRecords() throws {
-    let id = try Self.imageID()
+    let id = try Self.objectID()
     let records = (0..<2).map { _ in
       DataKeyWrap.wrap(
-        Self.dataKey, under: Vector.key, keyVersion: 1, imageID: id, entropy: SystemEntropy())
+        Self.dataKey, under: Vector.key, keyVersion: 1, objectID: id, entropy: SystemEntropy())
     }
     #expect(records[0] != records[1])
     for record in records {
       #expect(
-        try DataKeyWrap.unwrap(record, under: Vector.key, imageID: id) == Self.dataKey)
+        try DataKeyWrap.unwrap(record, under: Vector.key, objectID: id) == Self.dataKey)
     }
   }
 
   @Test func anotherImageOrAnotherKeyOpensNothing() throws {
     let wrapped = try Self.wrapped()
     for (key, id) in [
-      (Vector.key, try Self.imageID(0xFE)), (Vector.otherKey, try Self.imageID()),
+      (Vector.key, try Self.objectID(0xFE)), (Vector.otherKey, try Self.objectID()),
     ] {
       #expect(throws: SealedRecordError.sealBroken) {
-        try DataKeyWrap.unwrap(wrapped, under: key, imageID: id)
+        try DataKeyWrap.unwrap(wrapped, under: key, objectID: id)
       }
     }
     let sealed = SealedTags.seal(Self.tags, dataKey: Self.dataKey, entropy: Self.entropy)
@@ -91,14 +91,14 @@ import Testing
 
   @Test func alteredKeysAreDetected() throws {
     let wrapped = try Self.wrapped()
-    let id = try Self.imageID()
+    let id = try Self.objectID()
     expectEveryFlipFails(in: wrapped) {
-      try DataKeyWrap.unwrap($0, under: Vector.key, imageID: id)
+      try DataKeyWrap.unwrap($0, under: Vector.key, objectID: id)
     }
     for count in Array(0..<wrapped.count) + [wrapped.count + 1] {
       let cut = Array((wrapped + [0]).prefix(count))
       #expect(throws: SealedRecordError.wrongLength(bytes: count)) {
-        try DataKeyWrap.unwrap(cut, under: Vector.key, imageID: id)
+        try DataKeyWrap.unwrap(cut, under: Vector.key, objectID: id)
       }
     }
   }

@@ -110,7 +110,7 @@ import Testing
   ]) func referenceShadows(_ reference: Reference) throws {
     var secretStream = ShakeStream(seed: "secret" + reference.seed)
     let secret = secretStream.bytes(reference.byteCount)
-    let (id, threshold) = (ImageID(Array(16..<32))!, reference.threshold)
+    let (id, threshold) = (ObjectID(Array(16..<32))!, reference.threshold)
     let scheme = BaiScheme(order: 16, source: ShakeStream(seed: reference.seed))
     let shadows = scheme.referenceForm(
       of: secret, threshold, reference.shadowCount, id: id, epoch: 7)

@@ -67,7 +67,7 @@ import Testing
     for index in [0, 2, 257] { #expect(codec.verify(first, index: index, stripes: 0..<1) == nil) }
     for other in try [
       scheme.codec(Self.stripe, 2), scheme.codec(count, 2, epoch: 4),
-      scheme.codec(count, 2, id: ImageID(Array(1...16))!),
+      scheme.codec(count, 2, id: ObjectID(Array(1...16))!),
     ] {
       #expect(other.verify(first, index: 1, stripes: 0..<1) == nil)
     }
@@ -87,7 +87,8 @@ import Testing
   @Test func inventedSharesContradictEachOther() {
     let zeros = [UInt8](repeating: 0, count: 576)
     #expect(
-      BaiScheme().stripe(from: [(1, zeros), (2, zeros)], byteCount: 9, imageID: sequentialID) == nil
+      BaiScheme().stripe(from: [(1, zeros), (2, zeros)], byteCount: 9, objectID: sequentialID)
+        == nil
     )
   }
 

@@ -125,21 +125,21 @@ final class ListedEntropy: Entropy, @unchecked Sendable {
 let tagKey = SecretBytes([UInt8](100..<132))
 
 extension BaiScheme {
-  func codec(_ byteCount: Int, _ threshold: Int, epoch: UInt32 = 3, id: ImageID = sequentialID)
+  func codec(_ byteCount: Int, _ threshold: Int, epoch: UInt32 = 3, id: ObjectID = sequentialID)
     throws -> ShadowCodec
   {
     ShadowCodec(
       try StripeLayout(scheme: self, parts: [UInt64(byteCount)], threshold: threshold),
-      imageID: id, epoch: epoch, tagKey: tagKey)
+      objectID: id, epoch: epoch, tagKey: tagKey)
   }
 
   /// The reference implementation writes 36 bytes before each share.
   func referenceForm(
-    of secret: [UInt8], _ threshold: Int, _ count: Int, id: ImageID = sequentialID,
+    of secret: [UInt8], _ threshold: Int, _ count: Int, id: ObjectID = sequentialID,
     epoch: UInt32 = 1
   ) -> [[UInt8]] {
     let sharing = Sharing(threshold: threshold, shadowCount: count)
-    return zip(UInt8(1)..., shares(of: secret, sharing, imageID: id, entropy: SystemEntropy())).map
+    return zip(UInt8(1)..., shares(of: secret, sharing, objectID: id, entropy: SystemEntropy())).map
     {
       var header = Array("BAI1".utf8) + [1, 16]
       header += [$0, 0]
@@ -150,10 +150,10 @@ extension BaiScheme {
     }
   }
 
-  func join(referenceForm shadows: [[UInt8]], _ byteCount: Int, id: ImageID = sequentialID)
+  func join(referenceForm shadows: [[UInt8]], _ byteCount: Int, id: ObjectID = sequentialID)
     -> [UInt8]?
   {
-    stripe(from: shadows.map { (Int($0[6]), Array($0[36...])) }, byteCount: byteCount, imageID: id)
+    stripe(from: shadows.map { (Int($0[6]), Array($0[36...])) }, byteCount: byteCount, objectID: id)
   }
 }
 
@@ -170,4 +170,4 @@ func combinations(_ indices: [Int], _ count: Int) -> [[Int]] {
   }
 }
 
-let sequentialID = ImageID(Array(0..<16))!
+let sequentialID = ObjectID(Array(0..<16))!

@@ -82,7 +82,7 @@ import Testing
     func seal(_ threshold: Int) -> EncryptedThreshold {
       EncryptedThreshold(
         threshold: threshold, tagKey: tagKey, key: key, keyVersion: 0x0102_0304,
-        imageID: sequentialID, epoch: 9,
+        objectID: sequentialID, epoch: 9,
         entropy: SystemEntropy())
     }
     for threshold in [2, 3, 8, 255] {
@@ -90,23 +90,23 @@ import Testing
       #expect(sealed.bytes.count == 80 && Array(sealed.bytes[0..<4]) == [1, 2, 3, 4])
       let again = try EncryptedThreshold(parsing: sealed.bytes)
       #expect(again == sealed && again.keyVersion == 0x0102_0304)
-      let opened = try again.open(key: key, imageID: sequentialID, epoch: 9)
+      let opened = try again.open(key: key, objectID: sequentialID, epoch: 9)
       #expect(opened == (threshold, tagKey))
     }
     #expect(seal(3) != seal(3))
     let sealed = seal(6)
     let refusal = EncryptedThresholdError.notAuthentic(keyVersion: 0x0102_0304)
-    #expect(throws: refusal) { try sealed.open(key: other, imageID: sequentialID, epoch: 9) }
-    #expect(throws: refusal) { try sealed.open(key: key, imageID: sequentialID, epoch: 8) }
+    #expect(throws: refusal) { try sealed.open(key: other, objectID: sequentialID, epoch: 9) }
+    #expect(throws: refusal) { try sealed.open(key: key, objectID: sequentialID, epoch: 8) }
     #expect(throws: refusal) {
-      try sealed.open(key: key, imageID: ImageID(Array(1...16))!, epoch: 9)
+      try sealed.open(key: key, objectID: ObjectID(Array(1...16))!, epoch: 9)
     }
     for position in 4..<80 {
       var bytes = sealed.bytes
       bytes[position] ^= 1
       let altered = try EncryptedThreshold(parsing: bytes)
       #expect(throws: refusal, "byte \(position)") {
-        try altered.open(key: key, imageID: sequentialID, epoch: 9)
+        try altered.open(key: key, objectID: sequentialID, epoch: 9)
       }
     }
     for count in [0, 48, 79, 81] {
@@ -119,7 +119,7 @@ import Testing
   /// The vector of docs/formats/encrypted-threshold.md, from another implementation of AES-GCM.
   @Test func theEncryptedThresholdIsAsPublished() throws {
     let sealed = EncryptedThreshold(
-      threshold: 3, tagKey: tagKey, key: key, keyVersion: 1, imageID: sequentialID, epoch: 1,
+      threshold: 3, tagKey: tagKey, key: key, keyVersion: 1, objectID: sequentialID, epoch: 1,
       entropy: ListedEntropy(Array(0x20..<0x2c)))
     let published =
       "00000001" + "202122232425262728292a2b" + "d13aa6706c981a0e1a7c42cec118f4f9"
@@ -127,7 +127,7 @@ import Testing
       + "89252669578af26b6d341a5a568fd79d"
     #expect(sealed.bytes.hex == published)
     let opened = try EncryptedThreshold(parsing: [UInt8](hex: published)!)
-      .open(key: key, imageID: sequentialID, epoch: 1)
+      .open(key: key, objectID: sequentialID, epoch: 1)
     #expect(opened == (3, tagKey))
   }
 
@@ -142,7 +142,7 @@ import Testing
       }
       let threshold = try EncryptedThreshold(parsing: [0, 0, 0, 1] + nonce + sealed)
       #expect(throws: EncryptedThresholdError.unknownForm) {
-        try threshold.open(key: key, imageID: sequentialID, epoch: 9)
+        try threshold.open(key: key, objectID: sequentialID, epoch: 9)
       }
     }
   }

@@ -6,19 +6,19 @@ import RPC
 /// The changes that the fake master knows.
 struct ChangeLog {
   /// Only the last change of each image, with its index.
-  private var indices: [ImageID: UInt64] = [:]
+  private var indices: [FileID: UInt64] = [:]
   private(set) var last: UInt64 = 0
   var history: [UInt8] = Array(repeating: 1, count: 8)
   var requests: [StreamChangesRequest] = []
   var imagesInMessage = 1000
-  var altered: @Sendable ([ImageChanges]) -> [ImageChanges] = { $0 }
+  var altered: @Sendable ([ObjectChanges]) -> [ObjectChanges] = { $0 }
 
-  mutating func note(_ image: ImageID) {
+  mutating func note(_ image: FileID) {
     last += 1
     indices[image] = last
   }
 
-  func since(_ index: UInt64) -> [(image: ImageID, index: UInt64)] {
+  func since(_ index: UInt64) -> [(image: FileID, index: UInt64)] {
     indices.filter { $0.value > index }.map { ($0.key, $0.value) }.sorted { $0.index < $1.index }
   }
 
@@ -41,7 +41,7 @@ extension FakeMaster {
   }
 
   /// Replaces the messages of later calls.
-  public func alterChanges(_ change: @escaping @Sendable ([ImageChanges]) -> [ImageChanges]) {
+  public func alterChanges(_ change: @escaping @Sendable ([ObjectChanges]) -> [ObjectChanges]) {
     state.withLock { $0.changes.altered = change }
   }
 
@@ -65,21 +65,21 @@ extension FakeMaster {
       try await counted(MasterCloudMethods.fetchRegions) {
         let request = try await call.receiveMessage()
         try await obstacles(MasterCloudMethods.fetchRegions)
-        let regions = regions(of: request.imageIDs)
+        let regions = regions(of: request.fileIDs)
         if !regions.regions.isEmpty { try await call.send(regions) }
       }
     }
   }
 
-  private func changes(since position: ChangePosition) -> [ImageChanges] {
+  private func changes(since position: ChangePosition) -> [ObjectChanges] {
     state.withLock { state in
       let log = state.changes
       let continues = log.continues(position)
-      var messages: [ImageChanges] = []
-      func add(_ images: [ImageID], _ position: ChangePosition) {
-        let message = ImageChanges(
+      var messages: [ObjectChanges] = []
+      func add(_ images: [FileID], _ position: ChangePosition) {
+        let message = ObjectChanges(
           startsAgain: messages.isEmpty && !continues,
-          changes: images.map { ImageChange(imageID: $0.bytes, record: state.images[$0]?.record) },
+          changes: images.map { ObjectChange(fileID: $0.bytes, record: state.images[$0]?.record) },
           position: position,
           images: UInt64(state.images.count))
         messages.append(message)
@@ -107,13 +107,13 @@ extension FakeMaster {
     }
   }
 
-  private func regions(of ids: [[UInt8]]) -> ImageRegions {
+  private func regions(of ids: [[UInt8]]) -> ObjectRegions {
     let images = images()
-    var message = ImageRegions()
-    for stored in ids.compactMap({ ImageID($0).flatMap { images[$0] } }) {
+    var message = ObjectRegions()
+    for stored in ids.compactMap({ FileID($0).flatMap { images[$0] } }) {
       for picture in stored.record.pictures where !picture.sealedRegions.isEmpty {
         let regions = DescribedRegions(
-          imageID: stored.record.imageID, frame: picture.frame,
+          fileID: stored.record.fileID, frame: picture.frame,
           encoder: picture.encoder, sealedRegions: picture.sealedRegions,
           owner: stored.record.owner, collection: stored.record.collection)
         message.regions.append(regions)

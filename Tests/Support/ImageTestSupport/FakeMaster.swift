@@ -5,21 +5,21 @@ import RPC
 /// A master that keeps everything in memory, counts calls, and can be told to fail.
 public final class FakeMaster: Sendable {
   public struct Stored: Sendable {
-    public var record: ImageRecord
+    public var record: ObjectRecord
     public var sealed: [UInt8]
   }
 
   struct State {
-    var images: [ImageID: Stored] = [:]
+    var images: [FileID: Stored] = [:]
     var received: [Stored] = []
     var calls: [String: Int] = [:]
     var running = 0
     var failures: [String: [RPCError]] = [:]
     var gates: [String: TestGate] = [:]
-    var bulkGates: [ImageID: TestGate] = [:]
-    var imageFailures: [ImageID: RPCError] = [:]
+    var bulkGates: [FileID: TestGate] = [:]
+    var imageFailures: [FileID: RPCError] = [:]
     var requestedImages: [[[UInt8]]] = []
-    var searches: [SearchImagesRequest] = []
+    var searches: [SearchCodesRequest] = []
     var deletions: [DeleteImageRequest] = []
     var changes = ChangeLog()
   }
@@ -30,7 +30,7 @@ public final class FakeMaster: Sendable {
 
   // MARK: - Control by the test
 
-  public func images() -> [ImageID: Stored] { state.withLock { $0.images } }
+  public func images() -> [FileID: Stored] { state.withLock { $0.images } }
   /// Every upload in the order of arrival, including refused ones.
   public func received() -> [Stored] { state.withLock { $0.received } }
   public func calls<Request, Reply>(_ method: Method<Request, Reply>) -> Int {
@@ -39,7 +39,7 @@ public final class FakeMaster: Sendable {
   public var runningCalls: Int { state.withLock { $0.running } }
   /// All requests in the order of arrival, including failed ones.
   public var deletions: [DeleteImageRequest] { state.withLock { $0.deletions } }
-  public var searches: [SearchImagesRequest] { state.withLock { $0.searches } }
+  public var searches: [SearchCodesRequest] { state.withLock { $0.searches } }
 
   /// Makes the next calls of the method fail with these errors, in this order.
   public func fail<Request, Reply>(_ method: Method<Request, Reply>, with errors: [RPCError]) {
@@ -53,17 +53,17 @@ public final class FakeMaster: Sendable {
 
   /// Sends the encrypted image only after the gate has opened. The message before it is sent at
   /// once.
-  public func stopBulk(of image: ImageID, at gate: TestGate) {
+  public func stopBulk(of image: FileID, at gate: TestGate) {
     state.withLock { $0.bulkGates[image] = gate }
   }
 
   /// Makes the image unavailable. Its record stays available.
-  public func failImage(_ image: ImageID, with error: RPCError) {
+  public func failImage(_ image: FileID, with error: RPCError) {
     state.withLock { $0.imageFailures[image] = error }
   }
 
   /// Deletes the image, as its owner would. Returns whether it existed.
-  @discardableResult public func delete(_ image: ImageID) -> Bool {
+  @discardableResult public func delete(_ image: FileID) -> Bool {
     state.withLock { state in
       guard state.images.removeValue(forKey: image) != nil else { return false }
       state.changes.note(image)
@@ -71,7 +71,7 @@ public final class FakeMaster: Sendable {
     }
   }
 
-  public func alter(_ image: ImageID, _ change: (inout Stored) -> Void) {
+  public func alter(_ image: FileID, _ change: (inout Stored) -> Void) {
     state.withLock { state in
       guard var stored = state.images[image] else { return }
       change(&stored)
@@ -83,37 +83,37 @@ public final class FakeMaster: Sendable {
   // MARK: - Service
 
   public func register(on router: inout Router) {
-    router.streaming(MasterCloudMethods.putImage) { [self] call in
-      try await counted(MasterCloudMethods.putImage) { try await putImage(call) }
+    router.streaming(MasterCloudMethods.putObject) { [self] call in
+      try await counted(MasterCloudMethods.putObject) { try await putObject(call) }
     }
-    router.unary(MasterCloudMethods.hasImages) { [self] request, _ in
-      try await counted(MasterCloudMethods.hasImages) {
-        try await obstacles(MasterCloudMethods.hasImages)
+    router.unary(MasterCloudMethods.hasFiles) { [self] request, _ in
+      try await counted(MasterCloudMethods.hasFiles) {
+        try await obstacles(MasterCloudMethods.hasFiles)
         let stored = images()
-        return HasImagesReply(
-          stored: request.imageIDs.map { ImageID($0).flatMap { stored[$0] } != nil })
+        return HasFilesReply(
+          stored: request.fileIDs.map { FileID($0).flatMap { stored[$0] } != nil })
       }
     }
-    router.streaming(MasterCloudMethods.searchImages) { [self] call in
-      try await counted(MasterCloudMethods.searchImages) { try await search(call) }
+    router.streaming(MasterCloudMethods.searchCodes) { [self] call in
+      try await counted(MasterCloudMethods.searchCodes) { try await search(call) }
     }
-    router.streaming(MasterCloudMethods.fetchImage) { [self] call in
-      try await counted(MasterCloudMethods.fetchImage) { try await fetch(call) }
+    router.streaming(MasterCloudMethods.fetchFiles) { [self] call in
+      try await counted(MasterCloudMethods.fetchFiles) { try await fetch(call) }
     }
     router.unary(MasterCloudMethods.deleteImage) { [self] request, _ in
       try await counted(MasterCloudMethods.deleteImage) {
         state.withLock { $0.deletions.append(request) }
         try await obstacles(MasterCloudMethods.deleteImage)
-        guard let id = ImageID(request.imageID) else { return DeleteImageReply(existed: false) }
+        guard let id = FileID(request.fileID) else { return DeleteImageReply(existed: false) }
         return DeleteImageReply(existed: delete(id))
       }
     }
-    router.unary(MasterCloudMethods.listImages) { [self] request, _ in
-      try await counted(MasterCloudMethods.listImages) { list(request) }
+    router.unary(MasterCloudMethods.listFiles) { [self] request, _ in
+      try await counted(MasterCloudMethods.listFiles) { list(request) }
     }
     router.unary(MasterCloudMethods.listRecords) { [self] request, _ in
-      let records = list(ListImagesRequest()).records
-      return ListImagesReply(
+      let records = list(ListFilesRequest()).records
+      return ListFilesReply(
         records: records.filter { request.selection == .token($0.tokens?.study ?? []) })
     }
     registerChanges(in: &router)
@@ -149,10 +149,10 @@ public final class FakeMaster: Sendable {
     if let failure { throw failure }
   }
 
-  private func putImage(_ call: ServerCall<PutImageHeader, PutImageReply>) async throws {
-    guard var record = try await call.receiveMessage().record, let id = ImageID(record.imageID)
+  private func putObject(_ call: ServerCall<PutObjectHeader, PutObjectReply>) async throws {
+    guard var record = try await call.receiveMessage().record, let id = FileID(record.fileID)
     else { throw RPCError(.invalidArgument, "no record") }
-    var reply = PutImageReply(existed: images()[id] != nil)
+    var reply = PutObjectReply(existed: images()[id] != nil)
     if reply.existed {
       // Reply without reading the bytes, which are still arriving.
       try await call.send(reply)
@@ -161,7 +161,7 @@ public final class FakeMaster: Sendable {
     let sealed = try await call.receiveBulk(count: record.sealedBytes, maximum: 1 << 30)
     let stored = Stored(record: record, sealed: sealed)
     state.withLock { $0.received.append(stored) }
-    try await obstacles(MasterCloudMethods.putImage)
+    try await obstacles(MasterCloudMethods.putObject)
     guard Array(sealed.suffix(16)) == record.sealedTag else {
       throw RPCError(.invalidArgument, "another digest")
     }
@@ -176,16 +176,16 @@ public final class FakeMaster: Sendable {
     try await call.send(reply)
   }
 
-  /// The ids in each call of FetchImage.
+  /// The ids in each call of FetchFiles.
   public var requestedImages: [[[UInt8]]] { state.withLock { $0.requestedImages } }
 
-  private func fetch(_ call: ServerCall<FetchImageRequest, FetchImageHeader>) async throws {
+  private func fetch(_ call: ServerCall<FetchFilesRequest, FetchFilesHeader>) async throws {
     let request = try await call.receiveMessage()
-    try await obstacles(MasterCloudMethods.fetchImage)
-    state.withLock { $0.requestedImages.append(request.imageIDs) }
-    var found: [(id: ImageID, stored: Stored)] = []
-    for bytes in request.imageIDs {
-      guard let id = ImageID(bytes), let stored = images()[id] else { break }
+    try await obstacles(MasterCloudMethods.fetchFiles)
+    state.withLock { $0.requestedImages.append(request.fileIDs) }
+    var found: [(id: FileID, stored: Stored)] = []
+    for bytes in request.fileIDs {
+      guard let id = FileID(bytes), let stored = images()[id] else { break }
       if !request.withoutImage, let failure = state.withLock({ $0.imageFailures[id] }) {
         if found.isEmpty { throw failure }
         break
@@ -195,8 +195,8 @@ public final class FakeMaster: Sendable {
       if !isLarge || found.isEmpty { found.append((id, stored)) }
       if isLarge { break }
     }
-    if found.isEmpty { throw RPCError(.noSuchImage, "no such image") }
-    try await call.send(FetchImageHeader(records: found.map(\.stored.record)))
+    if found.isEmpty { throw RPCError(.notStored, "no such image") }
+    try await call.send(FetchFilesHeader(records: found.map(\.stored.record)))
     for (id, stored) in found where !request.withoutImage {
       try await state.withLock { $0.bulkGates[id] }?.pass()
       if let range = request.range?.within(stored.sealed.count) {
@@ -206,10 +206,10 @@ public final class FakeMaster: Sendable {
     }
   }
 
-  private func search(_ call: ServerCall<SearchImagesRequest, SearchResult>) async throws {
+  private func search(_ call: ServerCall<SearchCodesRequest, SearchResult>) async throws {
     let request = try await call.receiveMessage()
     state.withLock { $0.searches.append(request) }
-    try await obstacles(MasterCloudMethods.searchImages)
+    try await obstacles(MasterCloudMethods.searchCodes)
     for (index, hit) in hits(of: request).prefix(Int(request.count)).enumerated() {
       var result = SearchResult(
         rank: UInt32(index + 1), distance: UInt32(hit.distance), record: hit.stored.record)
@@ -222,8 +222,8 @@ public final class FakeMaster: Sendable {
   }
 
   private func hits(
-    of request: SearchImagesRequest
-  ) -> [(distance: Int, id: ImageID, stored: Stored)] {
+    of request: SearchCodesRequest
+  ) -> [(distance: Int, id: FileID, stored: Stored)] {
     images().compactMap { id, stored in
       let distances = stored.record.pictures.compactMap(\.code).flatMap { code in
         request.codes.compactMap { asked -> Int? in
@@ -238,11 +238,11 @@ public final class FakeMaster: Sendable {
     .sorted { ($0.distance, $0.id) < ($1.distance, $1.id) }
   }
 
-  private func list(_ request: ListImagesRequest) -> ListImagesReply {
-    let after = ImageID(request.after)
+  private func list(_ request: ListFilesRequest) -> ListFilesReply {
+    let after = FileID(request.after)
     let sorted = images().sorted { $0.key < $1.key }.filter { after == nil || $0.key > after! }
     let limit = request.limit == 0 ? 100 : Int(request.limit)
-    return ListImagesReply(
+    return ListFilesReply(
       records: sorted.prefix(limit).map(\.value.record), more: sorted.count > limit)
   }
 }

@@ -118,10 +118,10 @@ public final class TestNetwork: Sendable {
   }
 
   /// Fetches a stored image from the master, as a user's daemon does.
-  public func fetch(_ id: ImageID, as user: String = "mu-9") async throws -> FakeMaster.Stored {
+  public func fetch(_ id: FileID, as user: String = "mu-9") async throws -> FakeMaster.Stored {
     let call = try await masterChannel(as: .imageUser, user).open(
-      MasterCloudMethods.fetchImage, CallOptions(timeout: .seconds(300)))
-    try await call.sendLast(FetchImageRequest(imageIDs: [id.bytes]))
+      MasterCloudMethods.fetchFiles, CallOptions(timeout: .seconds(300)))
+    try await call.sendLast(FetchFilesRequest(fileIDs: [id.bytes]))
     guard let record = try await call.receiveMessage()?.records.first else {
       throw RPCError(.internalError, "the master sent no record")
     }

@@ -16,8 +16,9 @@ extension TestNetwork {
 
 extension ImageSealer {
   /// Reads the file in this process.
-  public func seal(_ file: PlainImage, into collection: String = CollectionName.defaultName) throws
-    -> SealedImage
+  public func seal(_ file: IncomingFile, into collection: String = CollectionName.defaultName)
+    throws
+    -> SealedObject
   {
     try seal(file, PictureReader.read(file.bytes, job), into: collection)
   }

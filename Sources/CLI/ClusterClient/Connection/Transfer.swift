@@ -85,7 +85,7 @@ extension ClientCall {
 
 /// Checks that the received bytes are those that the owner stored.
 func checkDigest(
-  _ digest: [UInt8], of tags: ImageTags, imageID: [UInt8]
+  _ digest: [UInt8], of tags: FileMetadata, fileID: [UInt8]
 ) throws(CommandFailure) {
   // Tags that could not be decrypted have no digest. The image's own authentication tag was
   // checked.
@@ -93,7 +93,7 @@ func checkDigest(
   guard digest == tags.fileDigest else {
     throw CommandFailure(
       .inputOutput,
-      "image \(imageID.hex): the SHA-256 is \(digest.hex), but the owner stored "
+      "image \(fileID.hex): the SHA-256 is \(digest.hex), but the owner stored "
         + "\(tags.fileDigest.hex)",
       advice: "the image was changed in transit; check the daemons' logs", code: "DIGEST_MISMATCH"
     )

@@ -11,7 +11,7 @@ package struct CaseLists {
   /// - Parameter wanted: the name or the id of a list, or an empty text.
   package init(at user: Remote, for wanted: String) async throws {
     self.wanted = wanted
-    let request = GetListsRequest(listID: ImageID(hex: wanted)?.bytes ?? [])
+    let request = GetListsRequest(listID: FileID(hex: wanted)?.bytes ?? [])
     all = try await user.stream(ImageUserMethods.getLists, request, during: "getting the lists") {
       var lists: [CaseList] = []
       while let next = try await $0.receiveMessage() { lists.append(next) }
@@ -20,7 +20,7 @@ package struct CaseLists {
   }
 
   /// The lists with the wanted name or id.
-  package var named: [CaseList] { all.filter { ImageID(hex: wanted) != nil || $0.name == wanted } }
+  package var named: [CaseList] { all.filter { FileID(hex: wanted) != nil || $0.name == wanted } }
 
   /// Throws unless exactly one list has the wanted name or id.
   package func only() throws -> CaseList {

@@ -10,20 +10,20 @@ extension Remote {
   ///
   /// - Parameter relay: also gets each piece, before the digest is verified.
   package func download(
-    _ request: GetImageRequest, to destination: OriginalSink.Destination,
-    relay: (GetImageHeader, [UInt8]) async throws -> Void = { _, _ in }
-  ) async throws -> GetImageHeader {
+    _ request: GetFileRequest, to destination: OriginalSink.Destination,
+    relay: (GetFileHeader, [UInt8]) async throws -> Void = { _, _ in }
+  ) async throws -> GetFileHeader {
     try await stream(
-      ImageUserMethods.getImage, request, timeout: timeouts.transfer(sizeBytes: Self.expectedBytes)
+      ImageUserMethods.getFile, request, timeout: timeouts.transfer(sizeBytes: Self.expectedBytes)
     ) { call in
       let header = try await call.receiveHeader()
       let sink = try OriginalSink(
-        destination, tags: header.tags ?? ImageTags(), imageID: request.imageID)
+        destination, tags: header.tags ?? FileMetadata(), fileID: request.fileID)
       try await call.receiveFile(count: header.fileBytes) {
         try sink.append($0)
         // A refusal by the next receiver must not make this call start again.
         do { try await relay(header, $0) } catch {
-          throw CommandFailure(error, during: "sending \(request.imageID.hex)")
+          throw CommandFailure(error, during: "sending \(request.fileID.hex)")
         }
       }
       // Wait for the end of the call: only then all shadows were valid.
@@ -53,7 +53,7 @@ package struct Downloads {
     waiting = waiting.drop { $0.path != path }
     if !done.contains(path), waiting.count > 1 { await fetchAhead() }
     if done.remove(path) != nil { return }
-    _ = try await user.download(GetImageRequest(imageID: id), to: .file(path, replacing: false))
+    _ = try await user.download(GetFileRequest(fileID: id), to: .file(path, replacing: false))
   }
 
   /// Ends at the first failure. That file is then asked for alone, which gives its error.
@@ -62,15 +62,15 @@ package struct Downloads {
     let ids = files.map(\.id)
     guard
       let call = try? await user.open(
-        ImageUserMethods.getImage, timeout: user.timeouts.transfer(sizeBytes: 256 << 20))
+        ImageUserMethods.getFile, timeout: user.timeouts.transfer(sizeBytes: 256 << 20))
     else { return }
     defer { call.cancel() }
     do {
-      try await call.sendLast(GetImageRequest(imageID: ids[0], furtherIDs: Array(ids.dropFirst())))
+      try await call.sendLast(GetFileRequest(fileID: ids[0], furtherIDs: Array(ids.dropFirst())))
       for (id, path) in files {
-        guard let header = try await call.receiveMessage(), header.imageID == id else { return }
+        guard let header = try await call.receiveMessage(), header.fileID == id else { return }
         let sink = try OriginalSink(
-          .file(path, replacing: false), tags: header.tags ?? ImageTags(), imageID: id)
+          .file(path, replacing: false), tags: header.tags ?? FileMetadata(), fileID: id)
         try await call.receiveFile(count: header.fileBytes) { try sink.append($0) }
         try sink.finish()
         done.insert(path)

@@ -4,7 +4,7 @@ import Messages
 import RPC
 import Terminal
 
-extension ImageID.Prefix: ExpressibleByArgument {
+extension IDPrefix: ExpressibleByArgument {
   public init?(argument: String) { self.init(argument) }
 
   package static var help: ArgumentHelp { "An image's id, or at least its first 12 digits." }
@@ -12,7 +12,7 @@ extension ImageID.Prefix: ExpressibleByArgument {
 
 extension [UInt8] {
   /// An image's id as tables show it.
-  package var shortID: String { String(hex.prefix(ImageID.Prefix.shownDigits)) }
+  package var shortID: String { String(hex.prefix(IDPrefix.shownDigits)) }
 }
 
 /// Finds the image whose id begins with the digits that a person has typed.
@@ -38,12 +38,12 @@ package struct IDCompletion: Sendable {
   }
 
   /// Throws NOT_FOUND if no id begins with the digits, and a usage error if several do.
-  package func callAsFunction(_ prefix: ImageID.Prefix) async throws -> ImageID {
+  package func callAsFunction(_ prefix: IDPrefix) async throws -> FileID {
     if let whole = prefix.whole { return whole }
     let request = CompletionRequest(
       digits: prefix.digits, maximumAgeMilliseconds: maximumAgeMilliseconds)
     // A daemon must not be able to point the command at another image.
-    let ids = try await ask(request).imageIDs.compactMap { ImageID($0) }.filter(
+    let ids = try await ask(request).fileIDs.compactMap { FileID($0) }.filter(
       prefix.range.contains)
     guard ids.count < 2 else {
       throw CommandFailure(
@@ -51,7 +51,7 @@ package struct IDCompletion: Sendable {
         advice: "give more digits; 'sfmedir ls --full-ids' shows them")
     }
     guard let id = ids.first else {
-      throw RPCError(.noSuchImage, "no image begins with \(prefix.digits)")
+      throw RPCError(.notStored, "no image begins with \(prefix.digits)")
     }
     return id
   }

@@ -5,7 +5,7 @@ import Terminal
 
 /// Formats what is known about files and series, for tables and JSON.
 package enum ImageLine {
-  package static func add(_ tags: ImageTags, to line: inout JSONObject) {
+  package static func add(_ tags: FileMetadata, to line: inout JSONObject) {
     line["file_name"] = .string(tags.fileName)
     line["format"] = .string(tags.format)
     line["width"] = JSONValue(tags.width)
@@ -22,10 +22,10 @@ package enum ImageLine {
   }
 
   package static func line(of series: SeriesEntry) -> JSONObject {
-    let central = series.central ?? OwnImage()
-    let (tags, dicom) = (central.tags ?? ImageTags(), central.tags?.dicom ?? DicomTags())
+    let central = series.central ?? FileEntry()
+    let (tags, dicom) = (central.tags ?? FileMetadata(), central.tags?.dicom ?? DicomAttributes())
     var line: JSONObject = [
-      "type": "series", "central_image_id": .string(central.imageID.hex),
+      "type": "series", "central_image_id": .string(central.fileID.hex),
       "owner": .string(central.owner),
       "collections": JSONValue(series.collections),
       "files": JSONValue(series.files), "slices": JSONValue(series.slices),
@@ -42,7 +42,7 @@ package enum ImageLine {
     return line
   }
 
-  private static func addCase(_ tags: ImageTags, labels: [Label], to line: inout JSONObject) {
+  private static func addCase(_ tags: FileMetadata, labels: [Label], to line: inout JSONObject) {
     line["modality"] = .string(tags.dicom?.modality ?? "")
     line["plane"] = .string(tags.dicom?.plane ?? "")
     line["patient"] = .string(tags.shownPatient)
@@ -59,26 +59,26 @@ package enum ImageLine {
   }
 
   /// "CT axial", or the format of a file that states no modality.
-  package static func kind(_ tags: ImageTags) -> String {
+  package static func kind(_ tags: FileMetadata) -> String {
     let kind = tags.dicom?.kind ?? ""
     return kind.isEmpty ? tags.format : shortened(kind, to: 16)
   }
 
   /// "4711, 54 y F"
-  package static func patient(_ tags: ImageTags) -> String {
+  package static func patient(_ tags: FileMetadata) -> String {
     [cutAtEnd(tags.shownPatient, to: 64), tags.dicom?.ageAndSex ?? ""].filter { !$0.isEmpty }
       .joined(separator: ", ")
   }
 
   /// The description of the series or the study, or else the name of its only file.
-  package static func description(_ tags: ImageTags, files: UInt64 = 1) -> String {
+  package static func description(_ tags: FileMetadata, files: UInt64 = 1) -> String {
     let texts = [tags.dicom?.seriesDescription, tags.dicom?.studyDescription]
     return texts.compactMap { $0 }.first { !$0.isEmpty }
       ?? (files > 1 ? tags.dicom?.bodyPart ?? "" : tags.fileName)
   }
 
   /// YYYY-MM-DD, or empty.
-  package static func date(_ tags: ImageTags) -> String {
+  package static func date(_ tags: FileMetadata) -> String {
     guard let date = tags.dicom?.studyDate, date.count == 8 else { return "" }
     return "\(date.prefix(4))-\(date.dropFirst(4).prefix(2))-\(date.suffix(2))"
   }

@@ -17,15 +17,15 @@ package struct InstanceSender: Sendable {
 
   /// Returns when the PACS has returned an identical copy.
   package func send(_ id: [UInt8]) async throws -> SendInstanceReply {
-    do { return try await send(GetImageRequest(imageID: id)) } catch let error as RPCError
+    do { return try await send(GetFileRequest(fileID: id)) } catch let error as RPCError
       where error.reason == .pacsNeedsPlain
     {
-      _ = try await send(GetImageRequest(imageID: id, uncompressed: true))
+      _ = try await send(GetFileRequest(fileID: id, uncompressed: true))
       return SendInstanceReply(sameBytes: false)
     }
   }
 
-  private func send(_ request: GetImageRequest) async throws -> SendInstanceReply {
+  private func send(_ request: GetFileRequest) async throws -> SendInstanceReply {
     var call: ClientCall<SendInstanceHeader, SendInstanceReply>?
     _ = try await cluster.remote(.imageUser).download(request, to: .nowhere) {
       header, piece in
@@ -37,7 +37,7 @@ package struct InstanceSender: Sendable {
           PacsGatewayMethods.sendInstance,
           CallOptions(timeout: timeouts.transfer(sizeBytes: header.fileBytes)))
         try await call?.send(
-          SendInstanceHeader(pacs: pacs, fileBytes: header.fileBytes, imageID: request.imageID))
+          SendInstanceHeader(pacs: pacs, fileBytes: header.fileBytes, fileID: request.fileID))
       }
       try await call?.send(bulk: piece)
     }
@@ -68,8 +68,8 @@ package struct SendProgress {
     self.path = path
     file = try Runtime.disk.open(path, mode: Runtime.disk.exists(path) ? .readWrite : .createNew)
     if restart { try file.truncate(toSizeBytes: 0) }
-    while case let id = try file.read(at: sizeBytes, count: ImageID.byteCount),
-      id.count == ImageID.byteCount
+    while case let id = try file.read(at: sizeBytes, count: FileID.byteCount),
+      id.count == FileID.byteCount
     {
       proven.insert(id)
       sizeBytes += UInt64(id.count)

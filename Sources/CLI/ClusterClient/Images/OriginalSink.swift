@@ -14,17 +14,17 @@ package final class OriginalSink {
   }
 
   private let destination: Destination
-  private let tags: ImageTags
-  private let imageID: [UInt8]
+  private let tags: FileMetadata
+  private let fileID: [UInt8]
   private let file: AtomicFile?
   private let running = RunningDigest()
 
   package init(
-    _ destination: Destination, tags: ImageTags, imageID: [UInt8]
+    _ destination: Destination, tags: FileMetadata, fileID: [UInt8]
   ) throws(DiskError) {
     self.destination = destination
     self.tags = tags
-    self.imageID = imageID
+    self.fileID = fileID
     if case .file(let path, _) = destination {
       file = try AtomicFile(path)
     } else {
@@ -50,7 +50,7 @@ package final class OriginalSink {
   /// stays.
   package func finish() throws {
     let digest = running.finish()
-    try checkDigest(digest, of: tags, imageID: imageID)
+    try checkDigest(digest, of: tags, fileID: fileID)
     if case .file(let path, let replacing) = destination, let file {
       try Self.name(file, path, digest: digest, replacing: replacing)
     }

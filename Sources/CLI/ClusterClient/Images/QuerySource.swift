@@ -18,8 +18,8 @@ package enum QuerySource {
   /// A file or a folder wins over an id or a UID with the same text. The caller must complete an
   /// id whose last digits are missing.
   package init(_ text: String) throws {
-    if !Runtime.disk.exists(text), let prefix = ImageID.Prefix(text) {
-      self = .stored(.imageID(prefix.range.lowerBound.bytes))
+    if !Runtime.disk.exists(text), let prefix = IDPrefix(text) {
+      self = .stored(.fileID(prefix.range.lowerBound.bytes))
     } else if !Runtime.disk.exists(text), text.contains("."), DicomUID.isValid(text) {
       self = .stored(.seriesUid(text))
     } else {
@@ -37,7 +37,7 @@ package enum QuerySource {
   package var name: String {
     switch self {
     case .file(let path, _): path
-    case .stored(.imageID(let id)), .stored(.queryID(let id)): id.hex
+    case .stored(.fileID(let id)), .stored(.queryID(let id)): id.hex
     case .stored(.seriesUid(let uid)): uid
     }
   }

@@ -29,9 +29,9 @@ enum SafeName {
   ///
   /// The image id keeps files apart that different owners gave the same name.
   static func result(
-    rank: Int, measure: String, _ value: Int, imageID: String, fileName: String
+    rank: Int, measure: String, _ value: Int, fileID: String, fileName: String
   ) -> String {
-    "\(padded(rank, 2))-\(measure)\(padded(value, 3))-\(imageID.prefix(12))-\(component(fileName))"
+    "\(padded(rank, 2))-\(measure)\(padded(value, 3))-\(fileID.prefix(12))-\(component(fileName))"
   }
 
   private static func padded(_ number: Int, _ digits: Int) -> String {

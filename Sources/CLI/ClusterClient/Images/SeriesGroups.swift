@@ -10,7 +10,7 @@ enum SeriesGroups {
   /// Returns groups of at least two indices, each in anatomical order. Blocks on the disk.
   static func find(among indices: [Int], of items: [UploadItem]) -> [[Int]] {
     var series: [String: [(place: SlicePlace, index: Int)]] = [:]
-    for index in indices where items[index].sizeBytes <= PackLimits.fileBytes {
+    for index in indices where items[index].sizeBytes <= ObjectLimits.fileBytes {
       guard let head = try? FileReader(items[index].path).next(headBytes),
         let object = try? DicomObject(prefix: head), case let summary = object.summary,
         !summary.seriesUID.isEmpty
@@ -19,7 +19,7 @@ enum SeriesGroups {
     }
     return series.values.flatMap { files in
       let ordered = SeriesGeometry(files.map(\.place)).order.map { files[$0].index }
-      return PackLimits.groups(of: ordered) { Int(items[$0].sizeBytes) }
+      return ObjectLimits.groups(of: ordered) { Int(items[$0].sizeBytes) }
     }.filter { $0.count > 1 }.sorted { $0[0] < $1[0] }
   }
 }

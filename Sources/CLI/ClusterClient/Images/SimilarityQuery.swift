@@ -95,11 +95,11 @@ package struct QueryAnswer {
     if result.imageStatus != 0 {
       let code = StatusCode(rawValue: result.imageStatus) ?? .unknown
       failure = CommandFailure(
-        RPCError(code, result.problem), during: "the original of \(result.imageID.hex)")
+        RPCError(code, result.problem), during: "the original of \(result.fileID.hex)")
     }
   }
 
-  package var tags: ImageTags { result.tags ?? ImageTags() }
+  package var tags: FileMetadata { result.tags ?? FileMetadata() }
   /// Those of its series, if that is known.
   package var labels: [Label] { result.series?.labels ?? tags.labels }
 
@@ -114,7 +114,7 @@ package struct QueryAnswer {
   package var safeName: String {
     SafeName.result(
       rank: Int(result.rank), measure: byCode ? "d" : "s",
-      Int(byCode ? result.distance : result.similarity), imageID: result.imageID.hex,
+      Int(byCode ? result.distance : result.similarity), fileID: result.fileID.hex,
       fileName: tags.fileName)
   }
 
@@ -125,7 +125,7 @@ package struct QueryAnswer {
 
   package var line: JSONObject {
     var line: JSONObject = [
-      "type": "result", "rank": JSONValue(result.rank), "image_id": .string(result.imageID.hex),
+      "type": "result", "rank": JSONValue(result.rank), "image_id": .string(result.fileID.hex),
       "owner": .string(result.owner), "frame": JSONValue(result.frame),
     ]
     if byCode {
@@ -158,7 +158,7 @@ package struct QueryAnswer {
     for answer in answers {
       let tags = answer.tags
       table.add([
-        "\(answer.result.rank)", answer.comparison, answer.result.imageID.shortID,
+        "\(answer.result.rank)", answer.comparison, answer.result.fileID.shortID,
         ImageLine.kind(tags),
         ImageLine.patient(tags), shortened(answer.description, to: 32), answer.slice,
         answer.result.owner, answer.path ?? "", ImageLine.labels(answer.labels, searched: text),

@@ -30,15 +30,15 @@ package struct ImageOwnerTarget: UploadTarget {
   }
 
   package func check(_ digests: [[UInt8]]) async throws -> [[UInt8]?] {
-    let request = CheckImagesRequest(fileDigests: digests)
+    let request = CheckFilesRequest(fileDigests: digests)
     // The uploader has its own retries.
     let reply = try await owner.cluster.imageOwner().unary(
-      ImageOwnerMethods.checkImages, request, CallOptions(timeout: owner.timeouts.small))
-    guard reply.stored.count == digests.count, reply.imageIDs.count == digests.count else {
+      ImageOwnerMethods.checkFiles, request, CallOptions(timeout: owner.timeouts.small))
+    guard reply.stored.count == digests.count, reply.fileIDs.count == digests.count else {
       throw RPCError(
         .internalError, "expected \(digests.count) results, got \(reply.stored.count)")
     }
-    return zip(reply.stored, reply.imageIDs).map { $0 ? $1 : nil }
+    return zip(reply.stored, reply.fileIDs).map { $0 ? $1 : nil }
   }
 
   package func store(

@@ -7,7 +7,7 @@ import Terminal
 package struct UploadOutcome: Sendable {
   package enum Result: Sendable {
     case stored(StoreImageReply)
-    case alreadyStored(imageID: [UInt8])
+    case alreadyStored(fileID: [UInt8])
     /// Another file of this upload with the same bytes is stored.
     case duplicate(of: String)
     /// A file in a folder with another format, such as a program or a DICOMDIR.
@@ -169,7 +169,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
       return (batch.results, true)
     }
     for case (let index, let id?) in zip(pending, stored) {
-      finish(index, .alreadyStored(imageID: id))
+      finish(index, .alreadyStored(fileID: id))
     }
     var missing = zip(pending, stored).filter { $1 == nil }.map(\.0)
     await sendSeries(among: missing, of: items) {

@@ -19,7 +19,7 @@ package struct Labeller: Sendable {
     do {
       switch row.target {
       case .id(let id):
-        reply = try await send(row, to: .imageID(id.bytes))
+        reply = try await send(row, to: .fileID(id.bytes))
         missing = "this owner has no image \(name)"
       case .series(let id):
         reply = try await send(row, to: .seriesOf(id.bytes))

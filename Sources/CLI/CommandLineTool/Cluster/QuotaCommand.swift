@@ -41,7 +41,7 @@ struct QuotaListCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin quota list
 
-      JSON: a line {"type":"owner"} for each owner with \(OwnerUsage.keys) (0: unlimited).
+      JSON: a line {"type":"owner"} for each owner with \(SiteUsage.keys) (0: unlimited).
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -49,7 +49,7 @@ struct QuotaListCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     let reply = try await master.call(
-      MasterCloudMethods.listOwners, Empty(), during: "listing the owners")
+      MasterCloudMethods.listSites, Empty(), during: "listing the owners")
     var table = Table([
       .init("owner"), .init("images", .right), .init("of", .right), .init("encrypted", .right),
       .init("of", .right), .init("used", .right),
@@ -69,7 +69,7 @@ struct QuotaListCommand: ClusterCommand {
   }
 
   /// The used share of the tighter limit; nil if there is none.
-  private static func used(_ owner: OwnerUsage) -> Double? {
+  private static func used(_ owner: SiteUsage) -> Double? {
     var shares: [Double] = []
     if owner.maximumImages > 0 { shares.append(Double(owner.images) / Double(owner.maximumImages)) }
     if owner.maximumBytes > 0 { shares.append(Double(owner.bytes) / Double(owner.maximumBytes)) }
@@ -114,7 +114,7 @@ struct QuotaSetCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     let reply = try await master.call(
-      MasterCloudMethods.listOwners, Empty(), during: "reading the quota of \(owner)")
+      MasterCloudMethods.listSites, Empty(), during: "reading the quota of \(owner)")
     let usage = reply.owners.first { $0.owner == owner }
     let images = images ?? usage?.maximumImages ?? 0
     let request = SetQuotaRequest(owner: owner, maximumBytes: size.bytes, maximumImages: images)
@@ -137,7 +137,7 @@ struct QuotaSetCommand: ClusterCommand {
   }
 
   /// Setting a quota before the first upload is allowed, so a misspelled name is not an error.
-  static func remark(on owner: String, _ usage: OwnerUsage?) -> String? {
+  static func remark(on owner: String, _ usage: SiteUsage?) -> String? {
     if let usage, max(usage.images, usage.pendingImages) > 0 { return nil }
     return "\(owner) stores no images; 'sfmedir admin quota list' lists the owners that do"
   }

@@ -26,33 +26,33 @@ struct WhyCommand: ClusterCommand {
 
   @Flag(help: "Read and verify all shadows now.") var verify = false
 
-  @Argument(help: ImageID.Prefix.help) var id: ImageID.Prefix
+  @Argument(help: IDPrefix.help) var id: IDPrefix
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     let id = try await IDCompletion(master)(id)
-    let request = ExplainImageRequest(imageID: id.bytes, verify: verify)
+    let request = ExplainObjectRequest(fileID: id.bytes, verify: verify)
     let reply = try await master.call(
-      MasterCloudMethods.explainImage, request, during: "explaining \(id.bytes.hex)",
+      MasterCloudMethods.explainObject, request, during: "explaining \(id.bytes.hex)",
       seconds: verify ? 120 : CallTimeouts.smallSeconds)
     for shadow in reply.shadows { output.emit("shadow", shadow) }
     output.emit(Self.line(of: reply, for: id))
-    output.print(Self.title(of: reply.record ?? ImageRecord(), for: id))
+    output.print(Self.title(of: reply.record ?? ObjectRecord(), for: id))
     print(reply, output)
     return reply.shadows.allSatisfy { $0.state == .good } ? .success : .someFailed
   }
 
   /// It does not show the id of a slice's pack, because that id would remove all its slices.
-  static func title(of record: ImageRecord, for id: ImageID) -> String {
+  static func title(of record: ObjectRecord, for id: FileID) -> String {
     let files = Units.count(record.keptFiles, "slice")
     guard record.isPack else { return "image \(id) of \(record.owner)" }
-    return record.imageID == id.bytes
+    return record.fileID == id.bytes
       ? "pack \(id) of \(record.owner) with \(files); 'sfmedir rm' with this id removes them all"
       : "image \(id) of \(record.owner), in a pack of \(files) that share their shadows"
   }
 
-  private func print(_ reply: ExplainImageReply, _ output: Output) {
-    let record = reply.record ?? ImageRecord()
+  private func print(_ reply: ExplainObjectReply, _ output: Output) {
+    let record = reply.record ?? ObjectRecord()
     output.print(
       "stored \(Units.time(milliseconds: record.storedAtMilliseconds)),"
         + " \(Units.bytes(record.sealedBytes)) encrypted")
@@ -97,8 +97,8 @@ struct WhyCommand: ClusterCommand {
     }
   }
 
-  static func line(of reply: ExplainImageReply, for id: ImageID) -> JSONObject {
-    let record = reply.record ?? ImageRecord()
+  static func line(of reply: ExplainObjectReply, for id: FileID) -> JSONObject {
+    let record = reply.record ?? ObjectRecord()
     var line = JSONObject("image", of: reply)
     (line["record"], line["shadows"]) = (nil, JSONValue(reply.shadows.count))
     (line["image_id"], line["owner"]) = (.string(id.bytes.hex), .string(record.owner))
@@ -120,7 +120,7 @@ struct EndangeredCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin endangered --lost
 
-      JSON: a line {"type":"image"} for each image with \(EndangeredImage.keys); then one \
+      JSON: a line {"type":"image"} for each image with \(EndangeredObject.keys); then one \
       {"type":"summary"} with images and lost, which count each file of a pack.
 
       Exit codes: 0 there are none; 1 there are some.
@@ -133,7 +133,7 @@ struct EndangeredCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     var request = ListEndangeredRequest(lostOnly: lost)
-    var images: [EndangeredImage] = []
+    var images: [EndangeredObject] = []
     while true {
       let reply = try await master.call(
         MasterCloudMethods.listEndangered, request, during: "listing endangered images")
@@ -151,7 +151,7 @@ struct EndangeredCommand: ClusterCommand {
     for image in images {
       output.emit("image", image)
       table.add([
-        image.imageID.hex, image.owner, "\(image.files)", "\(image.shadows)", "\(image.good)",
+        image.fileID.hex, image.owner, "\(image.files)", "\(image.shadows)", "\(image.good)",
         !image.problem.isEmpty
           ? image.problem
           : image.missing > 0

@@ -46,11 +46,11 @@ struct ExportCommand: ClusterCommand {
     )
     if let list {
       entries = try await CaseLists(at: user, for: list).only().entries
-      request.imageIDs = entries.map(\.imageID)
+      request.fileIDs = entries.map(\.fileID)
     }
     let listed = list != nil && entries.isEmpty ? [] : try await files(request, at: user)
     let files = listed.filter { !$1.withheld }
-    let withheld = Set(listed.filter { $1.withheld }.map(\.1.imageID)).count
+    let withheld = Set(listed.filter { $1.withheld }.map(\.1.fileID)).count
     if withheld > 0 {
       output.remark("left out: \(Units.count(withheld, "file")) of withheld patients")
     }
@@ -62,23 +62,23 @@ struct ExportCommand: ClusterCommand {
     try OutputPaths.makeImageFolder(folder)
     var (manifest, exported, failures) = (ExportManifest(entries: entries), 0, [CommandFailure]())
     var seen: Set<[UInt8]> = []
-    let planned = files.filter { seen.insert($1.imageID).inserted }.map {
+    let planned = files.filter { seen.insert($1.fileID).inserted }.map {
       (row: $0, file: $1, name: manifest.path(of: $1, in: $0))
     }
     for parent in Set(planned.map { "\(folder)/\($0.name)".parentFolder }) {
       try Runtime.disk.createDirectories(parent, mode: 0o700)
     }
-    var downloads = Downloads(planned.map { ($0.file.imageID, "\(folder)/\($0.name)") }, from: user)
+    var downloads = Downloads(planned.map { ($0.file.fileID, "\(folder)/\($0.name)") }, from: user)
     for (row, file, name) in planned {
       var line: JSONObject = [
-        "type": "image", "image_id": .string(file.imageID.hex), "path": .string(name),
+        "type": "image", "image_id": .string(file.fileID.hex), "path": .string(name),
       ]
       do {
-        try await downloads.fetch(file.imageID, to: "\(folder)/\(name)")
+        try await downloads.fetch(file.fileID, to: "\(folder)/\(name)")
         manifest.add(file, in: row, path: name, problem: "")
         exported += 1
       } catch {
-        let failure = CommandFailure(error, during: "downloading \(file.imageID.shortID)")
+        let failure = CommandFailure(error, during: "downloading \(file.fileID.shortID)")
         if failure.status == .interrupted
           || failure.isUnanswered && failure.reason != .notEnoughShadows
         {
@@ -103,13 +103,13 @@ struct ExportCommand: ClusterCommand {
   }
 
   private func files(_ request: ListSeriesRequest, at user: Remote) async throws -> [(
-    CaseSummary, OwnImage
+    CaseSummary, FileEntry
   )] {
     try await user.stream(
       ImageUserMethods.listSeries, request, during: "listing the series",
       timeout: user.timeouts.transfer(sizeBytes: .max)
     ) { call in
-      var (row, files) = (CaseSummary(SeriesEntry()), [(CaseSummary, OwnImage)]())
+      var (row, files) = (CaseSummary(SeriesEntry()), [(CaseSummary, FileEntry)]())
       while let reply = try await call.receiveMessage() {
         for item in reply.items.compactMap(\.item) {
           switch item {

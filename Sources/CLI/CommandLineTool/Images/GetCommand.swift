@@ -26,7 +26,7 @@ struct GetCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
 
-  @Argument(help: ImageID.Prefix.help) var id: ImageID.Prefix
+  @Argument(help: IDPrefix.help) var id: IDPrefix
 
   @Option(
     name: [.customShort("o"), .long],
@@ -52,14 +52,14 @@ struct GetCommand: ClusterCommand {
     let user = try await connection.remote(.imageUser, output)
     do {
       let id = try await IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)(id)
-      let request = GetImageRequest(imageID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
+      let request = GetFileRequest(fileID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
       let header = try await user.download(
         request, to: path == "-" ? .standardOutput : .file(path, replacing: force))
       var line: JSONObject = [
         "type": "image", "image_id": .string(id.bytes.hex), "owner": .string(header.owner),
         "path": .string(path),
       ]
-      ImageLine.add(header.tags ?? ImageTags(), to: &line)
+      ImageLine.add(header.tags ?? FileMetadata(), to: &line)
       output.emit(line)
       if path != "-" {
         output.print("\(printable(path)): \(Units.bytes(header.fileBytes)), SHA-256 verified")

@@ -18,7 +18,7 @@ struct ImageBatch {
   /// - Parameter body: returns the number of files that it has changed, which counts if the id
   ///   stands for a whole pack.
   func run(
-    _ ids: [ImageID.Prefix], _ complete: IDCompletion, _ output: Output,
+    _ ids: [IDPrefix], _ complete: IDCompletion, _ output: Output,
     _ body: ([UInt8]) async throws -> UInt32
   ) async throws -> ExitStatus {
     var failures: [CommandFailure] = []

@@ -110,7 +110,7 @@ struct LabelCommand: ClusterCommand {
       let target: LabelTarget =
         if Runtime.disk.exists(word) {
           .path(word)
-        } else if let id = ImageID(hex: word) {
+        } else if let id = FileID(hex: word) {
           file ? .id(id) : .series(of: id)
         } else if word.count(where: { $0 == "." }) > 1, DicomUID.isValid(word) {
           .uid(word)
@@ -132,12 +132,12 @@ struct LabelCommand: ClusterCommand {
   /// it is an accession number.
   private func completed(_ row: LabelRow, _ complete: IDCompletion) async throws -> LabelRow {
     guard imported.isEmpty, case .accession(let word) = row.target,
-      let prefix = ImageID.Prefix(word)
+      let prefix = IDPrefix(word)
     else { return row }
     do {
       let id = try await complete(prefix)
       return LabelRow(target: file ? .id(id) : .series(of: id), labels: row.labels)
-    } catch let error as RPCError where error.reason == .noSuchImage { return row }
+    } catch let error as RPCError where error.reason == .notStored { return row }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -216,8 +216,8 @@ struct LabelCommand: ClusterCommand {
   private func write(_ path: String, _ output: Output) async throws -> ExitStatus {
     try OutputPaths.check([path])
     var sheet = LabelSheet()
-    var unreadable: [OwnImage] = []
-    try await connection.remote(.imageOwner, output).listImages { page in
+    var unreadable: [FileEntry] = []
+    try await connection.remote(.imageOwner, output).listFiles { page in
       unreadable += page.filter { !$0.problem.isEmpty }
       for image in page { sheet.add(image) }
     }
@@ -240,16 +240,16 @@ struct LabelSheet {
   private(set) var rows: [(id: String, group: Int, labels: [Label])] = []
   private(set) var groups: [String: Int] = [:]
 
-  mutating func add(_ image: OwnImage) {
+  mutating func add(_ image: FileEntry) {
     guard !image.withheld, let tags = image.tags, tags.noCase.isEmpty else { return }
     let omitted = [Label.patient, Label.study, Label.report, "group", "image_id"]
     let labels = tags.labels.filter { !omitted.contains($0.key) && !tags.namesPatient($0.value) }
     if labels.isEmpty { return }
     let names = [tags.patient.name.joined(separator: " "), tags.labels["group"] ?? ""]
-    let patient = names.first { !$0.isEmpty } ?? image.imageID.hex
+    let patient = names.first { !$0.isEmpty } ?? image.fileID.hex
     let group = groups[patient] ?? groups.count + 1
     groups[patient] = group
-    rows.append((image.imageID.hex, group, labels))
+    rows.append((image.fileID.hex, group, labels))
   }
 
   var keys: [String] { Set(rows.flatMap { $0.labels.map(\.key) }).sorted() }

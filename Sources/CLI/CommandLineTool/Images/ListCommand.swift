@@ -33,7 +33,7 @@ struct ListCommand: ClusterCommand {
       Exit codes: 0, also if no filter matches; 1 some records cannot be read; 66 an id is unknown.
       """)
 
-  @Argument(help: "Show only the series of these images.") var ids: [ImageID.Prefix] = []
+  @Argument(help: "Show only the series of these images.") var ids: [IDPrefix] = []
   @Flag(help: "Show all series, not only the latest \(shownSeries).") var all = false
   @Flag(help: "Show a row for each file.") var files = false
   @Flag(help: "Show the accession numbers and the UIDs of studies and series.") var uids = false
@@ -58,8 +58,8 @@ struct ListCommand: ClusterCommand {
   /// The rows of the table, and the sums of all that was listed.
   private struct Listed {
     var series: [SeriesEntry] = []
-    var files: [OwnImage] = []
-    var unreadable: [OwnImage] = []
+    var files: [FileEntry] = []
+    var unreadable: [FileEntry] = []
     var unknownIDs: [[UInt8]] = []
     var (seriesCount, fileCount, bytes, hasMore) = (0, 0, UInt64(0), false)
   }
@@ -99,8 +99,8 @@ struct ListCommand: ClusterCommand {
 
   private func listFiles(_ cluster: ClusterConnection, _ output: Output) async throws -> Listed {
     var listed = Listed()
-    let request = ListOwnImagesRequest(maximumAgeMilliseconds: age.milliseconds, removed: removed)
-    try await cluster.remote(.imageOwner).listImages(request) {
+    let request = ListEntriesRequest(maximumAgeMilliseconds: age.milliseconds, removed: removed)
+    try await cluster.remote(.imageOwner).listFiles(request) {
       for image in $0 {
         add(image, to: &listed, output)
         listed.fileCount += 1
@@ -116,11 +116,11 @@ struct ListCommand: ClusterCommand {
       withFiles: files || outputOptions.json, maximumAgeMilliseconds: age.milliseconds)
     let (user, timeouts) = (try cluster.remote(.imageUser), cluster.timeouts)
     let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
-    for id in ids { request.imageIDs.append(try await complete(id).bytes) }
+    for id in ids { request.fileIDs.append(try await complete(id).bytes) }
     // A complete list of a large archive takes minutes.
     let timeout = request.limit == 0 ? timeouts.transfer(sizeBytes: .max) : timeouts.small
     var listed = Listed()
-    listed.unknownIDs = request.imageIDs
+    listed.unknownIDs = request.fileIDs
     try await user.stream(
       ImageUserMethods.listSeries, request, during: "listing the series", timeout: timeout
     ) { call in
@@ -137,7 +137,7 @@ struct ListCommand: ClusterCommand {
     return listed
   }
 
-  private func add(_ image: OwnImage, to listed: inout Listed, _ output: Output) {
+  private func add(_ image: FileEntry, to listed: inout Listed, _ output: Output) {
     output.emit(Self.line(of: image))
     if !outputOptions.json { listed.files.append(image) }
     if !image.problem.isEmpty { listed.unreadable.append(image) }
@@ -146,7 +146,7 @@ struct ListCommand: ClusterCommand {
   private func add(_ series: SeriesEntry, hasFiles: Bool, to listed: inout Listed, _ output: Output)
   {
     output.emit(ImageLine.line(of: series))
-    listed.unknownIDs.removeAll { $0 == series.central?.imageID }
+    listed.unknownIDs.removeAll { $0 == series.central?.fileID }
     listed.seriesCount += 1
     listed.fileCount += Int(UInt32(clamping: series.files))
     listed.bytes = listed.bytes.addingClamped(series.bytes)
@@ -156,10 +156,10 @@ struct ListCommand: ClusterCommand {
   }
 
   /// Reports the images whose records cannot be read or decrypted.
-  static func reportProblems(of images: [OwnImage], _ output: Output) -> ExitStatus {
+  static func reportProblems(of images: [FileEntry], _ output: Output) -> ExitStatus {
     var failures = images.filter { !$0.packIsUnreadable }.map { image in
       CommandFailure(
-        .someFailed, "the record of \(image.imageID.hex) cannot be decrypted: \(image.problem)",
+        .someFailed, "the record of \(image.fileID.hex) cannot be decrypted: \(image.problem)",
         advice: "if 'sfmedir status' reports missing keys, see the runbook keys-missing")
     }
     if case let count = images.count(where: \.packIsUnreadable), count > 0 {
@@ -173,11 +173,11 @@ struct ListCommand: ClusterCommand {
     return images.isEmpty ? .success : .someFailed
   }
 
-  static func line(of image: OwnImage) -> JSONObject {
+  static func line(of image: FileEntry) -> JSONObject {
     var line: JSONObject = [
-      "type": "image", "image_id": .string(image.imageID.hex), "owner": .string(image.owner),
+      "type": "image", "image_id": .string(image.fileID.hex), "owner": .string(image.owner),
     ]
-    ImageLine.add(image.tags ?? ImageTags(), to: &line)
+    ImageLine.add(image.tags ?? FileMetadata(), to: &line)
     line["sealed_bytes"] = JSONValue(image.sealedBytes)
     line["stored_at_milliseconds"] = JSONValue(image.storedAtMilliseconds)
     line["collection"] = .string(image.collection)
@@ -192,7 +192,7 @@ struct ListCommand: ClusterCommand {
   ) -> Table {
     // Within a day the catalogue has no useful order.
     func order(_ entry: SeriesEntry) -> (Int, String, String, String) {
-      let tags = entry.central?.tags ?? ImageTags()
+      let tags = entry.central?.tags ?? FileMetadata()
       return (
         -(Int(tags.dicom?.studyDate.prefix(8) ?? "") ?? 0), tags.shownPatient,
         tags.dicom?.studyUid ?? "",
@@ -205,10 +205,10 @@ struct ListCommand: ClusterCommand {
       .init("series UID"), .init("labels", isCut: true),
     ])
     for (_, entry) in series.map({ (order($0), $0) }).sorted(by: { $0.0 < $1.0 }) {
-      let (image, tags) = (entry.central ?? OwnImage(), entry.central?.tags ?? ImageTags())
-      let names = (withUIDs ? tags.dicom : nil) ?? DicomTags()
+      let (image, tags) = (entry.central ?? FileEntry(), entry.central?.tags ?? FileMetadata())
+      let names = (withUIDs ? tags.dicom : nil) ?? DicomAttributes()
       table.add([
-        fullIDs ? image.imageID.hex : image.imageID.shortID, ImageLine.date(tags),
+        fullIDs ? image.fileID.hex : image.fileID.shortID, ImageLine.date(tags),
         ImageLine.kind(tags), ImageLine.patient(tags),
         shortened(ImageLine.description(tags, files: entry.files), to: 32),
         entry.slices > 0 ? "\(entry.slices)" : "-",
@@ -219,16 +219,16 @@ struct ListCommand: ClusterCommand {
     return table.withoutEmptyColumns
   }
 
-  static func table(_ images: [OwnImage], fullIDs: Bool = false) -> Table {
+  static func table(_ images: [FileEntry], fullIDs: Bool = false) -> Table {
     let areRemoved = images.contains { $0.removedAtMilliseconds > 0 }
     var table = Table([
       .init("id"), .init("file"), .init("modality"), .init("patient"), .init("size", .right),
       .init("collection"), .init(areRemoved ? "removed" : "stored"), .init("labels", isCut: true),
     ])
     for image in images {
-      let tags = image.tags ?? ImageTags()
+      let tags = image.tags ?? FileMetadata()
       table.add([
-        fullIDs ? image.imageID.hex : image.imageID.shortID, shortened(tags.fileName, to: 32),
+        fullIDs ? image.fileID.hex : image.fileID.shortID, shortened(tags.fileName, to: 32),
         ImageLine.kind(tags),
         ImageLine.patient(tags), Units.bytes(tags.fileBytes),
         place(of: image, in: [image.collection]),
@@ -241,7 +241,7 @@ struct ListCommand: ClusterCommand {
   }
 
   /// A series with files in several collections may be withheld only in part.
-  private static func place(of image: OwnImage, in collections: [String]) -> String {
+  private static func place(of image: FileEntry, in collections: [String]) -> String {
     image.withheld && collections.count == 1
       ? "(withheld)" : "\(image.owner):\(collections.joined(separator: ","))"
   }

@@ -26,11 +26,11 @@ struct ListsCommand: ClusterCommand {
 
   @Argument(help: "The name or the id of a list.") var list: String?
   @Option(help: ArgumentHelp("Add this image, or replace its entry.", valueName: "id")) var add:
-    [ImageID.Prefix] = []
+    [IDPrefix] = []
   @Option(help: ArgumentHelp("The label of the added cases.", valueName: "text")) var label = ""
   @Option(help: ArgumentHelp("The note on the added cases.", valueName: "text")) var note = ""
   @Option(help: ArgumentHelp("Take this image off the list.", valueName: "id")) var remove:
-    [ImageID.Prefix] = []
+    [IDPrefix] = []
   @Flag(help: "Delete the list with its notes.") var delete = false
 
   @OptionGroup var connection: ConnectionOptions
@@ -61,7 +61,7 @@ struct ListsCommand: ClusterCommand {
     var table = Table([.init("id"), .init("label"), .init("note", isCut: true)])
     for entry in result.entries {
       output.emit("entry", entry)
-      table.add([entry.imageID.shortID, entry.label, entry.note])
+      table.add([entry.fileID.shortID, entry.label, entry.note])
     }
     output.emit(Self.line(of: result))
     output.print(table)
@@ -77,7 +77,7 @@ struct ListsCommand: ClusterCommand {
     let complete = IDCompletion(user)
     for prefix in add {
       request.put.append(
-        CaseListEntry(imageID: try await complete(prefix).bytes, label: label, note: note))
+        CaseListEntry(fileID: try await complete(prefix).bytes, label: label, note: note))
     }
     for prefix in remove { request.remove.append(try await complete(prefix).bytes) }
     return try await user.call(ImageUserMethods.changeList, request, during: "changing the list")

@@ -145,9 +145,9 @@ struct QueryCommand: ClusterCommand {
     if let out { try OutputPaths.makeImageFolder(out) }
     try OutputPaths.check([montage], inputs: [source.name])
     let user = try await connection.remote(.imageUser, output)
-    if case .stored(.imageID) = source, let prefix = ImageID.Prefix(query) {
+    if case .stored(.fileID) = source, let prefix = IDPrefix(query) {
       let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
-      source = .stored(.imageID(try await complete(prefix).bytes))
+      source = .stored(.fileID(try await complete(prefix).bytes))
     }
     let header = QueryImagesHeader(
       count: UInt32(count), withImages: out != nil, maximumAgeMilliseconds: age.milliseconds,
@@ -169,7 +169,7 @@ struct QueryCommand: ClusterCommand {
     }
     let name = source.name.lastPathPart
     if let montage {
-      let title = ImageID(hex: name).map { $0.bytes.shortID } ?? name
+      let title = FileID(hex: name).map { $0.bytes.shortID } ?? name
       try Runtime.disk.write(try CaseSheet(title, header, summary, results).pngFile, to: montage)
     }
     let nanoseconds = Runtime.clock.monotonicNanoseconds() - start
@@ -183,8 +183,8 @@ struct QueryCommand: ClusterCommand {
     let result = answer.result
     let path = out.map { "\($0)/\(answer.safeName)" }
     let sink = try OriginalSink(
-      path.map { .file($0, replacing: false) } ?? .nowhere, tags: result.tags ?? ImageTags(),
-      imageID: result.imageID)
+      path.map { .file($0, replacing: false) } ?? .nowhere, tags: result.tags ?? FileMetadata(),
+      fileID: result.fileID)
     try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
     do {
       try sink.finish()

@@ -31,7 +31,7 @@ struct RemoveCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The images' ids. Except with --erase, their first 12 digits are enough.")
-  var ids: [ImageID.Prefix] = []
+  var ids: [IDPrefix] = []
   @Flag(help: "Restore removed images, and records that a thief has overwritten.") var undo = false
   @Flag(help: "As officers: erase images of your site for good, removed or not.") var erase = false
   @Option(
@@ -62,7 +62,7 @@ struct RemoveCommand: ClusterCommand {
     if erase {
       let calls = try await connection.trustCalls(output)
       let request = ErasureOrder(
-        imageIDs: ids.compactMap(\.whole?.bytes), owner: owner?.resolved(calls) ?? "",
+        fileIDs: ids.compactMap(\.whole?.bytes), owner: owner?.resolved(calls) ?? "",
         unknownShadows: unknownShadows)
       let order = try await calls.call(
         TrustMethods.orderErasure, request, during: "ordering the erasure")
@@ -77,7 +77,7 @@ struct RemoveCommand: ClusterCommand {
     let status = try await (undo ? ImageBatch.restore : .remove).run(ids, complete, output) { id in
       let reply = try await daemon.call(
         undo ? ImageOwnerMethods.restoreImage : ImageOwnerMethods.removeImage,
-        RemoveImageRequest(imageID: id))
+        RemoveImageRequest(fileID: id))
       guard reply.existed else {
         throw RPCError(.notRemovable, "this owner has no such \(undo ? "removed " : "")image")
       }

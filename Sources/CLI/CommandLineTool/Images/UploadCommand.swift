@@ -81,7 +81,7 @@ struct UploadCommand: ClusterCommand {
       seconds: progress.current.elapsedSeconds)
     report.print(to: output)
     for outcome in outcomes where !labels.isEmpty {
-      guard case .alreadyStored(let bytes) = outcome.result, let id = ImageID(bytes) else {
+      guard case .alreadyStored(let bytes) = outcome.result, let id = FileID(bytes) else {
         continue
       }
       _ = try await Labeller(owner).apply(LabelRow(target: .id(id), labels: labels))

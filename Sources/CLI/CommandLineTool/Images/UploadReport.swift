@@ -107,14 +107,14 @@ struct UploadReport {
       line["remark"] = .string(reply.dropped)
     case .stored(let reply):
       line["status"] = reply.existed ? "already_stored" : "stored"
-      line["image_id"] = .string(reply.imageID.hex)
+      line["image_id"] = .string(reply.fileID.hex)
       line["sealed_bytes"] = JSONValue(reply.sealedBytes)
       line["shadow_bytes"] = JSONValue(reply.shadowBytes)
       line["remarks"] = .array(reply.remarks.map { .string(QueryRemarks.key($0)) })
       if let note = Self.note(on: reply) { line["remark"] = .string(note) }
-    case .alreadyStored(let imageID):
+    case .alreadyStored(let fileID):
       line["status"] = "already_stored"
-      line["image_id"] = .string(imageID.hex)
+      line["image_id"] = .string(fileID.hex)
     case .duplicate(let path):
       line["status"] = "duplicate"
       line["duplicate_of"] = .string(path)

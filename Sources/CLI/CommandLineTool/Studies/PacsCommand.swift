@@ -253,12 +253,12 @@ struct PacsSyncCommand: ClusterCommand {
     on days: ClosedRange<Int>, _ cluster: ClusterConnection
   ) async throws -> [Int: Instances] {
     var found: [Int: Instances] = [:]
-    try await cluster.remote(.imageOwner).listImages { page in
+    try await cluster.remote(.imageOwner).listFiles { page in
       for image in page {
         guard let tags = image.tags?.dicom, let day = CalendarDay(tags.studyDate)?.number,
           days.contains(day)
         else { continue }
-        found[day, default: [:]][tags.instanceUid] = (tags.studyUid, image.imageID.hex)
+        found[day, default: [:]][tags.instanceUid] = (tags.studyUid, image.fileID.hex)
       }
     }
     return found

@@ -31,14 +31,14 @@ struct StudySelection: ParsableArguments, Sendable {
     }
   }
 
-  func ids(_ owner: Remote, each visit: (OwnImage) -> Void = { _ in }) async throws
-    -> [ImageID.Prefix]
+  func ids(_ owner: Remote, each visit: (FileEntry) -> Void = { _ in }) async throws
+    -> [IDPrefix]
   {
-    var ids: [ImageID.Prefix] = []
-    try await owner.listImages(ListOwnImagesRequest(studyUid: study ?? "", patient: patient ?? ""))
-    { page in
+    var ids: [IDPrefix] = []
+    try await owner.listFiles(ListEntriesRequest(studyUid: study ?? "", patient: patient ?? "")) {
+      page in
       page.forEach(visit)
-      ids += page.compactMap { ImageID.Prefix($0.imageID.hex) }
+      ids += page.compactMap { IDPrefix($0.fileID.hex) }
     }
     guard !ids.isEmpty else {
       throw CommandFailure(
@@ -75,7 +75,7 @@ struct StudyGetCommand: ClusterCommand {
     var files: [(id: [UInt8], path: String)] = []
     let ids = try await selection.ids(owner) { image in
       let ending: String = ["png", "jpeg"].first { $0 == image.tags?.format } ?? "dcm"
-      files.append((image.imageID, "\(out)/\(image.imageID.hex).\(ending)"))
+      files.append((image.fileID, "\(out)/\(image.fileID.hex).\(ending)"))
     }
     try Runtime.disk.createDirectories(out, mode: 0o700)
     let paths = Dictionary(files.map { ($0.id, $0.path) }) { $1 }
@@ -108,7 +108,7 @@ struct StudyRemoveCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let owner = try await connection.remote(.imageOwner, output)
     return try await ImageBatch.remove.run(selection.ids(owner), IDCompletion(owner), output) {
-      _ = try await owner.call(ImageOwnerMethods.removeImage, RemoveImageRequest(imageID: $0))
+      _ = try await owner.call(ImageOwnerMethods.removeImage, RemoveImageRequest(fileID: $0))
       return 1
     }
   }

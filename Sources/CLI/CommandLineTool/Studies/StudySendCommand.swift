@@ -41,11 +41,11 @@ struct StudySendCommand: ClusterCommand {
     try cluster.require(.reader)
     let sender = try InstanceSender(cluster, to: to)
     var sizes: [[UInt8]: UInt64] = [:]
-    try await cluster.remote(.imageOwner).listImages(ListOwnImagesRequest(studyUid: study ?? "")) {
+    try await cluster.remote(.imageOwner).listFiles(ListEntriesRequest(studyUid: study ?? "")) {
       page in
       // An image with unreadable tags may be an instance, so it must count as a failure.
       for image in page where image.tags?.dicom != nil || !image.problem.isEmpty {
-        sizes[image.imageID] = min(image.tags?.fileBytes ?? 0, 1 << 32)
+        sizes[image.fileID] = min(image.tags?.fileBytes ?? 0, 1 << 32)
       }
     }
     guard !sizes.isEmpty else {

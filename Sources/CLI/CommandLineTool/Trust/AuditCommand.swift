@@ -72,10 +72,10 @@ struct AuditShowCommand: ClusterCommand {
   private func filter() throws -> AuditFilter {
     var filter = AuditFilter(person: person ?? "", onlyAlarms: alarms)
     if let image {
-      guard ImageID.Prefix(image) != nil, let bytes = [UInt8](hex: image) else {
+      guard IDPrefix(image) != nil, let bytes = [UInt8](hex: image) else {
         throw ValidationError("--image must have an even number of 12 to 32 hexadecimal digits")
       }
-      filter.imageID = bytes
+      filter.fileID = bytes
     }
     if let since {
       let (text, style) = (

@@ -64,7 +64,7 @@ struct CollectionMoveCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The collection's name.") var collection: String
-  @Argument(help: "The images' ids.") var ids: [ImageID.Prefix]
+  @Argument(help: "The images' ids.") var ids: [IDPrefix]
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let owner = try await connection.remote(.imageOwner, output)
@@ -72,7 +72,7 @@ struct CollectionMoveCommand: ClusterCommand {
     return try await ImageBatch.move.run(ids, IDCompletion(owner), output) {
       try await owner.call(
         ImageOwnerMethods.moveImage,
-        MoveImageRequest(imageID: $0, collection: collection, named: named)
+        MoveImageRequest(fileID: $0, collection: collection, named: named)
       ).files
     }
   }

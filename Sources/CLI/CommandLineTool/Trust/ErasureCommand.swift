@@ -31,7 +31,7 @@ extension Erasure {
     func list(_ texts: [String]) -> JSONValue { JSONValue(texts) }
     return [
       "type": "erasure", "number": JSONValue(order.number), "site": .string(order.site),
-      "owner": .string(order.owner), "image_ids": list(order.imageIDs.map(\.hex)),
+      "owner": .string(order.owner), "image_ids": list(order.fileIDs.map(\.hex)),
       "signed_by": list(decision?.signatures.map(\.officer) ?? []), "state": .string(state),
       "erased": JSONValue(outcome.erasedImages),
       "unknown_ids": list(outcome.unknownIDs.map(\.hex)), "awaited": list(awaited),
@@ -132,7 +132,7 @@ struct ErasureListCommand: ClusterCommand {
       let unknown = erasure.outcome?.unknownIDs.count ?? 0
       // The id of a pack stands for all its files.
       let count = max(
-        order.imageIDs.count, Int(UInt32(clamping: erasure.outcome?.erasedImages ?? 0)) + unknown)
+        order.fileIDs.count, Int(UInt32(clamping: erasure.outcome?.erasedImages ?? 0)) + unknown)
       let images = (unknown > 0 ? "\(count - unknown) of " : "") + Units.count(count, "image")
       table.add([
         "\(order.number)", Units.time(milliseconds: order.orderedAtMilliseconds), order.site,

@@ -49,7 +49,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     message = "\(action): \(error.message)"
     advice = Self.advice(for: error)
     // Retrying does not help: the image stays too large.
-    status = error.reason == .imageTooLarge ? .badInput : ExitStatus(error.code)
+    status = error.reason == .fileTooLarge ? .badInput : ExitStatus(error.code)
     code = error.code.description
     reason = error.reason
   }

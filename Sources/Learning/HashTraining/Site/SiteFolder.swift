@@ -60,7 +60,7 @@ struct SiteFolder {
       case .csv:
         // `sfmedir admin study get` names files after their image ids.
         let stem = String(entry.path.pathParts.last?.prefix { $0 != "." } ?? "")
-        let id = [UInt8](hex: stem)?.count == ImageID.byteCount ? [stem] : []
+        let id = [UInt8](hex: stem)?.count == FileID.byteCount ? [stem] : []
         label = ([entry.path] + id + found.uids).compactMap { list[$0] }.first
       }
       var identity = found.identity

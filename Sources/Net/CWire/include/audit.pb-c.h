@@ -79,7 +79,7 @@ struct  Sfmedir__V1__AuditFilter
   /*
    * An id, or its first bytes.
    */
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData file_id;
   /*
    * NAME, SITE/NAME or a URI.
    */

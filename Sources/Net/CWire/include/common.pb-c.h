@@ -15,12 +15,8 @@ typedef struct Sfmedir__V1__ByteRange Sfmedir__V1__ByteRange;
 typedef struct Sfmedir__V1__MaskedCode Sfmedir__V1__MaskedCode;
 typedef struct Sfmedir__V1__Coding Sfmedir__V1__Coding;
 typedef struct Sfmedir__V1__SearchablePicture Sfmedir__V1__SearchablePicture;
-typedef struct Sfmedir__V1__RecodedImage Sfmedir__V1__RecodedImage;
+typedef struct Sfmedir__V1__RecodedObject Sfmedir__V1__RecodedObject;
 typedef struct Sfmedir__V1__FrameDisplay Sfmedir__V1__FrameDisplay;
-typedef struct Sfmedir__V1__StudyTokens Sfmedir__V1__StudyTokens;
-typedef struct Sfmedir__V1__FileDescription Sfmedir__V1__FileDescription;
-typedef struct Sfmedir__V1__PackedFile Sfmedir__V1__PackedFile;
-typedef struct Sfmedir__V1__ImageRecord Sfmedir__V1__ImageRecord;
 typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
 typedef struct Sfmedir__V1__CompletionRequest Sfmedir__V1__CompletionRequest;
 typedef struct Sfmedir__V1__CompletionReply Sfmedir__V1__CompletionReply;
@@ -136,7 +132,7 @@ struct  Sfmedir__V1__MaskedCode
 
 
 /*
- * The models that made the codes and embeddings of an image, as its pictures name them.
+ * The models that made the codes and embeddings of an object, as its pictures name them.
  */
 struct  Sfmedir__V1__Coding
 {
@@ -151,27 +147,27 @@ struct  Sfmedir__V1__Coding
 
 
 /*
- * A picture by which an image is found. Each searchable frame has one.
+ * A frame by which an object is found. Its sealed parts are under a key of the object.
  */
 struct  Sfmedir__V1__SearchablePicture
 {
   ProtobufCMessage base;
   /*
-   * Counts from 0. Files with one picture have 0.
+   * The number of the file in its object, and of the frame in that file. Both count from 0.
    */
+  uint32_t file;
   uint32_t frame;
   Sfmedir__V1__MaskedCode *code;
   /*
-   * 113 bytes (docs/formats/descriptor.md): the appearance, and the tokens of patient and study.
-   * For users.
+   * 93 bytes (docs/formats/descriptor.md).
    */
   ProtobufCBinaryData sealed_descriptor;
   /*
-   * 2145 bytes or none: the patch tokens of a key slice. Masters return them only by FetchRegions.
+   * 2141 bytes or none: the patch tokens of a key slice. Users get them only by FetchRegions.
    */
   ProtobufCBinaryData sealed_regions;
   /*
-   * 801 bytes for a key slice, else none (docs/formats/encoder.md).
+   * 797 bytes for a key slice, else none (docs/formats/encoder.md).
    */
   ProtobufCBinaryData sealed_embedding;
   /*
@@ -182,16 +178,16 @@ struct  Sfmedir__V1__SearchablePicture
 };
 #define SFMEDIR__V1__SEARCHABLE_PICTURE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__searchable_picture__descriptor) \
-    , 0, NULL, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
+    , 0, 0, NULL, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
 
 
 /*
- * New codes, descriptors or embeddings for the pictures of a stored image.
+ * New codes, descriptors or embeddings for the pictures of an object.
  */
-struct  Sfmedir__V1__RecodedImage
+struct  Sfmedir__V1__RecodedObject
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData object_id;
   /*
    * The revision of the record that they were made for (docs/formats/replicated-log.md).
    */
@@ -199,8 +195,8 @@ struct  Sfmedir__V1__RecodedImage
   size_t n_pictures;
   Sfmedir__V1__SearchablePicture **pictures;
 };
-#define SFMEDIR__V1__RECODED_IMAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__recoded_image__descriptor) \
+#define SFMEDIR__V1__RECODED_OBJECT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__recoded_object__descriptor) \
     , {0,NULL}, {0,NULL}, 0,NULL }
 
 
@@ -242,185 +238,6 @@ struct  Sfmedir__V1__FrameDisplay
 
 
 /*
- * Keyed hashes of 16 bytes, by which masters find the objects that belong together.
- */
-struct  Sfmedir__V1__StudyTokens
-{
-  ProtobufCMessage base;
-  ProtobufCBinaryData study;
-  ProtobufCBinaryData series;
-  ProtobufCBinaryData instance;
-  /*
-   * Empty without an accession number.
-   */
-  ProtobufCBinaryData accession;
-  /*
-   * For a rejection note: the instances that are refused as long as the note is stored.
-   */
-  size_t n_rejected;
-  ProtobufCBinaryData *rejected;
-};
-#define SFMEDIR__V1__STUDY_TOKENS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__study_tokens__descriptor) \
-    , {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0,NULL }
-
-
-/*
- * The sealed parts that a record has for a single file. A pack has them in its shadows.
- */
-struct  Sfmedir__V1__FileDescription
-{
-  ProtobufCMessage base;
-  ProtobufCBinaryData sealed_tags;
-  ProtobufCBinaryData sealed_identity;
-  ProtobufCBinaryData sealed_remainder;
-};
-#define SFMEDIR__V1__FILE_DESCRIPTION__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_description__descriptor) \
-    , {0,NULL}, {0,NULL}, {0,NULL} }
-
-
-/*
- * A file in a pack (docs/formats/pack.md).
- */
-struct  Sfmedir__V1__PackedFile
-{
-  ProtobufCMessage base;
-  /*
-   * Counts from 0, in anatomical order.
-   */
-  uint32_t number;
-  /*
-   * Empty if the file is gone for good.
-   */
-  ProtobufCBinaryData image_id;
-  /*
-   * Milliseconds since 1970; 0: it is not removed.
-   */
-  uint64_t removed_at_milliseconds;
-  /*
-   * Officers have erased it, so the shadows have zeros in its place.
-   */
-  protobuf_c_boolean erased;
-  /*
-   * Only an upload and an answer about this file have the other fields.
-   */
-  ProtobufCBinaryData instance_token;
-  /*
-   * 16 random bytes, from which its keys are derived.
-   */
-  ProtobufCBinaryData salt;
-  uint64_t sealed_bytes;
-  /*
-   * Absent if the shadows cannot be read.
-   */
-  Sfmedir__V1__FileDescription *sealed;
-};
-#define SFMEDIR__V1__PACKED_FILE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__packed_file__descriptor) \
-    , 0, {0,NULL}, 0, 0, {0,NULL}, {0,NULL}, 0, NULL }
-
-
-/*
- * Everything that an owner tells the masters about an image: one file, or a pack of several. Users
- * receive it.
- */
-struct  Sfmedir__V1__ImageRecord
-{
-  ProtobufCMessage base;
-  /*
-   * 16 bytes, computed by the owner.
-   */
-  ProtobufCBinaryData image_id;
-  /*
-   * The node name of the owner. The master takes it from the certificate.
-   */
-  char *owner;
-  size_t n_pictures;
-  Sfmedir__V1__SearchablePicture **pictures;
-  /*
-   * The image's data key, wrapped under K_QIE (docs/formats/wrapped-key.md).
-   */
-  ProtobufCBinaryData wrapped_data_key;
-  uint32_t image_key_version;
-  /*
-   * File name, format and size, sealed under the data key. The masters cannot read them.
-   */
-  ProtobufCBinaryData sealed_tags;
-  /*
-   * The length of the encrypted image, and the AES-GCM tag of its last stripe: the last 16 bytes
-   * (docs/formats/stripes.md).
-   */
-  uint64_t sealed_bytes;
-  ProtobufCBinaryData sealed_tag;
-  /*
-   * Milliseconds since 1970. The master sets it when it commits the record.
-   */
-  uint64_t stored_at_milliseconds;
-  /*
-   * Identifies the value of the image key with that version, to detect another key with the same
-   * number.
-   */
-  ProtobufCBinaryData image_key_fingerprint;
-  /*
-   * The owner's collection whose key wrapped the data key.
-   */
-  char *collection;
-  /*
-   * A keyed hash of the patient's id, 16 bytes; empty if the patient is unknown.
-   */
-  ProtobufCBinaryData patient_token;
-  /*
-   * The patient's images are not given to other sites and not used for training.
-   */
-  protobuf_c_boolean withheld;
-  /*
-   * When the image was removed, in milliseconds since 1970; 0: it is not removed.
-   */
-  uint64_t removed_at_milliseconds;
-  /*
-   * Like patient_token, for the label `patient` of a file that has another patient id of its own.
-   */
-  ProtobufCBinaryData alias_token;
-  /*
-   * Absent unless the file is a DICOM object.
-   */
-  Sfmedir__V1__StudyTokens *tokens;
-  /*
-   * An ImageIdentity (docs/formats/identity.md). Only the owner's site receives and opens it.
-   */
-  ProtobufCBinaryData sealed_identity;
-  /*
-   * What pseudonymisation has removed from the file, sealed like the identity. Lists omit it.
-   */
-  ProtobufCBinaryData sealed_remainder;
-  /*
-   * 2 to 512 for a pack, else 0. The frame of each of its pictures is the number of a file.
-   */
-  uint32_t file_count;
-  /*
-   * For a pack: the lengths of all descriptions, and then those of all encrypted files.
-   */
-  size_t n_part_bytes;
-  uint32_t *part_bytes;
-  /*
-   * An upload names all files of its pack. A stored record names those with a picture, the middle
-   * one, and those that are removed or gone.
-   */
-  size_t n_files;
-  Sfmedir__V1__PackedFile **files;
-  /*
-   * Not empty: this is the record of that pack, narrowed to one file. It has the id and the length
-   * of that file, which is the only one in `files`.
-   */
-  ProtobufCBinaryData pack_id;
-};
-#define SFMEDIR__V1__IMAGE_RECORD__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_record__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, {0,NULL}, NULL, {0,NULL}, {0,NULL}, 0, 0,NULL, 0,NULL, {0,NULL} }
-
-
-/*
  * A slave of the cluster.
  */
 struct  Sfmedir__V1__SlaveEntry
@@ -447,7 +264,7 @@ struct  Sfmedir__V1__CompletionRequest
 {
   ProtobufCMessage base;
   /*
-   * The first 12 to 32 hexadecimal digits of an image's id.
+   * The first 12 to 32 hexadecimal digits of the id of a patient, study, series, file or object.
    */
   char *digits;
   /*
@@ -466,8 +283,8 @@ struct  Sfmedir__V1__CompletionReply
   /*
    * At most two, which shows that the digits are ambiguous.
    */
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
 };
 #define SFMEDIR__V1__COMPLETION_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__completion_reply__descriptor) \
@@ -519,24 +336,12 @@ void   sfmedir__v1__coding__init
 /* Sfmedir__V1__SearchablePicture methods */
 void   sfmedir__v1__searchable_picture__init
                      (Sfmedir__V1__SearchablePicture         *message);
-/* Sfmedir__V1__RecodedImage methods */
-void   sfmedir__v1__recoded_image__init
-                     (Sfmedir__V1__RecodedImage         *message);
+/* Sfmedir__V1__RecodedObject methods */
+void   sfmedir__v1__recoded_object__init
+                     (Sfmedir__V1__RecodedObject         *message);
 /* Sfmedir__V1__FrameDisplay methods */
 void   sfmedir__v1__frame_display__init
                      (Sfmedir__V1__FrameDisplay         *message);
-/* Sfmedir__V1__StudyTokens methods */
-void   sfmedir__v1__study_tokens__init
-                     (Sfmedir__V1__StudyTokens         *message);
-/* Sfmedir__V1__FileDescription methods */
-void   sfmedir__v1__file_description__init
-                     (Sfmedir__V1__FileDescription         *message);
-/* Sfmedir__V1__PackedFile methods */
-void   sfmedir__v1__packed_file__init
-                     (Sfmedir__V1__PackedFile         *message);
-/* Sfmedir__V1__ImageRecord methods */
-void   sfmedir__v1__image_record__init
-                     (Sfmedir__V1__ImageRecord         *message);
 /* Sfmedir__V1__SlaveEntry methods */
 void   sfmedir__v1__slave_entry__init
                      (Sfmedir__V1__SlaveEntry         *message);
@@ -558,12 +363,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__byte_range__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__masked_code__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__recoded_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__recoded_object__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__study_tokens__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__file_description__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__packed_file__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor;

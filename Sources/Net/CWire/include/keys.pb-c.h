@@ -157,9 +157,9 @@ struct  Sfmedir__V1__KeyUsage
   Sfmedir__V1__KnownKey *key;
   uint64_t records;
   /*
-   * One of the owners of these records.
+   * One of the sites of these records.
    */
-  char *owner;
+  char *site;
 };
 #define SFMEDIR__V1__KEY_USAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_usage__descriptor) \

@@ -9,55 +9,57 @@
 PROTOBUF_C__BEGIN_DECLS
 
 
+#include "archive.pb-c.h"
 #include "common.pb-c.h"
 #include "keys.pb-c.h"
 
-typedef struct Sfmedir__V1__PutImageHeader Sfmedir__V1__PutImageHeader;
-typedef struct Sfmedir__V1__PutImageReply Sfmedir__V1__PutImageReply;
-typedef struct Sfmedir__V1__HasImagesRequest Sfmedir__V1__HasImagesRequest;
-typedef struct Sfmedir__V1__HasImagesReply Sfmedir__V1__HasImagesReply;
+typedef struct Sfmedir__V1__PutObjectHeader Sfmedir__V1__PutObjectHeader;
+typedef struct Sfmedir__V1__PutObjectReply Sfmedir__V1__PutObjectReply;
+typedef struct Sfmedir__V1__HasFilesRequest Sfmedir__V1__HasFilesRequest;
+typedef struct Sfmedir__V1__HasFilesReply Sfmedir__V1__HasFilesReply;
+typedef struct Sfmedir__V1__LookupRequest Sfmedir__V1__LookupRequest;
+typedef struct Sfmedir__V1__NameMatch Sfmedir__V1__NameMatch;
+typedef struct Sfmedir__V1__LookupReply Sfmedir__V1__LookupReply;
+typedef struct Sfmedir__V1__ReadRowsRequest Sfmedir__V1__ReadRowsRequest;
+typedef struct Sfmedir__V1__ReadRowsReply Sfmedir__V1__ReadRowsReply;
 typedef struct Sfmedir__V1__CheckExcludedRequest Sfmedir__V1__CheckExcludedRequest;
 typedef struct Sfmedir__V1__CheckExcludedReply Sfmedir__V1__CheckExcludedReply;
-typedef struct Sfmedir__V1__SearchImagesRequest Sfmedir__V1__SearchImagesRequest;
+typedef struct Sfmedir__V1__SearchCodesRequest Sfmedir__V1__SearchCodesRequest;
 typedef struct Sfmedir__V1__SearchResult Sfmedir__V1__SearchResult;
-typedef struct Sfmedir__V1__FetchImageRequest Sfmedir__V1__FetchImageRequest;
-typedef struct Sfmedir__V1__FetchImageHeader Sfmedir__V1__FetchImageHeader;
+typedef struct Sfmedir__V1__FetchFilesRequest Sfmedir__V1__FetchFilesRequest;
+typedef struct Sfmedir__V1__FetchFilesHeader Sfmedir__V1__FetchFilesHeader;
 typedef struct Sfmedir__V1__ChangePosition Sfmedir__V1__ChangePosition;
 typedef struct Sfmedir__V1__StreamChangesRequest Sfmedir__V1__StreamChangesRequest;
-typedef struct Sfmedir__V1__ImageChange Sfmedir__V1__ImageChange;
-typedef struct Sfmedir__V1__ImageChanges Sfmedir__V1__ImageChanges;
+typedef struct Sfmedir__V1__ObjectChange Sfmedir__V1__ObjectChange;
+typedef struct Sfmedir__V1__ObjectChanges Sfmedir__V1__ObjectChanges;
 typedef struct Sfmedir__V1__FetchRegionsRequest Sfmedir__V1__FetchRegionsRequest;
 typedef struct Sfmedir__V1__ReportResultsRequest Sfmedir__V1__ReportResultsRequest;
 typedef struct Sfmedir__V1__DescribedRegions Sfmedir__V1__DescribedRegions;
-typedef struct Sfmedir__V1__ImageRegions Sfmedir__V1__ImageRegions;
-typedef struct Sfmedir__V1__DeleteImageRequest Sfmedir__V1__DeleteImageRequest;
-typedef struct Sfmedir__V1__DeleteImageReply Sfmedir__V1__DeleteImageReply;
+typedef struct Sfmedir__V1__ObjectRegions Sfmedir__V1__ObjectRegions;
 typedef struct Sfmedir__V1__ListRecordsRequest Sfmedir__V1__ListRecordsRequest;
-typedef struct Sfmedir__V1__ResealImageRequest Sfmedir__V1__ResealImageRequest;
 typedef struct Sfmedir__V1__SetCodesRequest Sfmedir__V1__SetCodesRequest;
 typedef struct Sfmedir__V1__SetCodesReply Sfmedir__V1__SetCodesReply;
 typedef struct Sfmedir__V1__CodingCount Sfmedir__V1__CodingCount;
 typedef struct Sfmedir__V1__CountCodesReply Sfmedir__V1__CountCodesReply;
-typedef struct Sfmedir__V1__SetWithheldRequest Sfmedir__V1__SetWithheldRequest;
-typedef struct Sfmedir__V1__ListImagesRequest Sfmedir__V1__ListImagesRequest;
-typedef struct Sfmedir__V1__ListImagesReply Sfmedir__V1__ListImagesReply;
+typedef struct Sfmedir__V1__ListFilesRequest Sfmedir__V1__ListFilesRequest;
+typedef struct Sfmedir__V1__ListFilesReply Sfmedir__V1__ListFilesReply;
 typedef struct Sfmedir__V1__SlaveHealth Sfmedir__V1__SlaveHealth;
 typedef struct Sfmedir__V1__RepairStatus Sfmedir__V1__RepairStatus;
 typedef struct Sfmedir__V1__ClusterStatusReply Sfmedir__V1__ClusterStatusReply;
 typedef struct Sfmedir__V1__UpgradeClusterReply Sfmedir__V1__UpgradeClusterReply;
 typedef struct Sfmedir__V1__MasterEntry Sfmedir__V1__MasterEntry;
 typedef struct Sfmedir__V1__ListMastersReply Sfmedir__V1__ListMastersReply;
-typedef struct Sfmedir__V1__ExplainImageRequest Sfmedir__V1__ExplainImageRequest;
+typedef struct Sfmedir__V1__ExplainObjectRequest Sfmedir__V1__ExplainObjectRequest;
 typedef struct Sfmedir__V1__ExplainedShadow Sfmedir__V1__ExplainedShadow;
-typedef struct Sfmedir__V1__ExplainImageReply Sfmedir__V1__ExplainImageReply;
+typedef struct Sfmedir__V1__ExplainObjectReply Sfmedir__V1__ExplainObjectReply;
 typedef struct Sfmedir__V1__ListEndangeredRequest Sfmedir__V1__ListEndangeredRequest;
-typedef struct Sfmedir__V1__EndangeredImage Sfmedir__V1__EndangeredImage;
+typedef struct Sfmedir__V1__EndangeredObject Sfmedir__V1__EndangeredObject;
 typedef struct Sfmedir__V1__ListEndangeredReply Sfmedir__V1__ListEndangeredReply;
 typedef struct Sfmedir__V1__SetSlaveConditionRequest Sfmedir__V1__SetSlaveConditionRequest;
 typedef struct Sfmedir__V1__RemoveSlaveRequest Sfmedir__V1__RemoveSlaveRequest;
 typedef struct Sfmedir__V1__SetQuotaRequest Sfmedir__V1__SetQuotaRequest;
-typedef struct Sfmedir__V1__OwnerUsage Sfmedir__V1__OwnerUsage;
-typedef struct Sfmedir__V1__ListOwnersReply Sfmedir__V1__ListOwnersReply;
+typedef struct Sfmedir__V1__SiteUsage Sfmedir__V1__SiteUsage;
+typedef struct Sfmedir__V1__ListSitesReply Sfmedir__V1__ListSitesReply;
 typedef struct Sfmedir__V1__StateCopyHeader Sfmedir__V1__StateCopyHeader;
 
 
@@ -91,70 +93,200 @@ typedef enum _Sfmedir__V1__ShadowState {
 
 /* --- messages --- */
 
-struct  Sfmedir__V1__PutImageHeader
+struct  Sfmedir__V1__PutObjectHeader
 {
   ProtobufCMessage base;
-  Sfmedir__V1__ImageRecord *record;
+  Sfmedir__V1__ObjectRecord *record;
   /*
-   * The id of the stored image with the same instance token. The commit removes that image.
+   * Has the first version of the object's row, and takes effect together with the object.
    */
-  ProtobufCBinaryData replaces;
+  Sfmedir__V1__RowCommit *commit;
+  /*
+   * A person stores the files, so an erasure of their instances does not keep them out.
+   */
+  protobuf_c_boolean overrides_erasure;
 };
-#define SFMEDIR__V1__PUT_IMAGE_HEADER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_image_header__descriptor) \
-    , NULL, {0,NULL} }
+#define SFMEDIR__V1__PUT_OBJECT_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_object_header__descriptor) \
+    , NULL, NULL, 0 }
 
 
-struct  Sfmedir__V1__PutImageReply
+struct  Sfmedir__V1__PutObjectReply
 {
   ProtobufCMessage base;
-  /*
-   * The image was stored before, and nothing was written.
-   */
-  protobuf_c_boolean existed;
+  Sfmedir__V1__CommitReply *commit;
   uint32_t shadows;
   /*
    * The total size on all slaves.
    */
   uint64_t shadow_bytes;
 };
-#define SFMEDIR__V1__PUT_IMAGE_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_image_reply__descriptor) \
-    , 0, 0, 0 }
+#define SFMEDIR__V1__PUT_OBJECT_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_object_reply__descriptor) \
+    , NULL, 0, 0 }
 
 
-struct  Sfmedir__V1__HasImagesRequest
+struct  Sfmedir__V1__HasFilesRequest
 {
   ProtobufCMessage base;
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
-  size_t n_instance_tokens;
-  ProtobufCBinaryData *instance_tokens;
   /*
-   * Files of one study for a new pack. One counts as stored if a record or a note has its id or its
-   * instance, also a removed or an erased one.
+   * File ids and instance tokens; at most 2000.
    */
-  size_t n_candidates;
-  Sfmedir__V1__PackedFile **candidates;
-  ProtobufCBinaryData study_token;
+  size_t n_names;
+  ProtobufCBinaryData *names;
 };
-#define SFMEDIR__V1__HAS_IMAGES_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__has_images_request__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, {0,NULL} }
+#define SFMEDIR__V1__HAS_FILES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__has_files_request__descriptor) \
+    , 0,NULL }
 
 
-struct  Sfmedir__V1__HasImagesReply
+struct  Sfmedir__V1__HasFilesReply
 {
   ProtobufCMessage base;
   /*
-   * One value for each requested id, then for each token, then for each candidate.
+   * For each name: whether the caller's site has such a file that is not removed.
    */
   size_t n_stored;
   protobuf_c_boolean *stored;
 };
-#define SFMEDIR__V1__HAS_IMAGES_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__has_images_reply__descriptor) \
+#define SFMEDIR__V1__HAS_FILES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__has_files_reply__descriptor) \
     , 0,NULL }
+
+
+/*
+ * Finds objects of the caller's site, also by their removed files.
+ */
+struct  Sfmedir__V1__LookupRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 4000: ids of any level or of objects; tokens of instances, Series Instance UIDs,
+   * accession numbers and consents.
+   */
+  size_t n_names;
+  ProtobufCBinaryData *names;
+  /*
+   * For each name only one object of each study, if possible one with a file that is not removed.
+   * For a file id or an instance token: the copy that is not removed, or else the latest one.
+   */
+  protobuf_c_boolean samples;
+  /*
+   * Records name all their files. Otherwise the matching ones are added to the usual ones.
+   */
+  protobuf_c_boolean with_all_files;
+  /*
+   * The files that match an id or an instance token come with their descriptions, without
+   * remainders. An object may then come in several records.
+   */
+  protobuf_c_boolean with_descriptions;
+  /*
+   * Records have their pictures, without regions.
+   */
+  protobuf_c_boolean with_pictures;
+  /*
+   * Rejection notes of this study count for `rejected`.
+   */
+  ProtobufCBinaryData study_id;
+};
+#define SFMEDIR__V1__LOOKUP_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__lookup_request__descriptor) \
+    , 0,NULL, 0, 0, 0, 0, {0,NULL} }
+
+
+/*
+ * A name without objects and flags has no match. A name with many objects may have several.
+ */
+struct  Sfmedir__V1__NameMatch
+{
+  ProtobufCMessage base;
+  /*
+   * The place of the name in the request.
+   */
+  uint32_t index;
+  size_t n_object_ids;
+  ProtobufCBinaryData *object_ids;
+  /*
+   * All that the name covers, without removed files, also with `samples`.
+   */
+  Sfmedir__V1__SubjectCounts *counts;
+  /*
+   * For an instance token: a rejection note names it; officers have erased it.
+   */
+  protobuf_c_boolean rejected;
+  protobuf_c_boolean erased;
+};
+#define SFMEDIR__V1__NAME_MATCH__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__name_match__descriptor) \
+    , 0, 0,NULL, NULL, 0, 0 }
+
+
+struct  Sfmedir__V1__LookupReply
+{
+  ProtobufCMessage base;
+  size_t n_matches;
+  Sfmedir__V1__NameMatch **matches;
+  /*
+   * The objects that the matches of this call name, in any of its messages.
+   */
+  size_t n_records;
+  Sfmedir__V1__ObjectRecord **records;
+  /*
+   * The consent rows among the names, also those without a study.
+   */
+  size_t n_consents;
+  Sfmedir__V1__SealedRow **consents;
+};
+#define SFMEDIR__V1__LOOKUP_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__lookup_reply__descriptor) \
+    , 0,NULL, 0,NULL, 0,NULL }
+
+
+typedef enum {
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION__NOT_SET = 0,
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_KIND = 1,
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_OUTDATED = 2,
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_HISTORY_OF = 3,
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_COMMAND_DIGITS = 4,
+  SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION_SINCE_MILLISECONDS = 5
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION__CASE)
+} Sfmedir__V1__ReadRowsRequest__SelectionCase;
+
+/*
+ * Selects rows of the caller's site. A user's daemon gets only lists and settings.
+ */
+struct  Sfmedir__V1__ReadRowsRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData id;
+  Sfmedir__V1__RowKind after_kind;
+  Sfmedir__V1__ReadRowsRequest__SelectionCase selection_case;
+  union {
+    ProtobufCBinaryData history_of;
+    Sfmedir__V1__Empty *outdated;
+    char *command_digits;
+    uint64_t since_milliseconds;
+    Sfmedir__V1__RowKind kind;
+  };
+};
+#define SFMEDIR__V1__READ_ROWS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__read_rows_request__descriptor) \
+    , {0,NULL}, SFMEDIR__V1__ROW_KIND__ROW_KIND_UNSPECIFIED, SFMEDIR__V1__READ_ROWS_REQUEST__SELECTION__NOT_SET, {0} }
+
+
+/*
+ * A call has at least one.
+ */
+struct  Sfmedir__V1__ReadRowsReply
+{
+  ProtobufCMessage base;
+  size_t n_rows;
+  Sfmedir__V1__SealedRow **rows;
+  uint32_t undo_days;
+};
+#define SFMEDIR__V1__READ_ROWS_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__read_rows_reply__descriptor) \
+    , 0,NULL, 0 }
 
 
 struct  Sfmedir__V1__CheckExcludedRequest
@@ -189,7 +321,7 @@ struct  Sfmedir__V1__CheckExcludedReply
     , 0,NULL, {0,NULL} }
 
 
-struct  Sfmedir__V1__SearchImagesRequest
+struct  Sfmedir__V1__SearchCodesRequest
 {
   ProtobufCMessage base;
   /*
@@ -203,8 +335,8 @@ struct  Sfmedir__V1__SearchImagesRequest
    */
   uint64_t maximum_age_milliseconds;
 };
-#define SFMEDIR__V1__SEARCH_IMAGES_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__search_images_request__descriptor) \
+#define SFMEDIR__V1__SEARCH_CODES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__search_codes_request__descriptor) \
     , 0,NULL, 0, 0 }
 
 
@@ -213,55 +345,56 @@ struct  Sfmedir__V1__SearchResult
   ProtobufCMessage base;
   uint32_t rank;
   uint32_t distance;
-  Sfmedir__V1__ImageRecord *record;
+  Sfmedir__V1__ObjectRecord *record;
 };
 #define SFMEDIR__V1__SEARCH_RESULT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__search_result__descriptor) \
     , 0, 0, NULL }
 
 
-struct  Sfmedir__V1__FetchImageRequest
+struct  Sfmedir__V1__FetchFilesRequest
 {
   ProtobufCMessage base;
   /*
    * At most 1000.
    */
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  size_t n_file_ids;
+  ProtobufCBinaryData *file_ids;
   /*
    * Not 0: any master may answer, if its state is at most this old.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * Return only the records, without the images.
+   * Return only the descriptions.
    */
-  protobuf_c_boolean without_image;
+  protobuf_c_boolean without_content;
   /*
-   * Only this part of the first encrypted image. Without a range, an image of more than 4 MiB
-   * returns only its record.
+   * Only this part of the first file's encrypted content, without its description. Without a range,
+   * a file of more than 4 MiB returns only its description.
    */
   Sfmedir__V1__ByteRange *range;
   /*
-   * A record without its image has its remainder too.
+   * Not empty: the copies in this object. An owner then gets removed files too.
    */
-  protobuf_c_boolean with_remainder;
+  ProtobufCBinaryData object_id;
 };
-#define SFMEDIR__V1__FETCH_IMAGE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_image_request__descriptor) \
-    , 0,NULL, 0, 0, NULL, 0 }
+#define SFMEDIR__V1__FETCH_FILES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_files_request__descriptor) \
+    , 0,NULL, 0, 0, NULL, {0,NULL} }
 
 
-struct  Sfmedir__V1__FetchImageHeader
+struct  Sfmedir__V1__FetchFilesHeader
 {
   ProtobufCMessage base;
   /*
-   * Of the first requested images, in order; at least one. The caller asks again for the others.
+   * Without pictures. Their files are the first requested ones, in order; at least one. The caller
+   * asks again for the others.
    */
   size_t n_records;
-  Sfmedir__V1__ImageRecord **records;
+  Sfmedir__V1__ObjectRecord **records;
 };
-#define SFMEDIR__V1__FETCH_IMAGE_HEADER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_image_header__descriptor) \
+#define SFMEDIR__V1__FETCH_FILES_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_files_header__descriptor) \
     , 0,NULL }
 
 
@@ -310,22 +443,24 @@ struct  Sfmedir__V1__StreamChangesRequest
     , NULL, 0 }
 
 
-struct  Sfmedir__V1__ImageChange
+/*
+ * An object is sent again whenever one of its rows changes.
+ */
+struct  Sfmedir__V1__ObjectChange
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData object_id;
   /*
-   * Without regions, remainder and tokens. Absent if the image was deleted, or if the reader may no
-   * longer open it.
+   * Without regions. Absent if all its files are removed, or if the reader may no longer open it.
    */
-  Sfmedir__V1__ImageRecord *record;
+  Sfmedir__V1__ObjectRecord *record;
 };
-#define SFMEDIR__V1__IMAGE_CHANGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_change__descriptor) \
+#define SFMEDIR__V1__OBJECT_CHANGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_change__descriptor) \
     , {0,NULL}, NULL }
 
 
-struct  Sfmedir__V1__ImageChanges
+struct  Sfmedir__V1__ObjectChanges
 {
   ProtobufCMessage base;
   /*
@@ -334,18 +469,18 @@ struct  Sfmedir__V1__ImageChanges
    */
   protobuf_c_boolean starts_again;
   size_t n_changes;
-  Sfmedir__V1__ImageChange **changes;
+  Sfmedir__V1__ObjectChange **changes;
   /*
    * The reader's position after it has applied the changes.
    */
   Sfmedir__V1__ChangePosition *position;
   /*
-   * The number of stored images that the reader may open, to show the progress.
+   * The number of stored files that the reader may open, to show the progress.
    */
-  uint64_t images;
+  uint64_t files;
 };
-#define SFMEDIR__V1__IMAGE_CHANGES__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_changes__descriptor) \
+#define SFMEDIR__V1__OBJECT_CHANGES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_changes__descriptor) \
     , 0, 0,NULL, NULL, 0 }
 
 
@@ -355,8 +490,8 @@ struct  Sfmedir__V1__FetchRegionsRequest
   /*
    * At most 1000.
    */
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  size_t n_object_ids;
+  ProtobufCBinaryData *object_ids;
   /*
    * Not 0: any master may answer, if its state is at most this old.
    */
@@ -373,8 +508,8 @@ struct  Sfmedir__V1__ReportResultsRequest
   /*
    * At most 1000.
    */
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  size_t n_file_ids;
+  ProtobufCBinaryData *file_ids;
 };
 #define SFMEDIR__V1__REPORT_RESULTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_results_request__descriptor) \
@@ -384,85 +519,45 @@ struct  Sfmedir__V1__ReportResultsRequest
 struct  Sfmedir__V1__DescribedRegions
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData object_id;
+  uint32_t file;
   uint32_t frame;
   uint64_t encoder;
   ProtobufCBinaryData sealed_regions;
-  char *owner;
-  char *collection;
 };
 #define SFMEDIR__V1__DESCRIBED_REGIONS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__described_regions__descriptor) \
-    , {0,NULL}, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , {0,NULL}, 0, 0, 0, {0,NULL} }
 
 
-struct  Sfmedir__V1__ImageRegions
+struct  Sfmedir__V1__ObjectRegions
 {
   ProtobufCMessage base;
   /*
-   * In the requested order. Deleted images and those without regions are left out.
+   * In the requested order. Removed files and those without regions are left out.
    */
   size_t n_regions;
   Sfmedir__V1__DescribedRegions **regions;
+  /*
+   * The rows of these objects, which have their keys, each in a record that has only id and site besides.
+   */
+  size_t n_keys;
+  Sfmedir__V1__ObjectRecord **keys;
 };
-#define SFMEDIR__V1__IMAGE_REGIONS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_regions__descriptor) \
-    , 0,NULL }
-
-
-struct  Sfmedir__V1__DeleteImageRequest
-{
-  ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
-  /*
-   * A request id: 16 random bytes of the caller's process and a number that it uses once. A retry
-   * has the same id and gets the same reply. If the id is empty, a retry finds that the image does
-   * not exist.
-   */
-  ProtobufCBinaryData client;
-  uint64_t sequence;
-  /*
-   * For RestoreImage: the conditions of PutImage apply.
-   */
-  protobuf_c_boolean for_upload;
-  ProtobufCBinaryData replaces;
-};
-#define SFMEDIR__V1__DELETE_IMAGE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_image_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, {0,NULL} }
-
-
-struct  Sfmedir__V1__DeleteImageReply
-{
-  ProtobufCMessage base;
-  protobuf_c_boolean existed;
-  /*
-   * For how long a removed image can be restored.
-   */
-  uint32_t undo_days;
-  /*
-   * As in RemoveImageReply.
-   */
-  uint32_t packed_files;
-};
-#define SFMEDIR__V1__DELETE_IMAGE_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_image_reply__descriptor) \
-    , 0, 0, 0 }
+#define SFMEDIR__V1__OBJECT_REGIONS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_regions__descriptor) \
+    , 0,NULL, 0,NULL }
 
 
 typedef enum {
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET = 0,
-  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_IMAGE_ID = 2,
-  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_TOKEN = 3,
-  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_OUTDATED = 4,
-  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_SUPERSEDED_ID = 5,
-  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_CODING = 8
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_OUTDATED = 2,
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_CODING = 3
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__CASE)
 } Sfmedir__V1__ListRecordsRequest__SelectionCase;
 
 /*
- * Selects records of the calling owner, removed ones too. The id or the instance token of a file in
- * a pack selects the record of that file.
+ * Selects objects of the caller's site whose pictures need work.
  */
 struct  Sfmedir__V1__ListRecordsRequest
 {
@@ -475,15 +570,9 @@ struct  Sfmedir__V1__ListRecordsRequest
    * 0: the server's own limit.
    */
   uint32_t limit;
-  /*
-   * For lists: omit regions and remainders. Such records cannot be resealed.
-   */
-  protobuf_c_boolean abridged;
+  protobuf_c_boolean without_regions;
   Sfmedir__V1__ListRecordsRequest__SelectionCase selection_case;
   union {
-    ProtobufCBinaryData image_id;
-    ProtobufCBinaryData superseded_id;
-    ProtobufCBinaryData token;
     Sfmedir__V1__Coding *coding;
     Sfmedir__V1__Empty *outdated;
   };
@@ -493,28 +582,14 @@ struct  Sfmedir__V1__ListRecordsRequest
     , {0,NULL}, 0, 0, SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET, {0} }
 
 
-struct  Sfmedir__V1__ResealImageRequest
-{
-  ProtobufCMessage base;
-  Sfmedir__V1__ImageRecord *record;
-  /*
-   * The revision of the record that it replaces (docs/formats/replicated-log.md).
-   */
-  ProtobufCBinaryData previous_digest;
-};
-#define SFMEDIR__V1__RESEAL_IMAGE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reseal_image_request__descriptor) \
-    , NULL, {0,NULL} }
-
-
 struct  Sfmedir__V1__SetCodesRequest
 {
   ProtobufCMessage base;
   /*
    * At most 1000, and 256 KiB.
    */
-  size_t n_images;
-  Sfmedir__V1__RecodedImage **images;
+  size_t n_objects;
+  Sfmedir__V1__RecodedObject **objects;
 };
 #define SFMEDIR__V1__SET_CODES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_codes_request__descriptor) \
@@ -538,7 +613,10 @@ struct  Sfmedir__V1__CodingCount
 {
   ProtobufCMessage base;
   Sfmedir__V1__Coding *coding;
-  uint64_t images;
+  /*
+   * The files of these objects that are not removed.
+   */
+  uint64_t files;
 };
 #define SFMEDIR__V1__CODING_COUNT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__coding_count__descriptor) \
@@ -559,23 +637,14 @@ struct  Sfmedir__V1__CountCodesReply
     , 0,NULL }
 
 
-struct  Sfmedir__V1__SetWithheldRequest
-{
-  ProtobufCMessage base;
-  ProtobufCBinaryData patient_token;
-  protobuf_c_boolean withheld;
-};
-#define SFMEDIR__V1__SET_WITHHELD_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_withheld_request__descriptor) \
-    , {0,NULL}, 0 }
-
-
-struct  Sfmedir__V1__ListImagesRequest
+struct  Sfmedir__V1__ListFilesRequest
 {
   ProtobufCMessage base;
   /*
-   * Return at most `limit` files (0: the server's own limit) after this position: an id, or the id
-   * of a pack and a file's number in 2 bytes. A pack comes with these of its files.
+   * Return at most `limit` files (0: the server's own limit) after this position: the id of an
+   * object and a file's number in 2 bytes. A record comes with these of its files and their
+   * descriptions, and without pictures. A sole file needs no description, and gets it only with
+   * `with_remainders`.
    */
   ProtobufCBinaryData after;
   uint32_t limit;
@@ -584,40 +653,31 @@ struct  Sfmedir__V1__ListImagesRequest
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * For owners: list the removed images instead.
+   * For owners: list the removed files instead.
    */
   protobuf_c_boolean removed;
   /*
-   * Not empty: only the images with this study token.
+   * Not empty: only the files that these names cover, as in LookupRequest; at most 1000. Users may
+   * name only objects.
    */
-  ProtobufCBinaryData study_token;
-  /*
-   * Not empty: only the images of this patient.
-   */
-  ProtobufCBinaryData patient_token;
-  /*
-   * Not empty: only the files of this pack.
-   */
-  ProtobufCBinaryData pack_id;
-  /*
-   * The files of packs have their remainders.
-   */
+  size_t n_names;
+  ProtobufCBinaryData *names;
   protobuf_c_boolean with_remainders;
 };
-#define SFMEDIR__V1__LIST_IMAGES_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_images_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
+#define SFMEDIR__V1__LIST_FILES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_files_request__descriptor) \
+    , {0,NULL}, 0, 0, 0, 0,NULL, 0 }
 
 
-struct  Sfmedir__V1__ListImagesReply
+struct  Sfmedir__V1__ListFilesReply
 {
   ProtobufCMessage base;
   size_t n_records;
-  Sfmedir__V1__ImageRecord **records;
+  Sfmedir__V1__ObjectRecord **records;
   protobuf_c_boolean more;
 };
-#define SFMEDIR__V1__LIST_IMAGES_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_images_reply__descriptor) \
+#define SFMEDIR__V1__LIST_FILES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_files_reply__descriptor) \
     , 0,NULL, 0 }
 
 
@@ -723,9 +783,9 @@ struct  Sfmedir__V1__RepairStatus
   uint64_t pending_shadows;
   uint64_t pending_bytes;
   /*
-   * The number of images with such shadows.
+   * The number of files with such shadows.
    */
-  uint64_t pending_images;
+  uint64_t pending_files;
   /*
    * Finished since there was last no work.
    */
@@ -741,15 +801,15 @@ struct  Sfmedir__V1__RepairStatus
    */
   uint64_t seconds_left;
   /*
-   * The fewest further losses that any pending image survives.
+   * The fewest further losses that any pending object survives.
    */
   uint32_t fewest_losses_survived;
   /*
-   * Images with too few good shadows to restore them.
+   * Files with too few good shadows to restore them.
    */
-  uint64_t lost_images;
+  uint64_t lost_files;
   /*
-   * Shadows that no slave can take, because every candidate has another shadow of the same image.
+   * Shadows that no slave can take, because every candidate has another shadow of the same object.
    */
   uint64_t waiting_shadows;
   /*
@@ -787,8 +847,8 @@ struct  Sfmedir__V1__ClusterStatusReply
 {
   ProtobufCMessage base;
   char *node;
-  uint64_t images;
-  uint64_t image_bytes;
+  uint64_t files;
+  uint64_t file_bytes;
   uint64_t shadows;
   uint64_t pending_uploads;
   uint64_t pending_deletions;
@@ -801,18 +861,24 @@ struct  Sfmedir__V1__ClusterStatusReply
    */
   uint32_t level;
   /*
-   * Images that can still be restored. They do not count as `images`.
+   * Files that can still be restored. They do not count as `files`.
    */
-  uint64_t removed_images;
+  uint64_t removed_files;
   /*
    * Keys that records need, and that the cluster has lost or destroyed. At most 100.
    */
   size_t n_missing_keys;
   Sfmedir__V1__KeyUsage **missing_keys;
+  /*
+   * Those that have a file that is not removed.
+   */
+  uint64_t patients;
+  uint64_t studies;
+  uint64_t series;
 };
 #define SFMEDIR__V1__CLUSTER_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__cluster_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0, 0,NULL, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__UpgradeClusterReply
@@ -854,17 +920,20 @@ struct  Sfmedir__V1__ListMastersReply
     , 0,NULL }
 
 
-struct  Sfmedir__V1__ExplainImageRequest
+struct  Sfmedir__V1__ExplainObjectRequest
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  /*
+   * Of an object or of any level. Of several objects, the reply is about the one most at risk.
+   */
+  ProtobufCBinaryData id;
   /*
    * Read every shadow and compare it with its tag.
    */
   protobuf_c_boolean verify;
 };
-#define SFMEDIR__V1__EXPLAIN_IMAGE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__explain_image_request__descriptor) \
+#define SFMEDIR__V1__EXPLAIN_OBJECT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__explain_object_request__descriptor) \
     , {0,NULL}, 0 }
 
 
@@ -888,10 +957,10 @@ struct  Sfmedir__V1__ExplainedShadow
     , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
-struct  Sfmedir__V1__ExplainImageReply
+struct  Sfmedir__V1__ExplainObjectReply
 {
   ProtobufCMessage base;
-  Sfmedir__V1__ImageRecord *record;
+  Sfmedir__V1__ObjectRecord *record;
   uint32_t epoch;
   size_t n_shadows;
   Sfmedir__V1__ExplainedShadow **shadows;
@@ -900,11 +969,11 @@ struct  Sfmedir__V1__ExplainImageReply
    */
   uint32_t good;
   /*
-   * The number of good shadows in excess of those that restore the image.
+   * The number of good shadows in excess of those that restore the object.
    */
   uint32_t losses_survived;
   /*
-   * The number of good shadows that are missing to restore the image, or 0.
+   * The number of good shadows that are missing to restore the object, or 0.
    */
   uint32_t missing;
   /*
@@ -926,10 +995,14 @@ struct  Sfmedir__V1__ExplainImageReply
    * Every shadow was read for this reply.
    */
   protobuf_c_boolean verified;
+  /*
+   * The number of objects that the id covers.
+   */
+  uint32_t objects;
 };
-#define SFMEDIR__V1__EXPLAIN_IMAGE_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__explain_image_reply__descriptor) \
-    , NULL, 0, 0,NULL, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+#define SFMEDIR__V1__EXPLAIN_OBJECT_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__explain_object_reply__descriptor) \
+    , NULL, 0, 0,NULL, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Sfmedir__V1__ListEndangeredRequest
@@ -950,43 +1023,44 @@ struct  Sfmedir__V1__ListEndangeredRequest
     , {0,NULL}, 0, 0 }
 
 
-struct  Sfmedir__V1__EndangeredImage
+struct  Sfmedir__V1__EndangeredObject
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
-  char *owner;
+  ProtobufCBinaryData object_id;
+  char *site;
   uint32_t shadows;
   uint32_t good;
   /*
-   * The number of good shadows in excess of those that restore the image.
+   * The number of good shadows in excess of those that restore the object.
    */
   uint32_t losses_survived;
   /*
-   * The number of good shadows that are missing to restore the image, or 0.
+   * The number of good shadows that are missing to restore the object, or 0.
    */
   uint32_t missing;
   /*
-   * Why the image could not be examined. Empty: it was examined.
+   * Why the object could not be examined. Empty: it was examined.
    */
   char *problem;
   /*
-   * 1, or for a pack the number of its files that are not gone.
+   * The number of its files that are not gone.
    */
   uint32_t files;
+  ProtobufCBinaryData series_id;
 };
-#define SFMEDIR__V1__ENDANGERED_IMAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__endangered_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
+#define SFMEDIR__V1__ENDANGERED_OBJECT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__endangered_object__descriptor) \
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL} }
 
 
 struct  Sfmedir__V1__ListEndangeredReply
 {
   ProtobufCMessage base;
-  size_t n_images;
-  Sfmedir__V1__EndangeredImage **images;
+  size_t n_objects;
+  Sfmedir__V1__EndangeredObject **objects;
   protobuf_c_boolean more;
   /*
-   * All images up to this id were examined. The next request starts here, even if nothing was
+   * All objects up to this id were examined. The next request starts here, even if nothing was
    * found.
    */
   ProtobufCBinaryData scanned_through;
@@ -1021,25 +1095,25 @@ struct  Sfmedir__V1__RemoveSlaveRequest
 struct  Sfmedir__V1__SetQuotaRequest
 {
   ProtobufCMessage base;
-  char *owner;
+  char *site;
   /*
    * 0: no limit.
    */
   uint64_t maximum_bytes;
-  uint64_t maximum_images;
+  uint64_t maximum_files;
 };
 #define SFMEDIR__V1__SET_QUOTA_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_quota_request__descriptor) \
     , (char *)protobuf_c_empty_string, 0, 0 }
 
 
-struct  Sfmedir__V1__OwnerUsage
+struct  Sfmedir__V1__SiteUsage
 {
   ProtobufCMessage base;
-  char *owner;
-  uint64_t images;
+  char *site;
+  uint64_t files;
   /*
-   * Encrypted bytes of stored images, and of uploads in progress.
+   * Encrypted bytes of stored files, and of uploads in progress.
    */
   uint64_t bytes;
   uint64_t pending_bytes;
@@ -1047,25 +1121,25 @@ struct  Sfmedir__V1__OwnerUsage
    * 0: no limit.
    */
   uint64_t maximum_bytes;
-  uint64_t maximum_images;
+  uint64_t maximum_files;
   /*
-   * Images of uploads in progress.
+   * Files of uploads in progress.
    */
-  uint64_t pending_images;
+  uint64_t pending_files;
 };
-#define SFMEDIR__V1__OWNER_USAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__owner_usage__descriptor) \
+#define SFMEDIR__V1__SITE_USAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__site_usage__descriptor) \
     , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0 }
 
 
-struct  Sfmedir__V1__ListOwnersReply
+struct  Sfmedir__V1__ListSitesReply
 {
   ProtobufCMessage base;
-  size_t n_owners;
-  Sfmedir__V1__OwnerUsage **owners;
+  size_t n_sites;
+  Sfmedir__V1__SiteUsage **sites;
 };
-#define SFMEDIR__V1__LIST_OWNERS_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_owners_reply__descriptor) \
+#define SFMEDIR__V1__LIST_SITES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_sites_reply__descriptor) \
     , 0,NULL }
 
 
@@ -1084,7 +1158,7 @@ struct  Sfmedir__V1__StateCopyHeader
    * The last applied entry.
    */
   uint64_t applied_index;
-  uint64_t images;
+  uint64_t files;
   /*
    * As in BackupRecord.
    */
@@ -1101,48 +1175,63 @@ struct  Sfmedir__V1__StateCopyHeader
     , 0, {0,NULL}, 0, 0, 0,NULL, 0,NULL }
 
 
-/* Sfmedir__V1__PutImageHeader methods */
-void   sfmedir__v1__put_image_header__init
-                     (Sfmedir__V1__PutImageHeader         *message);
-/* Sfmedir__V1__PutImageReply methods */
-void   sfmedir__v1__put_image_reply__init
-                     (Sfmedir__V1__PutImageReply         *message);
-/* Sfmedir__V1__HasImagesRequest methods */
-void   sfmedir__v1__has_images_request__init
-                     (Sfmedir__V1__HasImagesRequest         *message);
-/* Sfmedir__V1__HasImagesReply methods */
-void   sfmedir__v1__has_images_reply__init
-                     (Sfmedir__V1__HasImagesReply         *message);
+/* Sfmedir__V1__PutObjectHeader methods */
+void   sfmedir__v1__put_object_header__init
+                     (Sfmedir__V1__PutObjectHeader         *message);
+/* Sfmedir__V1__PutObjectReply methods */
+void   sfmedir__v1__put_object_reply__init
+                     (Sfmedir__V1__PutObjectReply         *message);
+/* Sfmedir__V1__HasFilesRequest methods */
+void   sfmedir__v1__has_files_request__init
+                     (Sfmedir__V1__HasFilesRequest         *message);
+/* Sfmedir__V1__HasFilesReply methods */
+void   sfmedir__v1__has_files_reply__init
+                     (Sfmedir__V1__HasFilesReply         *message);
+/* Sfmedir__V1__LookupRequest methods */
+void   sfmedir__v1__lookup_request__init
+                     (Sfmedir__V1__LookupRequest         *message);
+/* Sfmedir__V1__NameMatch methods */
+void   sfmedir__v1__name_match__init
+                     (Sfmedir__V1__NameMatch         *message);
+/* Sfmedir__V1__LookupReply methods */
+void   sfmedir__v1__lookup_reply__init
+                     (Sfmedir__V1__LookupReply         *message);
+/* Sfmedir__V1__ReadRowsRequest methods */
+void   sfmedir__v1__read_rows_request__init
+                     (Sfmedir__V1__ReadRowsRequest         *message);
+/* Sfmedir__V1__ReadRowsReply methods */
+void   sfmedir__v1__read_rows_reply__init
+                     (Sfmedir__V1__ReadRowsReply         *message);
 /* Sfmedir__V1__CheckExcludedRequest methods */
 void   sfmedir__v1__check_excluded_request__init
                      (Sfmedir__V1__CheckExcludedRequest         *message);
 /* Sfmedir__V1__CheckExcludedReply methods */
 void   sfmedir__v1__check_excluded_reply__init
                      (Sfmedir__V1__CheckExcludedReply         *message);
-/* Sfmedir__V1__SearchImagesRequest methods */
-void   sfmedir__v1__search_images_request__init
-                     (Sfmedir__V1__SearchImagesRequest         *message);
+/* Sfmedir__V1__SearchCodesRequest methods */
+void   sfmedir__v1__search_codes_request__init
+                     (Sfmedir__V1__SearchCodesRequest         *message);
 /* Sfmedir__V1__SearchResult methods */
 void   sfmedir__v1__search_result__init
                      (Sfmedir__V1__SearchResult         *message);
-/* Sfmedir__V1__FetchImageRequest methods */
-void   sfmedir__v1__fetch_image_request__init
-                     (Sfmedir__V1__FetchImageRequest         *message);
-/* Sfmedir__V1__FetchImageHeader methods */
-void   sfmedir__v1__fetch_image_header__init
-                     (Sfmedir__V1__FetchImageHeader         *message);
+/* Sfmedir__V1__FetchFilesRequest methods */
+void   sfmedir__v1__fetch_files_request__init
+                     (Sfmedir__V1__FetchFilesRequest         *message);
+/* Sfmedir__V1__FetchFilesHeader methods */
+void   sfmedir__v1__fetch_files_header__init
+                     (Sfmedir__V1__FetchFilesHeader         *message);
 /* Sfmedir__V1__ChangePosition methods */
 void   sfmedir__v1__change_position__init
                      (Sfmedir__V1__ChangePosition         *message);
 /* Sfmedir__V1__StreamChangesRequest methods */
 void   sfmedir__v1__stream_changes_request__init
                      (Sfmedir__V1__StreamChangesRequest         *message);
-/* Sfmedir__V1__ImageChange methods */
-void   sfmedir__v1__image_change__init
-                     (Sfmedir__V1__ImageChange         *message);
-/* Sfmedir__V1__ImageChanges methods */
-void   sfmedir__v1__image_changes__init
-                     (Sfmedir__V1__ImageChanges         *message);
+/* Sfmedir__V1__ObjectChange methods */
+void   sfmedir__v1__object_change__init
+                     (Sfmedir__V1__ObjectChange         *message);
+/* Sfmedir__V1__ObjectChanges methods */
+void   sfmedir__v1__object_changes__init
+                     (Sfmedir__V1__ObjectChanges         *message);
 /* Sfmedir__V1__FetchRegionsRequest methods */
 void   sfmedir__v1__fetch_regions_request__init
                      (Sfmedir__V1__FetchRegionsRequest         *message);
@@ -1152,21 +1241,12 @@ void   sfmedir__v1__report_results_request__init
 /* Sfmedir__V1__DescribedRegions methods */
 void   sfmedir__v1__described_regions__init
                      (Sfmedir__V1__DescribedRegions         *message);
-/* Sfmedir__V1__ImageRegions methods */
-void   sfmedir__v1__image_regions__init
-                     (Sfmedir__V1__ImageRegions         *message);
-/* Sfmedir__V1__DeleteImageRequest methods */
-void   sfmedir__v1__delete_image_request__init
-                     (Sfmedir__V1__DeleteImageRequest         *message);
-/* Sfmedir__V1__DeleteImageReply methods */
-void   sfmedir__v1__delete_image_reply__init
-                     (Sfmedir__V1__DeleteImageReply         *message);
+/* Sfmedir__V1__ObjectRegions methods */
+void   sfmedir__v1__object_regions__init
+                     (Sfmedir__V1__ObjectRegions         *message);
 /* Sfmedir__V1__ListRecordsRequest methods */
 void   sfmedir__v1__list_records_request__init
                      (Sfmedir__V1__ListRecordsRequest         *message);
-/* Sfmedir__V1__ResealImageRequest methods */
-void   sfmedir__v1__reseal_image_request__init
-                     (Sfmedir__V1__ResealImageRequest         *message);
 /* Sfmedir__V1__SetCodesRequest methods */
 void   sfmedir__v1__set_codes_request__init
                      (Sfmedir__V1__SetCodesRequest         *message);
@@ -1179,15 +1259,12 @@ void   sfmedir__v1__coding_count__init
 /* Sfmedir__V1__CountCodesReply methods */
 void   sfmedir__v1__count_codes_reply__init
                      (Sfmedir__V1__CountCodesReply         *message);
-/* Sfmedir__V1__SetWithheldRequest methods */
-void   sfmedir__v1__set_withheld_request__init
-                     (Sfmedir__V1__SetWithheldRequest         *message);
-/* Sfmedir__V1__ListImagesRequest methods */
-void   sfmedir__v1__list_images_request__init
-                     (Sfmedir__V1__ListImagesRequest         *message);
-/* Sfmedir__V1__ListImagesReply methods */
-void   sfmedir__v1__list_images_reply__init
-                     (Sfmedir__V1__ListImagesReply         *message);
+/* Sfmedir__V1__ListFilesRequest methods */
+void   sfmedir__v1__list_files_request__init
+                     (Sfmedir__V1__ListFilesRequest         *message);
+/* Sfmedir__V1__ListFilesReply methods */
+void   sfmedir__v1__list_files_reply__init
+                     (Sfmedir__V1__ListFilesReply         *message);
 /* Sfmedir__V1__SlaveHealth methods */
 void   sfmedir__v1__slave_health__init
                      (Sfmedir__V1__SlaveHealth         *message);
@@ -1206,21 +1283,21 @@ void   sfmedir__v1__master_entry__init
 /* Sfmedir__V1__ListMastersReply methods */
 void   sfmedir__v1__list_masters_reply__init
                      (Sfmedir__V1__ListMastersReply         *message);
-/* Sfmedir__V1__ExplainImageRequest methods */
-void   sfmedir__v1__explain_image_request__init
-                     (Sfmedir__V1__ExplainImageRequest         *message);
+/* Sfmedir__V1__ExplainObjectRequest methods */
+void   sfmedir__v1__explain_object_request__init
+                     (Sfmedir__V1__ExplainObjectRequest         *message);
 /* Sfmedir__V1__ExplainedShadow methods */
 void   sfmedir__v1__explained_shadow__init
                      (Sfmedir__V1__ExplainedShadow         *message);
-/* Sfmedir__V1__ExplainImageReply methods */
-void   sfmedir__v1__explain_image_reply__init
-                     (Sfmedir__V1__ExplainImageReply         *message);
+/* Sfmedir__V1__ExplainObjectReply methods */
+void   sfmedir__v1__explain_object_reply__init
+                     (Sfmedir__V1__ExplainObjectReply         *message);
 /* Sfmedir__V1__ListEndangeredRequest methods */
 void   sfmedir__v1__list_endangered_request__init
                      (Sfmedir__V1__ListEndangeredRequest         *message);
-/* Sfmedir__V1__EndangeredImage methods */
-void   sfmedir__v1__endangered_image__init
-                     (Sfmedir__V1__EndangeredImage         *message);
+/* Sfmedir__V1__EndangeredObject methods */
+void   sfmedir__v1__endangered_object__init
+                     (Sfmedir__V1__EndangeredObject         *message);
 /* Sfmedir__V1__ListEndangeredReply methods */
 void   sfmedir__v1__list_endangered_reply__init
                      (Sfmedir__V1__ListEndangeredReply         *message);
@@ -1233,64 +1310,65 @@ void   sfmedir__v1__remove_slave_request__init
 /* Sfmedir__V1__SetQuotaRequest methods */
 void   sfmedir__v1__set_quota_request__init
                      (Sfmedir__V1__SetQuotaRequest         *message);
-/* Sfmedir__V1__OwnerUsage methods */
-void   sfmedir__v1__owner_usage__init
-                     (Sfmedir__V1__OwnerUsage         *message);
-/* Sfmedir__V1__ListOwnersReply methods */
-void   sfmedir__v1__list_owners_reply__init
-                     (Sfmedir__V1__ListOwnersReply         *message);
+/* Sfmedir__V1__SiteUsage methods */
+void   sfmedir__v1__site_usage__init
+                     (Sfmedir__V1__SiteUsage         *message);
+/* Sfmedir__V1__ListSitesReply methods */
+void   sfmedir__v1__list_sites_reply__init
+                     (Sfmedir__V1__ListSitesReply         *message);
 /* Sfmedir__V1__StateCopyHeader methods */
 void   sfmedir__v1__state_copy_header__init
                      (Sfmedir__V1__StateCopyHeader         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__shadow_state__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__put_image_header__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__put_image_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__has_images_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__has_images_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__put_object_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__has_files_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__has_files_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__lookup_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__name_match__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__lookup_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__read_rows_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__read_rows_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__search_images_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__search_codes_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__search_result__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_files_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_files_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_position__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stream_changes_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__image_change__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__image_changes__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__object_change__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__object_changes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_regions_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__report_results_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__described_regions__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__image_regions__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__object_regions__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_codes_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_codes_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__coding_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__count_codes_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__set_withheld_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__list_images_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_files_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_files_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__repair_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__upgrade_cluster_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__master_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_masters_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__explain_image_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__explain_object_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__explained_shadow__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__explain_image_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__explain_object_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_endangered_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__endangered_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__endangered_object__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_endangered_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_slave_condition_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_slave_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_quota_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__owner_usage__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__list_owners_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__site_usage__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_sites_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__state_copy_header__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor;
 

@@ -9,35 +9,38 @@
 PROTOBUF_C__BEGIN_DECLS
 
 
+#include "archive.pb-c.h"
 #include "common.pb-c.h"
 
-typedef struct Sfmedir__V1__Label Sfmedir__V1__Label;
-typedef struct Sfmedir__V1__DicomTags Sfmedir__V1__DicomTags;
-typedef struct Sfmedir__V1__FileLabels Sfmedir__V1__FileLabels;
+typedef struct Sfmedir__V1__DicomAttributes Sfmedir__V1__DicomAttributes;
+typedef struct Sfmedir__V1__ObjectSummary Sfmedir__V1__ObjectSummary;
 typedef struct Sfmedir__V1__SlicePlaces Sfmedir__V1__SlicePlaces;
-typedef struct Sfmedir__V1__ImageTags Sfmedir__V1__ImageTags;
-typedef struct Sfmedir__V1__ImageIdentity Sfmedir__V1__ImageIdentity;
-typedef struct Sfmedir__V1__StoreImageHeader Sfmedir__V1__StoreImageHeader;
-typedef struct Sfmedir__V1__StoreImageReply Sfmedir__V1__StoreImageReply;
-typedef struct Sfmedir__V1__SeriesFile Sfmedir__V1__SeriesFile;
-typedef struct Sfmedir__V1__StoreSeriesHeader Sfmedir__V1__StoreSeriesHeader;
-typedef struct Sfmedir__V1__StoredSeriesFile Sfmedir__V1__StoredSeriesFile;
-typedef struct Sfmedir__V1__CheckImagesRequest Sfmedir__V1__CheckImagesRequest;
-typedef struct Sfmedir__V1__CheckImagesReply Sfmedir__V1__CheckImagesReply;
+typedef struct Sfmedir__V1__FileMetadata Sfmedir__V1__FileMetadata;
+typedef struct Sfmedir__V1__FileIdentity Sfmedir__V1__FileIdentity;
+typedef struct Sfmedir__V1__StoreHeader Sfmedir__V1__StoreHeader;
+typedef struct Sfmedir__V1__ItemFailure Sfmedir__V1__ItemFailure;
+typedef struct Sfmedir__V1__StoreReply Sfmedir__V1__StoreReply;
+typedef struct Sfmedir__V1__CheckFilesRequest Sfmedir__V1__CheckFilesRequest;
+typedef struct Sfmedir__V1__CheckFilesReply Sfmedir__V1__CheckFilesReply;
 typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
 typedef struct Sfmedir__V1__CheckInstancesReply Sfmedir__V1__CheckInstancesReply;
 typedef struct Sfmedir__V1__InstanceState Sfmedir__V1__InstanceState;
-typedef struct Sfmedir__V1__LabelImagesRequest Sfmedir__V1__LabelImagesRequest;
-typedef struct Sfmedir__V1__LabelImagesReply Sfmedir__V1__LabelImagesReply;
-typedef struct Sfmedir__V1__RemoveImageRequest Sfmedir__V1__RemoveImageRequest;
-typedef struct Sfmedir__V1__RemoveImageReply Sfmedir__V1__RemoveImageReply;
-typedef struct Sfmedir__V1__MoveImageRequest Sfmedir__V1__MoveImageRequest;
-typedef struct Sfmedir__V1__MoveImageReply Sfmedir__V1__MoveImageReply;
+typedef struct Sfmedir__V1__SubjectTarget Sfmedir__V1__SubjectTarget;
+typedef struct Sfmedir__V1__LabelChange Sfmedir__V1__LabelChange;
+typedef struct Sfmedir__V1__LabelRequest Sfmedir__V1__LabelRequest;
+typedef struct Sfmedir__V1__TargetOutcome Sfmedir__V1__TargetOutcome;
+typedef struct Sfmedir__V1__ChangeReply Sfmedir__V1__ChangeReply;
+typedef struct Sfmedir__V1__RemoveRequest Sfmedir__V1__RemoveRequest;
+typedef struct Sfmedir__V1__MoveRequest Sfmedir__V1__MoveRequest;
 typedef struct Sfmedir__V1__WithholdRequest Sfmedir__V1__WithholdRequest;
-typedef struct Sfmedir__V1__WithholdReply Sfmedir__V1__WithholdReply;
-typedef struct Sfmedir__V1__ListOwnImagesRequest Sfmedir__V1__ListOwnImagesRequest;
-typedef struct Sfmedir__V1__OwnImage Sfmedir__V1__OwnImage;
-typedef struct Sfmedir__V1__ListOwnImagesReply Sfmedir__V1__ListOwnImagesReply;
+typedef struct Sfmedir__V1__Objections Sfmedir__V1__Objections;
+typedef struct Sfmedir__V1__ChangeSelection Sfmedir__V1__ChangeSelection;
+typedef struct Sfmedir__V1__HistoryEntry Sfmedir__V1__HistoryEntry;
+typedef struct Sfmedir__V1__HistoryReply Sfmedir__V1__HistoryReply;
+typedef struct Sfmedir__V1__UndoRequest Sfmedir__V1__UndoRequest;
+typedef struct Sfmedir__V1__ListEntriesRequest Sfmedir__V1__ListEntriesRequest;
+typedef struct Sfmedir__V1__FileEntry Sfmedir__V1__FileEntry;
+typedef struct Sfmedir__V1__ListEntriesReply Sfmedir__V1__ListEntriesReply;
 typedef struct Sfmedir__V1__HeadStatus Sfmedir__V1__HeadStatus;
 typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
 typedef struct Sfmedir__V1__TrainingQuestion Sfmedir__V1__TrainingQuestion;
@@ -54,27 +57,9 @@ typedef struct Sfmedir__V1__TrainingAnswer Sfmedir__V1__TrainingAnswer;
 /* --- messages --- */
 
 /*
- * A fact about a stored file, such as diagnosis=glioma (docs/formats/labels.md).
- */
-struct  Sfmedir__V1__Label
-{
-  ProtobufCMessage base;
-  char *key;
-  char *value;
-  /*
-   * It was set for a whole study. Files that join the study later get it too.
-   */
-  protobuf_c_boolean of_study;
-};
-#define SFMEDIR__V1__LABEL__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
-
-
-/*
  * Attributes of a DICOM object. Other sites see them pseudonymised, like the file.
  */
-struct  Sfmedir__V1__DicomTags
+struct  Sfmedir__V1__DicomAttributes
 {
   ProtobufCMessage base;
   char *patient_id;
@@ -112,29 +97,35 @@ struct  Sfmedir__V1__DicomTags
   char *referring_physician;
   char *series_number;
 };
-#define SFMEDIR__V1__DICOM_TAGS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dicom_tags__descriptor) \
+#define SFMEDIR__V1__DICOM_ATTRIBUTES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dicom_attributes__descriptor) \
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 /*
- * The labels of some files of a pack, instead of the pack's.
+ * What a record says about the files of its object, without their shadows.
  */
-struct  Sfmedir__V1__FileLabels
+struct  Sfmedir__V1__ObjectSummary
 {
   ProtobufCMessage base;
-  size_t n_numbers;
-  uint32_t *numbers;
-  size_t n_labels;
-  Sfmedir__V1__Label **labels;
+  /*
+   * What all files have in common, and their total size. For a sole file that is everything.
+   */
+  Sfmedir__V1__FileMetadata *common;
+  /*
+   * One for each file.
+   */
+  size_t n_instance_numbers;
+  uint32_t *instance_numbers;
+  Sfmedir__V1__SlicePlaces *places;
 };
-#define SFMEDIR__V1__FILE_LABELS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_labels__descriptor) \
-    , 0,NULL, 0,NULL }
+#define SFMEDIR__V1__OBJECT_SUMMARY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_summary__descriptor) \
+    , NULL, 0,NULL, NULL }
 
 
 /*
- * Where a file, the frames of an enhanced object, or the files of a pack lie in the patient
+ * Where a file, the frames of an enhanced object, or the files of an object lie in the patient
  * (docs/design/geometry.md). Each list has the differences between successive slices in zigzag
  * coding, without the zeros at its end.
  */
@@ -161,10 +152,9 @@ struct  Sfmedir__V1__SlicePlaces
 
 
 /*
- * The description of an image, sealed for everyone with K_QIE. That of a pack has what its files
- * share, and their total size.
+ * The description of a file.
  */
-struct  Sfmedir__V1__ImageTags
+struct  Sfmedir__V1__FileMetadata
 {
   ProtobufCMessage base;
   char *file_name;
@@ -177,12 +167,15 @@ struct  Sfmedir__V1__ImageTags
   uint32_t frames;
   uint64_t file_bytes;
   ProtobufCBinaryData file_digest;
+  /*
+   * In answers: those of all four levels. In an object: only the text of a report.
+   */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
   /*
    * Absent for other formats.
    */
-  Sfmedir__V1__DicomTags *dicom;
+  Sfmedir__V1__DicomAttributes *dicom;
   /*
    * These tags, and the file that comes with them, are those for other sites.
    */
@@ -192,7 +185,7 @@ struct  Sfmedir__V1__ImageTags
    */
   char *stays_at_site;
   /*
-   * The pixels may show text. The image leaves the default collection only if a rule allows it.
+   * The pixels may show text. The file leaves the default collection only if a rule allows it.
    */
   protobuf_c_boolean burnt_in_text;
   /*
@@ -212,13 +205,6 @@ struct  Sfmedir__V1__ImageTags
    */
   protobuf_c_boolean may_show_face;
   /*
-   * Only for a pack, by the numbers of its files.
-   */
-  size_t n_instance_numbers;
-  uint32_t *instance_numbers;
-  size_t n_file_labels;
-  Sfmedir__V1__FileLabels **file_labels;
-  /*
    * Not empty: why the DICOM object is not intact. It stays at its site, and gets no commitment.
    */
   char *damage;
@@ -227,25 +213,25 @@ struct  Sfmedir__V1__ImageTags
    */
   uint32_t attached_bytes;
   /*
-   * Only in the sealed description of a file in a pack: the file up to its pixels.
+   * Only in the sealed description of a file: the file up to its pixels.
    */
-  ProtobufCBinaryData head;
+  ProtobufCBinaryData header;
 };
-#define SFMEDIR__V1__IMAGE_TAGS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL} }
+#define SFMEDIR__V1__FILE_METADATA__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_metadata__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, {0,NULL} }
 
 
 /*
- * The description of an image for its owner's site (docs/formats/identity.md).
+ * The description of a file for its own site (docs/formats/identity.md).
  */
-struct  Sfmedir__V1__ImageIdentity
+struct  Sfmedir__V1__FileIdentity
 {
   ProtobufCMessage base;
   /*
    * With name and digest of the original file.
    */
-  Sfmedir__V1__ImageTags *tags;
+  Sfmedir__V1__FileMetadata *metadata;
   /*
    * Equal for copies of an instance that have the same pixels.
    */
@@ -255,139 +241,140 @@ struct  Sfmedir__V1__ImageIdentity
    */
   ProtobufCBinaryData subject_digest;
   protobuf_c_boolean lossy;
-  /*
-   * For a pack: 32 random bytes, from which the keys of its files' identities are derived.
-   */
-  ProtobufCBinaryData pack_key;
 };
-#define SFMEDIR__V1__IMAGE_IDENTITY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_identity__descriptor) \
-    , NULL, {0,NULL}, {0,NULL}, 0, {0,NULL} }
+#define SFMEDIR__V1__FILE_IDENTITY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_identity__descriptor) \
+    , NULL, {0,NULL}, {0,NULL}, 0 }
 
 
-struct  Sfmedir__V1__StoreImageHeader
+/*
+ * Sent before each file of a Store stream.
+ */
+struct  Sfmedir__V1__StoreHeader
 {
   ProtobufCMessage base;
   char *file_name;
   uint64_t file_bytes;
+  /*
+   * For the file's series. If the series has another value of a key, the file gets the label.
+   */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
   /*
-   * Empty: the owner's rules decide.
+   * For a new series. Empty: the owner's rules decide.
    */
   char *collection;
   /*
    * Refuse a damaged DICOM object.
    */
   protobuf_c_boolean only_intact;
+  /*
+   * As in LabelRequest. Only the first header of a stream counts.
+   */
+  ProtobufCBinaryData command;
 };
-#define SFMEDIR__V1__STORE_IMAGE_HEADER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_image_header__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string, 0 }
+#define SFMEDIR__V1__STORE_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_header__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL} }
 
 
-struct  Sfmedir__V1__StoreImageReply
+/*
+ * Why one item of a call has failed.
+ */
+struct  Sfmedir__V1__ItemFailure
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
-  protobuf_c_boolean existed;
-  uint64_t sealed_bytes;
-  uint64_t shadow_bytes;
-  Sfmedir__V1__ImageTags *tags;
-  size_t n_remarks;
-  Sfmedir__V1__PictureRemark *remarks;
   /*
-   * Not empty: why the object was dropped on purpose. It has no id; do not send it again.
+   * A gRPC status code.
+   */
+  uint32_t status;
+  char *reason_name;
+  char *message;
+};
+#define SFMEDIR__V1__ITEM_FAILURE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__item_failure__descriptor) \
+    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
+ * The answer for one file. Answers come in any order.
+ */
+struct  Sfmedir__V1__StoreReply
+{
+  ProtobufCMessage base;
+  /*
+   * The place of its header in the stream, from 0.
+   */
+  uint32_t index;
+  /*
+   * Not empty: the answer is about the file with this path in an archive. The archive's own answer
+   * follows those of its files.
+   */
+  char *inner_path;
+  Sfmedir__V1__ItemFailure *failure;
+  /*
+   * Not empty: why the file was left out on purpose. Do not send it again.
    */
   char *dropped;
   /*
-   * Not empty: why the image is in the default collection instead of the chosen one.
+   * The file was an archive or compressed, and has no id.
+   */
+  protobuf_c_boolean unpacked;
+  ProtobufCBinaryData file_id;
+  ProtobufCBinaryData series_id;
+  ProtobufCBinaryData study_id;
+  ProtobufCBinaryData patient_id;
+  protobuf_c_boolean existed;
+  uint64_t sealed_bytes;
+  uint64_t shadow_bytes;
+  /*
+   * Absent if another copy of the instance stays.
+   */
+  Sfmedir__V1__FileMetadata *metadata;
+  size_t n_remarks;
+  Sfmedir__V1__PictureRemark *remarks;
+  /*
+   * Not empty: why the file is not shared with its series.
    */
   char *stays_at_site;
   /*
-   * The images that this object has replaced or rejected. They can be restored.
+   * The files that this one has replaced or rejected. They can be restored.
    */
   size_t n_removed_ids;
   ProtobufCBinaryData *removed_ids;
 };
-#define SFMEDIR__V1__STORE_IMAGE_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_image_reply__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
+#define SFMEDIR__V1__STORE_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_reply__descriptor) \
+    , 0, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0, 0, 0, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
 
 
-struct  Sfmedir__V1__SeriesFile
-{
-  ProtobufCMessage base;
-  char *file_name;
-  /*
-   * At most 3 MiB.
-   */
-  uint64_t file_bytes;
-};
-#define SFMEDIR__V1__SERIES_FILE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_file__descriptor) \
-    , (char *)protobuf_c_empty_string, 0 }
-
-
-struct  Sfmedir__V1__StoreSeriesHeader
+struct  Sfmedir__V1__CheckFilesRequest
 {
   ProtobufCMessage base;
   /*
-   * At most 512, with 64 MiB together.
-   */
-  size_t n_files;
-  Sfmedir__V1__SeriesFile **files;
-  size_t n_labels;
-  Sfmedir__V1__Label **labels;
-  /*
-   * Empty: the owner's rules decide.
-   */
-  char *collection;
-};
-#define SFMEDIR__V1__STORE_SERIES_HEADER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_series_header__descriptor) \
-    , 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
-
-
-struct  Sfmedir__V1__StoredSeriesFile
-{
-  ProtobufCMessage base;
-  /*
-   * Its place in the header, from 0.
-   */
-  uint32_t index;
-  Sfmedir__V1__StoreImageReply *reply;
-};
-#define SFMEDIR__V1__STORED_SERIES_FILE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_series_file__descriptor) \
-    , 0, NULL }
-
-
-struct  Sfmedir__V1__CheckImagesRequest
-{
-  ProtobufCMessage base;
-  /*
-   * The SHA-256 of each file.
+   * The SHA-256 of each file; at most 1000.
    */
   size_t n_file_digests;
   ProtobufCBinaryData *file_digests;
 };
-#define SFMEDIR__V1__CHECK_IMAGES_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_images_request__descriptor) \
+#define SFMEDIR__V1__CHECK_FILES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_files_request__descriptor) \
     , 0,NULL }
 
 
-struct  Sfmedir__V1__CheckImagesReply
+struct  Sfmedir__V1__CheckFilesReply
 {
   ProtobufCMessage base;
-  size_t n_stored;
-  protobuf_c_boolean *stored;
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  /*
+   * For each digest the answer that Store would give, without metadata. `existed` is false if the
+   * file must be sent, or is damaged.
+   */
+  size_t n_files;
+  Sfmedir__V1__StoreReply **files;
 };
-#define SFMEDIR__V1__CHECK_IMAGES_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_images_reply__descriptor) \
-    , 0,NULL, 0,NULL }
+#define SFMEDIR__V1__CHECK_FILES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_files_reply__descriptor) \
+    , 0,NULL }
 
 
 struct  Sfmedir__V1__CheckInstancesRequest
@@ -437,125 +424,185 @@ struct  Sfmedir__V1__InstanceState
 
 
 typedef enum {
-  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET__NOT_SET = 0,
-  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_IMAGE_ID = 1,
-  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_FILE_DIGEST = 2,
-  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_UID = 3,
-  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_ACCESSION = 4,
-  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_SERIES_OF = 7
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET__CASE)
-} Sfmedir__V1__LabelImagesRequest__TargetCase;
+  SFMEDIR__V1__SUBJECT_TARGET__NAME__NOT_SET = 0,
+  SFMEDIR__V1__SUBJECT_TARGET__NAME_ID = 1,
+  SFMEDIR__V1__SUBJECT_TARGET__NAME_FILE_DIGEST = 2,
+  SFMEDIR__V1__SUBJECT_TARGET__NAME_UID = 3,
+  SFMEDIR__V1__SUBJECT_TARGET__NAME_ACCESSION = 4,
+  SFMEDIR__V1__SUBJECT_TARGET__NAME_PATIENT = 5
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__SUBJECT_TARGET__NAME__CASE)
+} Sfmedir__V1__SubjectTarget__NameCase;
 
-struct  Sfmedir__V1__LabelImagesRequest
+/*
+ * Names patients, studies, series or files of the caller's site.
+ */
+struct  Sfmedir__V1__SubjectTarget
 {
   ProtobufCMessage base;
   /*
-   * A label without a value removes its key. Other keys stay.
+   * Specified: a name of a narrower level stands for its subject of this level.
    */
-  size_t n_labels;
-  Sfmedir__V1__Label **labels;
+  Sfmedir__V1__SubjectLevel widened_to;
   /*
-   * Not empty: the UID or the accession number must belong to a patient with one of these ids.
+   * Not empty: the subject must belong to a patient with one of these Patient IDs.
    */
   size_t n_patient_ids;
   char **patient_ids;
-  Sfmedir__V1__LabelImagesRequest__TargetCase target_case;
+  Sfmedir__V1__SubjectTarget__NameCase name_case;
   union {
     ProtobufCBinaryData file_digest;
-    ProtobufCBinaryData image_id;
-    ProtobufCBinaryData series_of;
+    ProtobufCBinaryData id;
     char *accession;
+    char *patient;
     char *uid;
   };
 };
-#define SFMEDIR__V1__LABEL_IMAGES_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_images_request__descriptor) \
-    , 0,NULL, 0,NULL, SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET__NOT_SET, {0} }
+#define SFMEDIR__V1__SUBJECT_TARGET__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__subject_target__descriptor) \
+    , SFMEDIR__V1__SUBJECT_LEVEL__SUBJECT_LEVEL_UNSPECIFIED, 0,NULL, SFMEDIR__V1__SUBJECT_TARGET__NAME__NOT_SET, {0} }
 
 
-struct  Sfmedir__V1__LabelImagesReply
+struct  Sfmedir__V1__LabelChange
 {
   ProtobufCMessage base;
+  Sfmedir__V1__SubjectTarget *target;
   /*
-   * The images that match, and those among them whose labels have changed.
+   * They replace all values of their keys. A label without a value removes its key.
    */
-  uint64_t images;
-  uint64_t changed;
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
+};
+#define SFMEDIR__V1__LABEL_CHANGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_change__descriptor) \
+    , NULL, 0,NULL }
+
+
+struct  Sfmedir__V1__LabelRequest
+{
+  ProtobufCMessage base;
   /*
-   * The images that keep another diagnosis, because it has stronger evidence.
+   * 16 random bytes whose first digit is a, equal for all calls that one undo shall take back.
+   * Empty: the owner chooses them.
    */
-  uint64_t outranked;
-};
-#define SFMEDIR__V1__LABEL_IMAGES_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_images_reply__descriptor) \
-    , 0, 0, 0 }
-
-
-struct  Sfmedir__V1__RemoveImageRequest
-{
-  ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
-};
-#define SFMEDIR__V1__REMOVE_IMAGE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_image_request__descriptor) \
-    , {0,NULL} }
-
-
-struct  Sfmedir__V1__RemoveImageReply
-{
-  ProtobufCMessage base;
-  protobuf_c_boolean existed;
+  ProtobufCBinaryData command;
   /*
-   * For how long a removed image can be restored.
+   * At most 1000. They apply in order.
+   */
+  size_t n_changes;
+  Sfmedir__V1__LabelChange **changes;
+  /*
+   * For an import: do not rank statements, and keep them as they are.
+   */
+  protobuf_c_boolean verbatim;
+};
+#define SFMEDIR__V1__LABEL_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_request__descriptor) \
+    , {0,NULL}, 0,NULL, 0 }
+
+
+struct  Sfmedir__V1__TargetOutcome
+{
+  ProtobufCMessage base;
+  /*
+   * NotStored if nothing matches.
+   */
+  Sfmedir__V1__ItemFailure *failure;
+  /*
+   * The subjects that the target names; at most 16.
+   */
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
+  /*
+   * All that they cover. For a removal or a restoration: only what it has reached.
+   */
+  Sfmedir__V1__SubjectCounts *counts;
+  /*
+   * False: all was as requested already.
+   */
+  protobuf_c_boolean changed;
+  /*
+   * Not empty: what has not become as requested, and why.
+   */
+  char *remark;
+};
+#define SFMEDIR__V1__TARGET_OUTCOME__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__target_outcome__descriptor) \
+    , NULL, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string }
+
+
+struct  Sfmedir__V1__ChangeReply
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData command;
+  /*
+   * One for each target.
+   */
+  size_t n_outcomes;
+  Sfmedir__V1__TargetOutcome **outcomes;
+  /*
+   * For how long the change can be undone. Only set if something has changed.
    */
   uint32_t undo_days;
-  /*
-   * The number of files in a pack that it has removed or restored.
-   */
-  uint32_t packed_files;
 };
-#define SFMEDIR__V1__REMOVE_IMAGE_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_image_reply__descriptor) \
-    , 0, 0, 0 }
+#define SFMEDIR__V1__CHANGE_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_reply__descriptor) \
+    , {0,NULL}, 0,NULL, 0 }
 
 
-struct  Sfmedir__V1__MoveImageRequest
+struct  Sfmedir__V1__RemoveRequest
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  /*
+   * As in LabelRequest.
+   */
+  ProtobufCBinaryData command;
+  /*
+   * At most 1000.
+   */
+  size_t n_targets;
+  Sfmedir__V1__SubjectTarget **targets;
+  /*
+   * Restore instead: a named file, which displaces another copy of its instance, or the files of a
+   * wider subject's last removal.
+   */
+  protobuf_c_boolean restores;
+};
+#define SFMEDIR__V1__REMOVE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_request__descriptor) \
+    , {0,NULL}, 0,NULL, 0 }
+
+
+struct  Sfmedir__V1__MoveRequest
+{
+  ProtobufCMessage base;
+  /*
+   * As in LabelRequest.
+   */
+  ProtobufCBinaryData command;
+  /*
+   * At most 1000. A series moves as a whole, so files are shared only if all of theirs are named.
+   */
+  size_t n_targets;
+  Sfmedir__V1__SubjectTarget **targets;
   char *collection;
-  /*
-   * The first 6 bytes of all ids that the person moves. A pack moves as a whole, so it is shared only
-   * if they name all its files.
-   */
-  size_t n_named;
-  ProtobufCBinaryData *named;
 };
-#define SFMEDIR__V1__MOVE_IMAGE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__move_image_request__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL }
-
-
-struct  Sfmedir__V1__MoveImageReply
-{
-  ProtobufCMessage base;
-  /*
-   * The number of files that have changed their collection.
-   */
-  uint32_t files;
-};
-#define SFMEDIR__V1__MOVE_IMAGE_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__move_image_reply__descriptor) \
-    , 0 }
+#define SFMEDIR__V1__MOVE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__move_request__descriptor) \
+    , {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__WithholdRequest
 {
   ProtobufCMessage base;
   /*
-   * The DICOM patient id, or the value of the label `patient`.
+   * As in LabelRequest.
    */
-  char *patient;
+  ProtobufCBinaryData command;
+  /*
+   * At most 1000. Each stands for its patient. A Patient ID needs no stored files.
+   */
+  size_t n_targets;
+  Sfmedir__V1__SubjectTarget **targets;
   /*
    * False ends the withholding.
    */
@@ -563,27 +610,125 @@ struct  Sfmedir__V1__WithholdRequest
 };
 #define SFMEDIR__V1__WITHHOLD_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__withhold_request__descriptor) \
-    , (char *)protobuf_c_empty_string, 0 }
+    , {0,NULL}, 0,NULL, 0 }
 
 
-struct  Sfmedir__V1__WithholdReply
+struct  Sfmedir__V1__Objections
 {
   ProtobufCMessage base;
   /*
-   * The number of the patient's images.
+   * The Patient IDs of withheld patients.
    */
-  uint64_t images;
+  size_t n_patients;
+  char **patients;
 };
-#define SFMEDIR__V1__WITHHOLD_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__withhold_reply__descriptor) \
-    , 0 }
+#define SFMEDIR__V1__OBJECTIONS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__objections__descriptor) \
+    , 0,NULL }
 
 
-struct  Sfmedir__V1__ListOwnImagesRequest
+/*
+ * Selects changes. Each field that is set must match.
+ */
+struct  Sfmedir__V1__ChangeSelection
 {
   ProtobufCMessage base;
   /*
-   * The position of the last image of the previous page.
+   * With the levels above and below it.
+   */
+  Sfmedir__V1__SubjectTarget *target;
+  /*
+   * The first 12 to 32 digits of a command's id.
+   */
+  char *command_digits;
+  uint64_t since_milliseconds;
+  /*
+   * A person or a gateway, as the history shows it.
+   */
+  char *person;
+};
+#define SFMEDIR__V1__CHANGE_SELECTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_selection__descriptor) \
+    , NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
+
+
+/*
+ * What one command has done to one subject.
+ */
+struct  Sfmedir__V1__HistoryEntry
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData command;
+  char *person;
+  uint64_t time_milliseconds;
+  Sfmedir__V1__RowAction action;
+  /*
+   * The id of a patient, study, series or file. Empty for consent and lists.
+   */
+  ProtobufCBinaryData subject;
+  /*
+   * For people, such as "diagnosis: glioma -> normal" or "removed 40 files".
+   */
+  char *change;
+  /*
+   * Only from Undo. Not empty: why the change stays.
+   */
+  char *obstacle;
+  /*
+   * The obstacle is a rule of undo, and no failure.
+   */
+  protobuf_c_boolean is_kept;
+};
+#define SFMEDIR__V1__HISTORY_ENTRY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__history_entry__descriptor) \
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__ROW_ACTION__ROW_ACTION_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * A call has at least one.
+ */
+struct  Sfmedir__V1__HistoryReply
+{
+  ProtobufCMessage base;
+  /*
+   * The oldest first.
+   */
+  size_t n_entries;
+  Sfmedir__V1__HistoryEntry **entries;
+  uint32_t undo_days;
+  /*
+   * Only from Undo: identifies the plan, and names the undo itself if it was carried out.
+   */
+  ProtobufCBinaryData plan;
+  ProtobufCBinaryData command;
+};
+#define SFMEDIR__V1__HISTORY_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__history_reply__descriptor) \
+    , 0,NULL, 0, {0,NULL}, {0,NULL} }
+
+
+struct  Sfmedir__V1__UndoRequest
+{
+  ProtobufCMessage base;
+  /*
+   * Needs a command, a time or a person. New series are removed only by the undo of a command.
+   */
+  Sfmedir__V1__ChangeSelection *selection;
+  /*
+   * Empty: only show what would be taken back. Else the `plan` of that answer.
+   */
+  ProtobufCBinaryData plan;
+};
+#define SFMEDIR__V1__UNDO_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__undo_request__descriptor) \
+    , NULL, {0,NULL} }
+
+
+struct  Sfmedir__V1__ListEntriesRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The position of the last file of the previous page.
    */
   ProtobufCBinaryData after;
   uint32_t limit;
@@ -592,58 +737,67 @@ struct  Sfmedir__V1__ListOwnImagesRequest
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * List the removed images instead.
+   * List the removed files instead.
    */
   protobuf_c_boolean removed;
   /*
-   * Not empty: only the objects with this Study Instance UID, or of this patient id.
+   * Absent: all files of the site.
    */
-  char *study_uid;
-  char *patient;
+  Sfmedir__V1__SubjectTarget *target;
+  /*
+   * For an export: the stored labels of all levels, also those that a narrower level overrides.
+   */
+  protobuf_c_boolean with_stored_labels;
 };
-#define SFMEDIR__V1__LIST_OWN_IMAGES_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_own_images_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+#define SFMEDIR__V1__LIST_ENTRIES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_request__descriptor) \
+    , {0,NULL}, 0, 0, 0, NULL, 0 }
 
 
-struct  Sfmedir__V1__OwnImage
+/*
+ * A file in a list.
+ */
+struct  Sfmedir__V1__FileEntry
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
-  char *owner;
-  Sfmedir__V1__ImageTags *tags;
+  ProtobufCBinaryData file_id;
+  char *site;
+  Sfmedir__V1__FileMetadata *metadata;
   uint64_t sealed_bytes;
   uint64_t stored_at_milliseconds;
   /*
-   * Why the tags could not be opened, or empty.
+   * Why the metadata could not be opened, or empty.
    */
   char *problem;
   char *collection;
   protobuf_c_boolean withheld;
   uint64_t removed_at_milliseconds;
   /*
-   * Only in answers of ListOwnImages.
+   * Only in answers of ListEntries.
    */
   ProtobufCBinaryData position;
   /*
-   * The problem is that too few shadows of its pack can be read.
+   * The problem is that too few shadows of its object can be read.
    */
-  protobuf_c_boolean pack_is_unreadable;
+  protobuf_c_boolean is_unreadable;
+  ProtobufCBinaryData series_id;
+  ProtobufCBinaryData study_id;
+  ProtobufCBinaryData patient_id;
 };
-#define SFMEDIR__V1__OWN_IMAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__own_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0 }
+#define SFMEDIR__V1__FILE_ENTRY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_entry__descriptor) \
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, {0,NULL} }
 
 
-struct  Sfmedir__V1__ListOwnImagesReply
+struct  Sfmedir__V1__ListEntriesReply
 {
   ProtobufCMessage base;
-  size_t n_images;
-  Sfmedir__V1__OwnImage **images;
+  size_t n_files;
+  Sfmedir__V1__FileEntry **files;
   protobuf_c_boolean more;
 };
-#define SFMEDIR__V1__LIST_OWN_IMAGES_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_own_images_reply__descriptor) \
+#define SFMEDIR__V1__LIST_ENTRIES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_reply__descriptor) \
     , 0,NULL, 0 }
 
 
@@ -700,11 +854,11 @@ struct  Sfmedir__V1__NodeStatusReply
   char *problem;
   char *code_space;
   /*
-   * Only for a user's daemon: the number of images in its index, and of stored images in the
+   * Only for a user's daemon: the number of files in its index, and of stored files in the
    * masters' last reply.
    */
-  uint64_t indexed_images;
-  uint64_t stored_images;
+  uint64_t indexed_files;
+  uint64_t stored_files;
   /*
    * Since when the index has been complete, in milliseconds since 1970. 0: it is being filled.
    */
@@ -719,18 +873,18 @@ struct  Sfmedir__V1__NodeStatusReply
   char *encoder_name;
   char *encoder_version;
   /*
-   * The images that wait for this encoder: an owner's own, or those in a user's index.
+   * The files that wait for this encoder: an owner's own, or those in a user's index.
    */
-  uint64_t images_to_embed;
+  uint64_t files_to_embed;
   /*
    * Only for a user's daemon.
    */
   size_t n_heads;
   Sfmedir__V1__HeadStatus **heads;
   /*
-   * The images with the codes of another model: an owner's own, or those in a user's index.
+   * The files with the codes of another model: an owner's own, or those in a user's index.
    */
-  uint64_t images_to_recode;
+  uint64_t files_to_recode;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
@@ -889,45 +1043,36 @@ struct  Sfmedir__V1__TrainingAnswer
     , 0, 0,NULL, {0,NULL}, NULL }
 
 
-/* Sfmedir__V1__Label methods */
-void   sfmedir__v1__label__init
-                     (Sfmedir__V1__Label         *message);
-/* Sfmedir__V1__DicomTags methods */
-void   sfmedir__v1__dicom_tags__init
-                     (Sfmedir__V1__DicomTags         *message);
-/* Sfmedir__V1__FileLabels methods */
-void   sfmedir__v1__file_labels__init
-                     (Sfmedir__V1__FileLabels         *message);
+/* Sfmedir__V1__DicomAttributes methods */
+void   sfmedir__v1__dicom_attributes__init
+                     (Sfmedir__V1__DicomAttributes         *message);
+/* Sfmedir__V1__ObjectSummary methods */
+void   sfmedir__v1__object_summary__init
+                     (Sfmedir__V1__ObjectSummary         *message);
 /* Sfmedir__V1__SlicePlaces methods */
 void   sfmedir__v1__slice_places__init
                      (Sfmedir__V1__SlicePlaces         *message);
-/* Sfmedir__V1__ImageTags methods */
-void   sfmedir__v1__image_tags__init
-                     (Sfmedir__V1__ImageTags         *message);
-/* Sfmedir__V1__ImageIdentity methods */
-void   sfmedir__v1__image_identity__init
-                     (Sfmedir__V1__ImageIdentity         *message);
-/* Sfmedir__V1__StoreImageHeader methods */
-void   sfmedir__v1__store_image_header__init
-                     (Sfmedir__V1__StoreImageHeader         *message);
-/* Sfmedir__V1__StoreImageReply methods */
-void   sfmedir__v1__store_image_reply__init
-                     (Sfmedir__V1__StoreImageReply         *message);
-/* Sfmedir__V1__SeriesFile methods */
-void   sfmedir__v1__series_file__init
-                     (Sfmedir__V1__SeriesFile         *message);
-/* Sfmedir__V1__StoreSeriesHeader methods */
-void   sfmedir__v1__store_series_header__init
-                     (Sfmedir__V1__StoreSeriesHeader         *message);
-/* Sfmedir__V1__StoredSeriesFile methods */
-void   sfmedir__v1__stored_series_file__init
-                     (Sfmedir__V1__StoredSeriesFile         *message);
-/* Sfmedir__V1__CheckImagesRequest methods */
-void   sfmedir__v1__check_images_request__init
-                     (Sfmedir__V1__CheckImagesRequest         *message);
-/* Sfmedir__V1__CheckImagesReply methods */
-void   sfmedir__v1__check_images_reply__init
-                     (Sfmedir__V1__CheckImagesReply         *message);
+/* Sfmedir__V1__FileMetadata methods */
+void   sfmedir__v1__file_metadata__init
+                     (Sfmedir__V1__FileMetadata         *message);
+/* Sfmedir__V1__FileIdentity methods */
+void   sfmedir__v1__file_identity__init
+                     (Sfmedir__V1__FileIdentity         *message);
+/* Sfmedir__V1__StoreHeader methods */
+void   sfmedir__v1__store_header__init
+                     (Sfmedir__V1__StoreHeader         *message);
+/* Sfmedir__V1__ItemFailure methods */
+void   sfmedir__v1__item_failure__init
+                     (Sfmedir__V1__ItemFailure         *message);
+/* Sfmedir__V1__StoreReply methods */
+void   sfmedir__v1__store_reply__init
+                     (Sfmedir__V1__StoreReply         *message);
+/* Sfmedir__V1__CheckFilesRequest methods */
+void   sfmedir__v1__check_files_request__init
+                     (Sfmedir__V1__CheckFilesRequest         *message);
+/* Sfmedir__V1__CheckFilesReply methods */
+void   sfmedir__v1__check_files_reply__init
+                     (Sfmedir__V1__CheckFilesReply         *message);
 /* Sfmedir__V1__CheckInstancesRequest methods */
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message);
@@ -937,39 +1082,54 @@ void   sfmedir__v1__check_instances_reply__init
 /* Sfmedir__V1__InstanceState methods */
 void   sfmedir__v1__instance_state__init
                      (Sfmedir__V1__InstanceState         *message);
-/* Sfmedir__V1__LabelImagesRequest methods */
-void   sfmedir__v1__label_images_request__init
-                     (Sfmedir__V1__LabelImagesRequest         *message);
-/* Sfmedir__V1__LabelImagesReply methods */
-void   sfmedir__v1__label_images_reply__init
-                     (Sfmedir__V1__LabelImagesReply         *message);
-/* Sfmedir__V1__RemoveImageRequest methods */
-void   sfmedir__v1__remove_image_request__init
-                     (Sfmedir__V1__RemoveImageRequest         *message);
-/* Sfmedir__V1__RemoveImageReply methods */
-void   sfmedir__v1__remove_image_reply__init
-                     (Sfmedir__V1__RemoveImageReply         *message);
-/* Sfmedir__V1__MoveImageRequest methods */
-void   sfmedir__v1__move_image_request__init
-                     (Sfmedir__V1__MoveImageRequest         *message);
-/* Sfmedir__V1__MoveImageReply methods */
-void   sfmedir__v1__move_image_reply__init
-                     (Sfmedir__V1__MoveImageReply         *message);
+/* Sfmedir__V1__SubjectTarget methods */
+void   sfmedir__v1__subject_target__init
+                     (Sfmedir__V1__SubjectTarget         *message);
+/* Sfmedir__V1__LabelChange methods */
+void   sfmedir__v1__label_change__init
+                     (Sfmedir__V1__LabelChange         *message);
+/* Sfmedir__V1__LabelRequest methods */
+void   sfmedir__v1__label_request__init
+                     (Sfmedir__V1__LabelRequest         *message);
+/* Sfmedir__V1__TargetOutcome methods */
+void   sfmedir__v1__target_outcome__init
+                     (Sfmedir__V1__TargetOutcome         *message);
+/* Sfmedir__V1__ChangeReply methods */
+void   sfmedir__v1__change_reply__init
+                     (Sfmedir__V1__ChangeReply         *message);
+/* Sfmedir__V1__RemoveRequest methods */
+void   sfmedir__v1__remove_request__init
+                     (Sfmedir__V1__RemoveRequest         *message);
+/* Sfmedir__V1__MoveRequest methods */
+void   sfmedir__v1__move_request__init
+                     (Sfmedir__V1__MoveRequest         *message);
 /* Sfmedir__V1__WithholdRequest methods */
 void   sfmedir__v1__withhold_request__init
                      (Sfmedir__V1__WithholdRequest         *message);
-/* Sfmedir__V1__WithholdReply methods */
-void   sfmedir__v1__withhold_reply__init
-                     (Sfmedir__V1__WithholdReply         *message);
-/* Sfmedir__V1__ListOwnImagesRequest methods */
-void   sfmedir__v1__list_own_images_request__init
-                     (Sfmedir__V1__ListOwnImagesRequest         *message);
-/* Sfmedir__V1__OwnImage methods */
-void   sfmedir__v1__own_image__init
-                     (Sfmedir__V1__OwnImage         *message);
-/* Sfmedir__V1__ListOwnImagesReply methods */
-void   sfmedir__v1__list_own_images_reply__init
-                     (Sfmedir__V1__ListOwnImagesReply         *message);
+/* Sfmedir__V1__Objections methods */
+void   sfmedir__v1__objections__init
+                     (Sfmedir__V1__Objections         *message);
+/* Sfmedir__V1__ChangeSelection methods */
+void   sfmedir__v1__change_selection__init
+                     (Sfmedir__V1__ChangeSelection         *message);
+/* Sfmedir__V1__HistoryEntry methods */
+void   sfmedir__v1__history_entry__init
+                     (Sfmedir__V1__HistoryEntry         *message);
+/* Sfmedir__V1__HistoryReply methods */
+void   sfmedir__v1__history_reply__init
+                     (Sfmedir__V1__HistoryReply         *message);
+/* Sfmedir__V1__UndoRequest methods */
+void   sfmedir__v1__undo_request__init
+                     (Sfmedir__V1__UndoRequest         *message);
+/* Sfmedir__V1__ListEntriesRequest methods */
+void   sfmedir__v1__list_entries_request__init
+                     (Sfmedir__V1__ListEntriesRequest         *message);
+/* Sfmedir__V1__FileEntry methods */
+void   sfmedir__v1__file_entry__init
+                     (Sfmedir__V1__FileEntry         *message);
+/* Sfmedir__V1__ListEntriesReply methods */
+void   sfmedir__v1__list_entries_reply__init
+                     (Sfmedir__V1__ListEntriesReply         *message);
 /* Sfmedir__V1__HeadStatus methods */
 void   sfmedir__v1__head_status__init
                      (Sfmedir__V1__HeadStatus         *message);
@@ -996,33 +1156,35 @@ void   sfmedir__v1__training_answer__init
                      (Sfmedir__V1__TrainingAnswer         *message);
 /* --- descriptors --- */
 
-extern const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__file_labels__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__object_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slice_places__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__store_image_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__series_file__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__store_series_header__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__stored_series_file__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__store_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__item_failure__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__store_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_files_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__label_images_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__label_images_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__move_image_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__subject_target__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__label_change__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__label_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__target_outcome__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__change_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__remove_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__move_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__objections__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__change_selection__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__history_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__history_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__undo_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__training_question__descriptor;

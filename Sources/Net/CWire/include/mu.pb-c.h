@@ -9,11 +9,11 @@
 PROTOBUF_C__BEGIN_DECLS
 
 
+#include "archive.pb-c.h"
 #include "common.pb-c.h"
 #include "mcs.pb-c.h"
 #include "mo.pb-c.h"
 
-typedef struct Sfmedir__V1__PictureRegion Sfmedir__V1__PictureRegion;
 typedef struct Sfmedir__V1__AgeRange Sfmedir__V1__AgeRange;
 typedef struct Sfmedir__V1__SeriesFilter Sfmedir__V1__SeriesFilter;
 typedef struct Sfmedir__V1__FilterCount Sfmedir__V1__FilterCount;
@@ -27,11 +27,11 @@ typedef struct Sfmedir__V1__QueryImagesHeader Sfmedir__V1__QueryImagesHeader;
 typedef struct Sfmedir__V1__QuerySummary Sfmedir__V1__QuerySummary;
 typedef struct Sfmedir__V1__QueryReply Sfmedir__V1__QueryReply;
 typedef struct Sfmedir__V1__QueryResult Sfmedir__V1__QueryResult;
-typedef struct Sfmedir__V1__GetImageRequest Sfmedir__V1__GetImageRequest;
-typedef struct Sfmedir__V1__GetHeadsRequest Sfmedir__V1__GetHeadsRequest;
+typedef struct Sfmedir__V1__GetFileRequest Sfmedir__V1__GetFileRequest;
+typedef struct Sfmedir__V1__GetHeadersRequest Sfmedir__V1__GetHeadersRequest;
 typedef struct Sfmedir__V1__GetPixelsRequest Sfmedir__V1__GetPixelsRequest;
 typedef struct Sfmedir__V1__PixelsHeader Sfmedir__V1__PixelsHeader;
-typedef struct Sfmedir__V1__GetImageHeader Sfmedir__V1__GetImageHeader;
+typedef struct Sfmedir__V1__GetFileHeader Sfmedir__V1__GetFileHeader;
 typedef struct Sfmedir__V1__SimilarHeader Sfmedir__V1__SimilarHeader;
 typedef struct Sfmedir__V1__KeepQueryHeader Sfmedir__V1__KeepQueryHeader;
 typedef struct Sfmedir__V1__KeptQuery Sfmedir__V1__KeptQuery;
@@ -41,6 +41,8 @@ typedef struct Sfmedir__V1__CaseListEntry Sfmedir__V1__CaseListEntry;
 typedef struct Sfmedir__V1__CaseList Sfmedir__V1__CaseList;
 typedef struct Sfmedir__V1__GetListsRequest Sfmedir__V1__GetListsRequest;
 typedef struct Sfmedir__V1__ChangeListRequest Sfmedir__V1__ChangeListRequest;
+typedef struct Sfmedir__V1__SiteSetting Sfmedir__V1__SiteSetting;
+typedef struct Sfmedir__V1__SiteSettings Sfmedir__V1__SiteSettings;
 
 
 /* --- enums --- */
@@ -58,22 +60,6 @@ typedef enum _Sfmedir__V1__Likeness {
 } Sfmedir__V1__Likeness;
 
 /* --- messages --- */
-
-/*
- * A rectangle in the query picture as it is displayed, from its upper left corner, in pixels.
- */
-struct  Sfmedir__V1__PictureRegion
-{
-  ProtobufCMessage base;
-  uint32_t x;
-  uint32_t y;
-  uint32_t width;
-  uint32_t height;
-};
-#define SFMEDIR__V1__PICTURE_REGION__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__picture_region__descriptor) \
-    , 0, 0, 0, 0 }
-
 
 /*
  * In years, both ends included.
@@ -107,11 +93,8 @@ struct  Sfmedir__V1__SeriesFilter
   char **body_parts;
   size_t n_sexes;
   char **sexes;
-  /*
-   * Node names or sites.
-   */
-  size_t n_owners;
-  char **owners;
+  size_t n_sites;
+  char **sites;
   size_t n_collections;
   char **collections;
   size_t n_patients;
@@ -149,10 +132,15 @@ struct  Sfmedir__V1__SeriesFilter
    */
   size_t n_fragments;
   char **fragments;
+  /*
+   * Ids of patients, studies, series or files; at most 1000. A file stands for its series.
+   */
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
 };
 #define SFMEDIR__V1__SERIES_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_filter__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL }
 
 
 /*
@@ -202,9 +190,9 @@ struct  Sfmedir__V1__SeriesEntry
 {
   ProtobufCMessage base;
   /*
-   * The middle one of its files with pictures, without its report.
+   * The middle one of its files with pictures, without its report. It has the ids of all levels.
    */
-  Sfmedir__V1__OwnImage *central;
+  Sfmedir__V1__FileEntry *central;
   uint64_t files;
   uint64_t bytes;
   /*
@@ -212,7 +200,7 @@ struct  Sfmedir__V1__SeriesEntry
    */
   uint64_t slices;
   /*
-   * Those of all its files, so a key may repeat. `report` has the reports of its study.
+   * Those of all levels, its files included. `report` has the reports of its study.
    */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
@@ -249,11 +237,11 @@ struct  Sfmedir__V1__ListSeriesRequest
   uint64_t after;
   protobuf_c_boolean with_counts;
   /*
-   * Not empty: the series of these files, at most 1000, each with the named file as `central`.
-   * Unknown files are omitted. Of the filter only `consented` applies.
+   * Not empty: the series of these ids of any level, at most 1000. A named file comes as `central`.
+   * Unknown ids are omitted. Of the filter only `consented` applies.
    */
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
@@ -272,7 +260,7 @@ struct  Sfmedir__V1__ListedItem
   ProtobufCMessage base;
   Sfmedir__V1__ListedItem__ItemCase item_case;
   union {
-    Sfmedir__V1__OwnImage *file;
+    Sfmedir__V1__FileEntry *file;
     Sfmedir__V1__SeriesEntry *series;
   };
 };
@@ -294,10 +282,14 @@ struct  Sfmedir__V1__ListSeriesReply
    */
   uint64_t next;
   Sfmedir__V1__FilterCounts *counts;
+  /*
+   * Only in the last message: all that the listed series cover.
+   */
+  Sfmedir__V1__SubjectCounts *listed;
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL }
+    , 0,NULL, 0, NULL, NULL }
 
 
 /*
@@ -320,7 +312,7 @@ struct  Sfmedir__V1__Preview
 
 typedef enum {
   SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET = 0,
-  SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_IMAGE_ID = 10,
+  SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_ID = 10,
   SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_SERIES_UID = 11,
   SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_QUERY_ID = 17
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__CASE)
@@ -333,7 +325,7 @@ struct  Sfmedir__V1__QueryImagesHeader
   /*
    * False: return only the results, without the original files.
    */
-  protobuf_c_boolean with_images;
+  protobuf_c_boolean with_files;
   /*
    * The size of the query's file, which follows as bulk. 0 if the query is stored.
    */
@@ -385,7 +377,7 @@ struct  Sfmedir__V1__QueryImagesHeader
   protobuf_c_boolean other_patients;
   Sfmedir__V1__QueryImagesHeader__StoredCase stored_case;
   union {
-    ProtobufCBinaryData image_id;
+    ProtobufCBinaryData id;
     ProtobufCBinaryData query_id;
     char *series_uid;
   };
@@ -412,15 +404,15 @@ struct  Sfmedir__V1__QuerySummary
    */
   Sfmedir__V1__HeadStatus *head;
   /*
-   * The ranked images that wait for their embedding, and were compared by their descriptors.
+   * The ranked files that wait for their embedding, and were compared by their descriptors.
    */
-  uint64_t images_to_embed;
+  uint64_t files_to_embed;
   /*
-   * The number of ranked images and of stored ones. Fewer are ranked while the index is being
+   * The number of ranked files and of stored ones. Fewer are ranked while the index is being
    * filled.
    */
-  uint64_t ranked_images;
-  uint64_t stored_images;
+  uint64_t ranked_files;
+  uint64_t stored_files;
   /*
    * Stored pictures whose descriptors could not be opened.
    */
@@ -436,20 +428,20 @@ struct  Sfmedir__V1__QuerySummary
   /*
    * Describes the query. For a file, it has only the size of the picture and the DICOM attributes.
    */
-  Sfmedir__V1__ImageTags *query;
+  Sfmedir__V1__FileMetadata *query;
   Sfmedir__V1__Preview *preview;
   /*
    * The name of the encoder. Empty if the ranking has used none.
    */
   char *encoder;
   /*
-   * Empty unless the query is a stored image.
+   * Empty unless the query is a stored file.
    */
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData file_id;
   /*
-   * The images with the codes of another model than the user's. The search may have missed them.
+   * The files with the codes of another model than the user's. The search may have missed them.
    */
-  uint64_t images_to_recode;
+  uint64_t files_to_recode;
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
@@ -485,14 +477,14 @@ struct  Sfmedir__V1__QueryResult
    * The distance of the codes in bits; 0 if the search was by appearance.
    */
   uint32_t distance;
-  ProtobufCBinaryData image_id;
-  char *owner;
-  Sfmedir__V1__ImageTags *tags;
+  ProtobufCBinaryData file_id;
+  char *site;
+  Sfmedir__V1__FileMetadata *metadata;
   /*
    * The size of the original file that follows as bulk, or 0.
    */
   uint64_t file_bytes;
-  uint32_t image_status;
+  uint32_t file_status;
   char *problem;
   /*
    * The similarity in appearance. Unspecified if the search was by codes.
@@ -515,16 +507,19 @@ struct  Sfmedir__V1__QueryResult
    */
   uint64_t slice;
   Sfmedir__V1__Preview *preview;
+  ProtobufCBinaryData series_id;
+  ProtobufCBinaryData study_id;
+  ProtobufCBinaryData patient_id;
 };
 #define SFMEDIR__V1__QUERY_RESULT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_result__descriptor) \
-    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL }
+    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL, {0,NULL}, {0,NULL}, {0,NULL} }
 
 
-struct  Sfmedir__V1__GetImageRequest
+struct  Sfmedir__V1__GetFileRequest
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData file_id;
   /*
    * Not 0: any master may answer, if its state is at most this old.
    */
@@ -539,33 +534,33 @@ struct  Sfmedir__V1__GetImageRequest
    */
   protobuf_c_boolean uncompressed;
 };
-#define SFMEDIR__V1__GET_IMAGE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_image_request__descriptor) \
+#define SFMEDIR__V1__GET_FILE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_request__descriptor) \
     , {0,NULL}, 0, 0,NULL, 0 }
 
 
-struct  Sfmedir__V1__GetHeadsRequest
+struct  Sfmedir__V1__GetHeadersRequest
 {
   ProtobufCMessage base;
   /*
    * At most 1000.
    */
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  size_t n_file_ids;
+  ProtobufCBinaryData *file_ids;
   /*
    * Each id stands for all files of its series.
    */
   protobuf_c_boolean whole_series;
 };
-#define SFMEDIR__V1__GET_HEADS_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_heads_request__descriptor) \
+#define SFMEDIR__V1__GET_HEADERS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_headers_request__descriptor) \
     , 0,NULL, 0 }
 
 
 struct  Sfmedir__V1__GetPixelsRequest
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData file_id;
   /*
    * Counted from 1; at most 1000.
    */
@@ -595,16 +590,16 @@ struct  Sfmedir__V1__PixelsHeader
     , 0, (char *)protobuf_c_empty_string }
 
 
-struct  Sfmedir__V1__GetImageHeader
+struct  Sfmedir__V1__GetFileHeader
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
-  char *owner;
-  Sfmedir__V1__ImageTags *tags;
+  ProtobufCBinaryData file_id;
+  char *site;
+  Sfmedir__V1__FileMetadata *metadata;
   uint64_t file_bytes;
 };
-#define SFMEDIR__V1__GET_IMAGE_HEADER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_image_header__descriptor) \
+#define SFMEDIR__V1__GET_FILE_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_header__descriptor) \
     , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0 }
 
 
@@ -649,7 +644,7 @@ struct  Sfmedir__V1__KeptQuery
 
 typedef enum {
   SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET = 0,
-  SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE_IMAGE_ID = 1,
+  SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE_ID = 1,
   SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE_QUERY_ID = 2
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__CASE)
 } Sfmedir__V1__GetFrameRequest__PictureCase;
@@ -684,7 +679,7 @@ struct  Sfmedir__V1__GetFrameRequest
   uint64_t window_width;
   Sfmedir__V1__GetFrameRequest__PictureCase picture_case;
   union {
-    ProtobufCBinaryData image_id;
+    ProtobufCBinaryData id;
     ProtobufCBinaryData query_id;
   };
 };
@@ -728,7 +723,10 @@ struct  Sfmedir__V1__FrameReply
 struct  Sfmedir__V1__CaseListEntry
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  /*
+   * A change may name any level. That stands for the central file of each of its series.
+   */
+  ProtobufCBinaryData file_id;
   /*
    * Counted from 1. 0: the middle one.
    */
@@ -772,10 +770,14 @@ struct  Sfmedir__V1__GetListsRequest
    * Empty: all lists of the caller, the latest change first.
    */
   ProtobufCBinaryData list_id;
+  /*
+   * For an export by an uploader who is an admin too: all lists of the site, with withheld patients.
+   */
+  protobuf_c_boolean of_site;
 };
 #define SFMEDIR__V1__GET_LISTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_lists_request__descriptor) \
-    , {0,NULL} }
+    , {0,NULL}, 0 }
 
 
 struct  Sfmedir__V1__ChangeListRequest
@@ -798,15 +800,47 @@ struct  Sfmedir__V1__ChangeListRequest
   Sfmedir__V1__CaseListEntry **put;
   size_t n_remove;
   ProtobufCBinaryData *remove;
+  /*
+   * For an import by an uploader who is an admin too: the author of the list. Empty: the caller.
+   */
+  char *author;
 };
 #define SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_list_request__descriptor) \
-    , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
+    , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
 
 
-/* Sfmedir__V1__PictureRegion methods */
-void   sfmedir__v1__picture_region__init
-                     (Sfmedir__V1__PictureRegion         *message);
+/*
+ * A value of the site's web servers, such as a token's hash or the login provider.
+ */
+struct  Sfmedir__V1__SiteSetting
+{
+  ProtobufCMessage base;
+  /*
+   * 16 bytes.
+   */
+  ProtobufCBinaryData id;
+  /*
+   * At most 8 KiB. Empty deletes the setting.
+   */
+  ProtobufCBinaryData value;
+};
+#define SFMEDIR__V1__SITE_SETTING__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__site_setting__descriptor) \
+    , {0,NULL}, {0,NULL} }
+
+
+struct  Sfmedir__V1__SiteSettings
+{
+  ProtobufCMessage base;
+  size_t n_settings;
+  Sfmedir__V1__SiteSetting **settings;
+};
+#define SFMEDIR__V1__SITE_SETTINGS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__site_settings__descriptor) \
+    , 0,NULL }
+
+
 /* Sfmedir__V1__AgeRange methods */
 void   sfmedir__v1__age_range__init
                      (Sfmedir__V1__AgeRange         *message);
@@ -846,21 +880,21 @@ void   sfmedir__v1__query_reply__init
 /* Sfmedir__V1__QueryResult methods */
 void   sfmedir__v1__query_result__init
                      (Sfmedir__V1__QueryResult         *message);
-/* Sfmedir__V1__GetImageRequest methods */
-void   sfmedir__v1__get_image_request__init
-                     (Sfmedir__V1__GetImageRequest         *message);
-/* Sfmedir__V1__GetHeadsRequest methods */
-void   sfmedir__v1__get_heads_request__init
-                     (Sfmedir__V1__GetHeadsRequest         *message);
+/* Sfmedir__V1__GetFileRequest methods */
+void   sfmedir__v1__get_file_request__init
+                     (Sfmedir__V1__GetFileRequest         *message);
+/* Sfmedir__V1__GetHeadersRequest methods */
+void   sfmedir__v1__get_headers_request__init
+                     (Sfmedir__V1__GetHeadersRequest         *message);
 /* Sfmedir__V1__GetPixelsRequest methods */
 void   sfmedir__v1__get_pixels_request__init
                      (Sfmedir__V1__GetPixelsRequest         *message);
 /* Sfmedir__V1__PixelsHeader methods */
 void   sfmedir__v1__pixels_header__init
                      (Sfmedir__V1__PixelsHeader         *message);
-/* Sfmedir__V1__GetImageHeader methods */
-void   sfmedir__v1__get_image_header__init
-                     (Sfmedir__V1__GetImageHeader         *message);
+/* Sfmedir__V1__GetFileHeader methods */
+void   sfmedir__v1__get_file_header__init
+                     (Sfmedir__V1__GetFileHeader         *message);
 /* Sfmedir__V1__SimilarHeader methods */
 void   sfmedir__v1__similar_header__init
                      (Sfmedir__V1__SimilarHeader         *message);
@@ -888,10 +922,15 @@ void   sfmedir__v1__get_lists_request__init
 /* Sfmedir__V1__ChangeListRequest methods */
 void   sfmedir__v1__change_list_request__init
                      (Sfmedir__V1__ChangeListRequest         *message);
+/* Sfmedir__V1__SiteSetting methods */
+void   sfmedir__v1__site_setting__init
+                     (Sfmedir__V1__SiteSetting         *message);
+/* Sfmedir__V1__SiteSettings methods */
+void   sfmedir__v1__site_settings__init
+                     (Sfmedir__V1__SiteSettings         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__likeness__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__picture_region__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__filter_count__descriptor;
@@ -905,11 +944,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descri
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__get_heads_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__get_headers_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_pixels_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__pixels_header__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__get_file_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__similar_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__keep_query_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor;
@@ -919,6 +958,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__site_setting__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__site_settings__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor;
 
 PROTOBUF_C__END_DECLS

@@ -189,7 +189,7 @@ struct  Sfmedir__V1__SendInstanceHeader
   /*
    * For the audit.
    */
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData file_id;
 };
 #define SFMEDIR__V1__SEND_INSTANCE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__send_instance_header__descriptor) \

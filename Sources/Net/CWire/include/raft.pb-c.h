@@ -9,6 +9,7 @@
 PROTOBUF_C__BEGIN_DECLS
 
 
+#include "archive.pb-c.h"
 #include "common.pb-c.h"
 #include "keys.pb-c.h"
 #include "trust.pb-c.h"
@@ -17,14 +18,11 @@ typedef struct Sfmedir__V1__ShadowPlacement Sfmedir__V1__ShadowPlacement;
 typedef struct Sfmedir__V1__BeginUpload Sfmedir__V1__BeginUpload;
 typedef struct Sfmedir__V1__CommitUpload Sfmedir__V1__CommitUpload;
 typedef struct Sfmedir__V1__AbortUpload Sfmedir__V1__AbortUpload;
-typedef struct Sfmedir__V1__DeleteImage Sfmedir__V1__DeleteImage;
-typedef struct Sfmedir__V1__RestoreImage Sfmedir__V1__RestoreImage;
-typedef struct Sfmedir__V1__EraseImages Sfmedir__V1__EraseImages;
-typedef struct Sfmedir__V1__ResealImage Sfmedir__V1__ResealImage;
+typedef struct Sfmedir__V1__CommitRows Sfmedir__V1__CommitRows;
+typedef struct Sfmedir__V1__EraseFiles Sfmedir__V1__EraseFiles;
 typedef struct Sfmedir__V1__SetCodes Sfmedir__V1__SetCodes;
 typedef struct Sfmedir__V1__ResealThreshold Sfmedir__V1__ResealThreshold;
-typedef struct Sfmedir__V1__ForgetSuperseded Sfmedir__V1__ForgetSuperseded;
-typedef struct Sfmedir__V1__SetWithheld Sfmedir__V1__SetWithheld;
+typedef struct Sfmedir__V1__ForgetHistory Sfmedir__V1__ForgetHistory;
 typedef struct Sfmedir__V1__ShadowsCollected Sfmedir__V1__ShadowsCollected;
 typedef struct Sfmedir__V1__BeginMove Sfmedir__V1__BeginMove;
 typedef struct Sfmedir__V1__CommitMove Sfmedir__V1__CommitMove;
@@ -92,22 +90,18 @@ struct  Sfmedir__V1__ShadowPlacement
 struct  Sfmedir__V1__BeginUpload
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData object_id;
   uint32_t epoch;
   size_t n_placements;
   Sfmedir__V1__ShadowPlacement **placements;
   /*
-   * An image with the same id and another owner is a conflict, not a retry.
+   * An image with the same id and another site is a conflict, not a retry.
    */
-  char *owner;
+  char *site;
   /*
-   * The length of the encrypted image. It counts against the owner's quota.
+   * The length of the encrypted image. It counts against the site's quota.
    */
   uint64_t sealed_bytes;
-  /*
-   * As in CommitUpload.
-   */
-  uint32_t lost_epoch;
   /*
    * As in its record.
    */
@@ -115,13 +109,13 @@ struct  Sfmedir__V1__BeginUpload
 };
 #define SFMEDIR__V1__BEGIN_UPLOAD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__begin_upload__descriptor) \
-    , {0,NULL}, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0 }
+    , {0,NULL}, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Sfmedir__V1__CommitUpload
 {
   ProtobufCMessage base;
-  Sfmedir__V1__ImageRecord *record;
+  Sfmedir__V1__ObjectRecord *record;
   uint32_t epoch;
   /*
    * r and the key of the shadows' tags, encrypted under K_rEK
@@ -132,17 +126,14 @@ struct  Sfmedir__V1__CommitUpload
   size_t n_placements;
   Sfmedir__V1__ShadowPlacement **placements;
   /*
-   * The image with the same instance token that this one replaces. Any other refuses the commit.
+   * As in PutObjectHeader.
    */
-  ProtobufCBinaryData replaces;
-  /*
-   * Not 0: the record replaces the removed image with this id and epoch, which cannot be opened.
-   */
-  uint32_t lost_epoch;
+  Sfmedir__V1__RowCommit *commit;
+  protobuf_c_boolean overrides_erasure;
 };
 #define SFMEDIR__V1__COMMIT_UPLOAD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__commit_upload__descriptor) \
-    , NULL, 0, {0,NULL}, 0, 0,NULL, {0,NULL}, 0 }
+    , NULL, 0, {0,NULL}, 0, 0,NULL, NULL, 0 }
 
 
 /*
@@ -151,7 +142,7 @@ struct  Sfmedir__V1__CommitUpload
 struct  Sfmedir__V1__AbortUpload
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData object_id;
   uint32_t epoch;
 };
 #define SFMEDIR__V1__ABORT_UPLOAD__INIT \
@@ -159,53 +150,28 @@ struct  Sfmedir__V1__AbortUpload
     , {0,NULL}, 0 }
 
 
-/*
- * Hides an image. It can be restored until it is erased.
- */
-struct  Sfmedir__V1__DeleteImage
+struct  Sfmedir__V1__CommitRows
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
-  /*
-   * Only deletes an image of this owner.
-   */
-  char *owner;
+  char *site;
+  Sfmedir__V1__RowCommit *commit;
 };
-#define SFMEDIR__V1__DELETE_IMAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string }
-
-
-/*
- * Also removes the image that has the same instance token.
- */
-struct  Sfmedir__V1__RestoreImage
-{
-  ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
-  char *owner;
-  /*
-   * The conditions of CommitUpload apply.
-   */
-  protobuf_c_boolean for_upload;
-  ProtobufCBinaryData replaces;
-};
-#define SFMEDIR__V1__RESTORE_IMAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__restore_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0, {0,NULL} }
+#define SFMEDIR__V1__COMMIT_ROWS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__commit_rows__descriptor) \
+    , (char *)protobuf_c_empty_string, NULL }
 
 
 /*
  * Deletes records for good. Their shadows become garbage.
  */
-struct  Sfmedir__V1__EraseImages
+struct  Sfmedir__V1__EraseFiles
 {
   ProtobufCMessage base;
   /*
    * At most 1000.
    */
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  size_t n_file_ids;
+  ProtobufCBinaryData *file_ids;
   /*
    * Without an order: only images that were removed up to this time, in milliseconds since 1970.
    */
@@ -219,26 +185,9 @@ struct  Sfmedir__V1__EraseImages
    */
   protobuf_c_boolean completes_order;
 };
-#define SFMEDIR__V1__ERASE_IMAGES__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erase_images__descriptor) \
+#define SFMEDIR__V1__ERASE_FILES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erase_files__descriptor) \
     , 0,NULL, 0, NULL, 0 }
-
-
-/*
- * Replaces the sealed parts of a record: under a new key, or in another collection.
- */
-struct  Sfmedir__V1__ResealImage
-{
-  ProtobufCMessage base;
-  Sfmedir__V1__ImageRecord *record;
-  /*
-   * The revision of the record that it replaces. If the record has another one, it stays.
-   */
-  ProtobufCBinaryData previous_digest;
-};
-#define SFMEDIR__V1__RESEAL_IMAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reseal_image__descriptor) \
-    , NULL, {0,NULL} }
 
 
 /*
@@ -247,9 +196,9 @@ struct  Sfmedir__V1__ResealImage
 struct  Sfmedir__V1__SetCodes
 {
   ProtobufCMessage base;
-  char *owner;
-  size_t n_images;
-  Sfmedir__V1__RecodedImage **images;
+  char *site;
+  size_t n_objects;
+  Sfmedir__V1__RecodedObject **objects;
 };
 #define SFMEDIR__V1__SET_CODES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_codes__descriptor) \
@@ -262,7 +211,7 @@ struct  Sfmedir__V1__SetCodes
 struct  Sfmedir__V1__ResealThreshold
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData object_id;
   uint32_t epoch;
   ProtobufCBinaryData encrypted_threshold;
 };
@@ -272,29 +221,19 @@ struct  Sfmedir__V1__ResealThreshold
 
 
 /*
- * Deletes the copies that ResealImage has kept of these records.
+ * Deletes some former versions of rows.
  */
-struct  Sfmedir__V1__ForgetSuperseded
+struct  Sfmedir__V1__ForgetHistory
 {
   ProtobufCMessage base;
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  /*
+   * Those that were replaced up to this time, in milliseconds since 1970.
+   */
+  uint64_t replaced_until_milliseconds;
 };
-#define SFMEDIR__V1__FORGET_SUPERSEDED__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__forget_superseded__descriptor) \
-    , 0,NULL }
-
-
-struct  Sfmedir__V1__SetWithheld
-{
-  ProtobufCMessage base;
-  char *owner;
-  ProtobufCBinaryData patient_token;
-  protobuf_c_boolean withheld;
-};
-#define SFMEDIR__V1__SET_WITHHELD__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_withheld__descriptor) \
-    , (char *)protobuf_c_empty_string, {0,NULL}, 0 }
+#define SFMEDIR__V1__FORGET_HISTORY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__forget_history__descriptor) \
+    , 0 }
 
 
 /*
@@ -319,7 +258,7 @@ struct  Sfmedir__V1__ShadowsCollected
 struct  Sfmedir__V1__BeginMove
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData object_id;
   uint32_t epoch;
   /*
    * 1...s
@@ -351,7 +290,7 @@ struct  Sfmedir__V1__BeginMove
 struct  Sfmedir__V1__CommitMove
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData object_id;
   uint32_t epoch;
   uint32_t index;
   ProtobufCBinaryData name;
@@ -367,7 +306,7 @@ struct  Sfmedir__V1__CommitMove
 struct  Sfmedir__V1__AbortMove
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  ProtobufCBinaryData object_id;
   uint32_t epoch;
   uint32_t index;
   ProtobufCBinaryData name;
@@ -441,15 +380,15 @@ struct  Sfmedir__V1__RaiseLevel
 struct  Sfmedir__V1__SetQuota
 {
   ProtobufCMessage base;
-  char *owner;
+  char *site;
   /*
-   * The limit for the owner's encrypted bytes; 0: no limit.
+   * The limit for the site's encrypted bytes; 0: no limit.
    */
   uint64_t maximum_bytes;
   /*
-   * The limit for the owner's images; 0: no limit.
+   * The limit for the site's files; 0: no limit.
    */
-  uint64_t maximum_images;
+  uint64_t maximum_files;
 };
 #define SFMEDIR__V1__SET_QUOTA__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_quota__descriptor) \
@@ -489,7 +428,7 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_BEGIN_UPLOAD = 1,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_COMMIT_UPLOAD = 2,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ABORT_UPLOAD = 3,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_DELETE_IMAGE = 4,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_COMMIT_ROWS = 4,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_SHADOWS_COLLECTED = 5,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_BEGIN_MOVE = 7,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_COMMIT_MOVE = 8,
@@ -501,12 +440,9 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ACCEPT_STATE = 16,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ADD_SLAVE = 17,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RAISE_LEVEL = 18,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_RESTORE_IMAGE = 19,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_ERASE_IMAGES = 20,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_IMAGE = 21,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_ERASE_FILES = 20,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_THRESHOLD = 22,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_WITHHELD = 23,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_FORGET_SUPERSEDED = 24,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_FORGET_HISTORY = 24,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_CODES = 25,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_TICK = 26
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOG_COMMAND__COMMAND__CASE)
@@ -534,21 +470,18 @@ struct  Sfmedir__V1__LogCommand
     Sfmedir__V1__BeginMove *begin_move;
     Sfmedir__V1__BeginUpload *begin_upload;
     Sfmedir__V1__CommitMove *commit_move;
+    Sfmedir__V1__CommitRows *commit_rows;
     Sfmedir__V1__CommitUpload *commit_upload;
-    Sfmedir__V1__DeleteImage *delete_image;
     Sfmedir__V1__Empty *tick;
-    Sfmedir__V1__EraseImages *erase_images;
-    Sfmedir__V1__ForgetSuperseded *forget_superseded;
+    Sfmedir__V1__EraseFiles *erase_files;
+    Sfmedir__V1__ForgetHistory *forget_history;
     Sfmedir__V1__KeepInventory *keep_inventory;
     Sfmedir__V1__RaiseLevel *raise_level;
     Sfmedir__V1__RemoveSlave *remove_slave;
-    Sfmedir__V1__ResealImage *reseal_image;
     Sfmedir__V1__ResealThreshold *reseal_threshold;
-    Sfmedir__V1__RestoreImage *restore_image;
     Sfmedir__V1__SetCodes *set_codes;
     Sfmedir__V1__SetQuota *set_quota;
     Sfmedir__V1__SetSlaveCondition *set_slave_condition;
-    Sfmedir__V1__SetWithheld *set_withheld;
     Sfmedir__V1__ShadowsCollected *shadows_collected;
   };
 };
@@ -575,14 +508,11 @@ struct  Sfmedir__V1__LogOutcome
    * As in SetCodesReply.
    */
   uint32_t skipped;
-  /*
-   * As in RemoveImageReply.
-   */
-  uint32_t packed_files;
+  Sfmedir__V1__CommitReply *commit;
 };
 #define SFMEDIR__V1__LOG_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__log_outcome__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
+    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, NULL }
 
 
 struct  Sfmedir__V1__RaftRequestVote
@@ -974,30 +904,21 @@ void   sfmedir__v1__commit_upload__init
 /* Sfmedir__V1__AbortUpload methods */
 void   sfmedir__v1__abort_upload__init
                      (Sfmedir__V1__AbortUpload         *message);
-/* Sfmedir__V1__DeleteImage methods */
-void   sfmedir__v1__delete_image__init
-                     (Sfmedir__V1__DeleteImage         *message);
-/* Sfmedir__V1__RestoreImage methods */
-void   sfmedir__v1__restore_image__init
-                     (Sfmedir__V1__RestoreImage         *message);
-/* Sfmedir__V1__EraseImages methods */
-void   sfmedir__v1__erase_images__init
-                     (Sfmedir__V1__EraseImages         *message);
-/* Sfmedir__V1__ResealImage methods */
-void   sfmedir__v1__reseal_image__init
-                     (Sfmedir__V1__ResealImage         *message);
+/* Sfmedir__V1__CommitRows methods */
+void   sfmedir__v1__commit_rows__init
+                     (Sfmedir__V1__CommitRows         *message);
+/* Sfmedir__V1__EraseFiles methods */
+void   sfmedir__v1__erase_files__init
+                     (Sfmedir__V1__EraseFiles         *message);
 /* Sfmedir__V1__SetCodes methods */
 void   sfmedir__v1__set_codes__init
                      (Sfmedir__V1__SetCodes         *message);
 /* Sfmedir__V1__ResealThreshold methods */
 void   sfmedir__v1__reseal_threshold__init
                      (Sfmedir__V1__ResealThreshold         *message);
-/* Sfmedir__V1__ForgetSuperseded methods */
-void   sfmedir__v1__forget_superseded__init
-                     (Sfmedir__V1__ForgetSuperseded         *message);
-/* Sfmedir__V1__SetWithheld methods */
-void   sfmedir__v1__set_withheld__init
-                     (Sfmedir__V1__SetWithheld         *message);
+/* Sfmedir__V1__ForgetHistory methods */
+void   sfmedir__v1__forget_history__init
+                     (Sfmedir__V1__ForgetHistory         *message);
 /* Sfmedir__V1__ShadowsCollected methods */
 void   sfmedir__v1__shadows_collected__init
                      (Sfmedir__V1__ShadowsCollected         *message);
@@ -1100,14 +1021,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__shadow_placement__descripto
 extern const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__abort_upload__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__erase_images__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__commit_rows__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__erase_files__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_codes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_threshold__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__forget_superseded__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__set_withheld__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__forget_history__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__shadows_collected__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__begin_move__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__commit_move__descriptor;

@@ -65,7 +65,7 @@ struct  Sfmedir__V1__RequestHeader
 {
   ProtobufCMessage base;
   /*
-   * For example "sfmedir.v1.MasterCloud/HasImages".
+   * For example "sfmedir.v1.MasterCloud/HasFiles".
    */
   char *method;
   /*

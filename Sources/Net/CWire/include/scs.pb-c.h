@@ -154,9 +154,9 @@ struct  Sfmedir__V1__DeleteShadowsRequest
    * these images of this owner and the order covers them. It keeps all others for its undo_days.
    */
   Sfmedir__V1__ErasureOrder *order;
-  char *owner;
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
+  char *site;
+  size_t n_file_ids;
+  ProtobufCBinaryData *file_ids;
   /*
    * With an order and without names: overwrite these images in the shadows of these packs, at most
    * 1000, and in all deleted ones.

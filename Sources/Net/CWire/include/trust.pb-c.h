@@ -363,7 +363,7 @@ struct  Sfmedir__V1__ParticipantKey
 
 
 /*
- * Either images of a site, or everything of an owner, or the shadows that no image has.
+ * Either some files of a site, or all that it has, or the shadows that no object has.
  */
 struct  Sfmedir__V1__ErasureOrder
 {
@@ -376,9 +376,9 @@ struct  Sfmedir__V1__ErasureOrder
   /*
    * At most 1000.
    */
-  size_t n_image_ids;
-  ProtobufCBinaryData *image_ids;
-  char *owner;
+  size_t n_file_ids;
+  ProtobufCBinaryData *file_ids;
+  protobuf_c_boolean whole_site;
   protobuf_c_boolean unknown_shadows;
   /*
    * The order does not cover the shadows of images that are stored later.
@@ -395,7 +395,7 @@ struct  Sfmedir__V1__ErasureOrder
 };
 #define SFMEDIR__V1__ERASURE_ORDER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_order__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL} }
+    , 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
 /*
@@ -405,7 +405,7 @@ struct  Sfmedir__V1__ErasureOutcome
 {
   ProtobufCMessage base;
   uint64_t number;
-  uint64_t erased_images;
+  uint64_t erased_files;
   /*
    * Ids of the order that were no images of its site.
    */

@@ -61,17 +61,17 @@ public struct AuditEntry: WireMessage, Equatable {
 }
 
 public struct AuditFilter: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var fileID: [UInt8] = []
   public var person: String = ""
   public var sinceMilliseconds: UInt64 = 0
   public var onlyAlarms: Bool = false
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], person: String = "", sinceMilliseconds: UInt64 = 0,
+    fileID: [UInt8] = [], person: String = "", sinceMilliseconds: UInt64 = 0,
     onlyAlarms: Bool = false
   ) {
-    self.imageID = imageID
+    self.fileID = fileID
     self.person = person
     self.sinceMilliseconds = sinceMilliseconds
     self.onlyAlarms = onlyAlarms
@@ -79,7 +79,7 @@ public struct AuditFilter: WireMessage, Equatable {
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AuditFilter>) { sfmedir__v1__audit_filter__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__AuditFilter, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&fileID, &c.file_id)
     try a.copy(&person, &c.person)
     try a.copy(&sinceMilliseconds, &c.since_milliseconds)
     try a.copy(&onlyAlarms, &c.only_alarms)

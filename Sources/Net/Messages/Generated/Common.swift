@@ -82,6 +82,7 @@ public struct Coding: WireMessage, Equatable {
 }
 
 public struct SearchablePicture: WireMessage, Equatable {
+  public var file: UInt32 = 0
   public var frame: UInt32 = 0
   public var code: MaskedCode?
   public var sealedDescriptor: [UInt8] = []
@@ -91,9 +92,10 @@ public struct SearchablePicture: WireMessage, Equatable {
 
   public init() {}
   public init(
-    frame: UInt32 = 0, code: MaskedCode? = nil, sealedDescriptor: [UInt8] = [],
+    file: UInt32 = 0, frame: UInt32 = 0, code: MaskedCode? = nil, sealedDescriptor: [UInt8] = [],
     sealedRegions: [UInt8] = [], sealedEmbedding: [UInt8] = [], encoder: UInt64 = 0
   ) {
+    self.file = file
     self.frame = frame
     self.code = code
     self.sealedDescriptor = sealedDescriptor
@@ -104,6 +106,7 @@ public struct SearchablePicture: WireMessage, Equatable {
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchablePicture>) { sfmedir__v1__searchable_picture__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__SearchablePicture, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&file, &c.file)
     try a.copy(&frame, &c.frame)
     try a.copy(&code, &c.code)
     try a.copy(&sealedDescriptor, &c.sealed_descriptor)
@@ -113,23 +116,23 @@ public struct SearchablePicture: WireMessage, Equatable {
   }
 }
 
-public struct RecodedImage: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+public struct RecodedObject: WireMessage, Equatable {
+  public var objectID: [UInt8] = []
   public var previousDigest: [UInt8] = []
   public var pictures: [SearchablePicture] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], previousDigest: [UInt8] = [], pictures: [SearchablePicture] = []
+    objectID: [UInt8] = [], previousDigest: [UInt8] = [], pictures: [SearchablePicture] = []
   ) {
-    self.imageID = imageID
+    self.objectID = objectID
     self.previousDigest = previousDigest
     self.pictures = pictures
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RecodedImage>) { sfmedir__v1__recoded_image__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RecodedImage, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RecodedObject>) { sfmedir__v1__recoded_object__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RecodedObject, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&objectID, &c.object_id)
     try a.copy(&previousDigest, &c.previous_digest)
     try a.copy(&pictures, &c.pictures, &c.n_pictures)
   }
@@ -174,181 +177,6 @@ public struct FrameDisplay: WireMessage, Equatable {
     try a.copy(&right, &c.right)
     try a.copy(&down, &c.down)
     try a.copy(&frameMicroseconds, &c.frame_microseconds)
-  }
-}
-
-public struct StudyTokens: WireMessage, Equatable {
-  public var study: [UInt8] = []
-  public var series: [UInt8] = []
-  public var instance: [UInt8] = []
-  public var accession: [UInt8] = []
-  public var rejected: [[UInt8]] = []
-
-  public init() {}
-  public init(
-    study: [UInt8] = [], series: [UInt8] = [], instance: [UInt8] = [], accession: [UInt8] = [],
-    rejected: [[UInt8]] = []
-  ) {
-    self.study = study
-    self.series = series
-    self.instance = instance
-    self.accession = accession
-    self.rejected = rejected
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StudyTokens>) { sfmedir__v1__study_tokens__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__StudyTokens, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&study, &c.study)
-    try a.copy(&series, &c.series)
-    try a.copy(&instance, &c.instance)
-    try a.copy(&accession, &c.accession)
-    try a.copy(&rejected, &c.rejected, &c.n_rejected)
-  }
-}
-
-public struct FileDescription: WireMessage, Equatable {
-  public var sealedTags: [UInt8] = []
-  public var sealedIdentity: [UInt8] = []
-  public var sealedRemainder: [UInt8] = []
-
-  public init() {}
-  public init(
-    sealedTags: [UInt8] = [], sealedIdentity: [UInt8] = [], sealedRemainder: [UInt8] = []
-  ) {
-    self.sealedTags = sealedTags
-    self.sealedIdentity = sealedIdentity
-    self.sealedRemainder = sealedRemainder
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileDescription>) { sfmedir__v1__file_description__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__FileDescription, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&sealedTags, &c.sealed_tags)
-    try a.copy(&sealedIdentity, &c.sealed_identity)
-    try a.copy(&sealedRemainder, &c.sealed_remainder)
-  }
-}
-
-public struct PackedFile: WireMessage, Equatable {
-  public var number: UInt32 = 0
-  public var imageID: [UInt8] = []
-  public var removedAtMilliseconds: UInt64 = 0
-  public var erased: Bool = false
-  public var instanceToken: [UInt8] = []
-  public var salt: [UInt8] = []
-  public var sealedBytes: UInt64 = 0
-  public var sealed: FileDescription?
-
-  public init() {}
-  public init(
-    number: UInt32 = 0, imageID: [UInt8] = [], removedAtMilliseconds: UInt64 = 0,
-    erased: Bool = false, instanceToken: [UInt8] = [], salt: [UInt8] = [], sealedBytes: UInt64 = 0,
-    sealed: FileDescription? = nil
-  ) {
-    self.number = number
-    self.imageID = imageID
-    self.removedAtMilliseconds = removedAtMilliseconds
-    self.erased = erased
-    self.instanceToken = instanceToken
-    self.salt = salt
-    self.sealedBytes = sealedBytes
-    self.sealed = sealed
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PackedFile>) { sfmedir__v1__packed_file__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__PackedFile, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&number, &c.number)
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
-    try a.copy(&erased, &c.erased)
-    try a.copy(&instanceToken, &c.instance_token)
-    try a.copy(&salt, &c.salt)
-    try a.copy(&sealedBytes, &c.sealed_bytes)
-    try a.copy(&sealed, &c.sealed)
-  }
-}
-
-public struct ImageRecord: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-  public var owner: String = ""
-  public var pictures: [SearchablePicture] = []
-  public var wrappedDataKey: [UInt8] = []
-  public var imageKeyVersion: UInt32 = 0
-  public var sealedTags: [UInt8] = []
-  public var sealedBytes: UInt64 = 0
-  public var sealedTag: [UInt8] = []
-  public var storedAtMilliseconds: UInt64 = 0
-  public var imageKeyFingerprint: [UInt8] = []
-  public var collection: String = ""
-  public var patientToken: [UInt8] = []
-  public var withheld: Bool = false
-  public var removedAtMilliseconds: UInt64 = 0
-  public var aliasToken: [UInt8] = []
-  public var tokens: StudyTokens?
-  public var sealedIdentity: [UInt8] = []
-  public var sealedRemainder: [UInt8] = []
-  public var fileCount: UInt32 = 0
-  public var partBytes: [UInt32] = []
-  public var files: [PackedFile] = []
-  public var packID: [UInt8] = []
-
-  public init() {}
-  public init(
-    imageID: [UInt8] = [], owner: String = "", pictures: [SearchablePicture] = [],
-    wrappedDataKey: [UInt8] = [], imageKeyVersion: UInt32 = 0, sealedTags: [UInt8] = [],
-    sealedBytes: UInt64 = 0, sealedTag: [UInt8] = [], storedAtMilliseconds: UInt64 = 0,
-    imageKeyFingerprint: [UInt8] = [], collection: String = "", patientToken: [UInt8] = [],
-    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, aliasToken: [UInt8] = [],
-    tokens: StudyTokens? = nil, sealedIdentity: [UInt8] = [], sealedRemainder: [UInt8] = [],
-    fileCount: UInt32 = 0, partBytes: [UInt32] = [], files: [PackedFile] = [], packID: [UInt8] = []
-  ) {
-    self.imageID = imageID
-    self.owner = owner
-    self.pictures = pictures
-    self.wrappedDataKey = wrappedDataKey
-    self.imageKeyVersion = imageKeyVersion
-    self.sealedTags = sealedTags
-    self.sealedBytes = sealedBytes
-    self.sealedTag = sealedTag
-    self.storedAtMilliseconds = storedAtMilliseconds
-    self.imageKeyFingerprint = imageKeyFingerprint
-    self.collection = collection
-    self.patientToken = patientToken
-    self.withheld = withheld
-    self.removedAtMilliseconds = removedAtMilliseconds
-    self.aliasToken = aliasToken
-    self.tokens = tokens
-    self.sealedIdentity = sealedIdentity
-    self.sealedRemainder = sealedRemainder
-    self.fileCount = fileCount
-    self.partBytes = partBytes
-    self.files = files
-    self.packID = packID
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageRecord>) { sfmedir__v1__image_record__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ImageRecord, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&owner, &c.owner)
-    try a.copy(&pictures, &c.pictures, &c.n_pictures)
-    try a.copy(&wrappedDataKey, &c.wrapped_data_key)
-    try a.copy(&imageKeyVersion, &c.image_key_version)
-    try a.copy(&sealedTags, &c.sealed_tags)
-    try a.copy(&sealedBytes, &c.sealed_bytes)
-    try a.copy(&sealedTag, &c.sealed_tag)
-    try a.copy(&storedAtMilliseconds, &c.stored_at_milliseconds)
-    try a.copy(&imageKeyFingerprint, &c.image_key_fingerprint)
-    try a.copy(&collection, &c.collection)
-    try a.copy(&patientToken, &c.patient_token)
-    try a.copy(&withheld, &c.withheld)
-    try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
-    try a.copy(&aliasToken, &c.alias_token)
-    try a.copy(&tokens, &c.tokens)
-    try a.copy(&sealedIdentity, &c.sealed_identity)
-    try a.copy(&sealedRemainder, &c.sealed_remainder)
-    try a.copy(&fileCount, &c.file_count)
-    try a.copy(&partBytes, &c.part_bytes, &c.n_part_bytes)
-    try a.copy(&files, &c.files, &c.n_files)
-    try a.copy(&packID, &c.pack_id)
   }
 }
 
@@ -400,18 +228,18 @@ public struct CompletionRequest: WireMessage, Equatable {
 }
 
 public struct CompletionReply: WireMessage, Equatable {
-  public var imageIDs: [[UInt8]] = []
+  public var ids: [[UInt8]] = []
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = []
+    ids: [[UInt8]] = []
   ) {
-    self.imageIDs = imageIDs
+    self.ids = ids
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CompletionReply>) { sfmedir__v1__completion_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CompletionReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+    try a.copy(&ids, &c.ids, &c.n_ids)
   }
 }
 

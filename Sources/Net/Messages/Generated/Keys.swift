@@ -132,22 +132,22 @@ public struct Grant: WireMessage, Equatable {
 public struct KeyUsage: WireMessage, Equatable {
   public var key: KnownKey?
   public var records: UInt64 = 0
-  public var owner: String = ""
+  public var site: String = ""
 
   public init() {}
   public init(
-    key: KnownKey? = nil, records: UInt64 = 0, owner: String = ""
+    key: KnownKey? = nil, records: UInt64 = 0, site: String = ""
   ) {
     self.key = key
     self.records = records
-    self.owner = owner
+    self.site = site
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyUsage>) { sfmedir__v1__key_usage__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__KeyUsage, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&key, &c.key)
     try a.copy(&records, &c.records)
-    try a.copy(&owner, &c.owner)
+    try a.copy(&site, &c.site)
   }
 }
 

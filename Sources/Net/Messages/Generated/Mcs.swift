@@ -2,74 +2,67 @@
 // swift-format-ignore-file
 public import CWire
 
-public struct PutImageHeader: WireMessage, Equatable {
-  public var record: ImageRecord?
-  public var replaces: [UInt8] = []
+public struct PutObjectHeader: WireMessage, Equatable {
+  public var record: ObjectRecord?
+  public var commit: RowCommit?
+  public var overridesErasure: Bool = false
 
   public init() {}
   public init(
-    record: ImageRecord? = nil, replaces: [UInt8] = []
+    record: ObjectRecord? = nil, commit: RowCommit? = nil, overridesErasure: Bool = false
   ) {
     self.record = record
-    self.replaces = replaces
+    self.commit = commit
+    self.overridesErasure = overridesErasure
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutImageHeader>) { sfmedir__v1__put_image_header__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__PutImageHeader, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutObjectHeader>) { sfmedir__v1__put_object_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PutObjectHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&record, &c.record)
-    try a.copy(&replaces, &c.replaces)
+    try a.copy(&commit, &c.commit)
+    try a.copy(&overridesErasure, &c.overrides_erasure)
   }
 }
 
-public struct PutImageReply: WireMessage, Equatable {
-  public var existed: Bool = false
+public struct PutObjectReply: WireMessage, Equatable {
+  public var commit: CommitReply?
   public var shadows: UInt32 = 0
   public var shadowBytes: UInt64 = 0
 
   public init() {}
   public init(
-    existed: Bool = false, shadows: UInt32 = 0, shadowBytes: UInt64 = 0
+    commit: CommitReply? = nil, shadows: UInt32 = 0, shadowBytes: UInt64 = 0
   ) {
-    self.existed = existed
+    self.commit = commit
     self.shadows = shadows
     self.shadowBytes = shadowBytes
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutImageReply>) { sfmedir__v1__put_image_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__PutImageReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&existed, &c.existed)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutObjectReply>) { sfmedir__v1__put_object_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PutObjectReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&commit, &c.commit)
     try a.copy(&shadows, &c.shadows)
     try a.copy(&shadowBytes, &c.shadow_bytes)
   }
 }
 
-public struct HasImagesRequest: WireMessage, Equatable {
-  public var imageIDs: [[UInt8]] = []
-  public var instanceTokens: [[UInt8]] = []
-  public var candidates: [PackedFile] = []
-  public var studyToken: [UInt8] = []
+public struct HasFilesRequest: WireMessage, Equatable {
+  public var names: [[UInt8]] = []
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = [], instanceTokens: [[UInt8]] = [], candidates: [PackedFile] = [],
-    studyToken: [UInt8] = []
+    names: [[UInt8]] = []
   ) {
-    self.imageIDs = imageIDs
-    self.instanceTokens = instanceTokens
-    self.candidates = candidates
-    self.studyToken = studyToken
+    self.names = names
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HasImagesRequest>) { sfmedir__v1__has_images_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__HasImagesRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
-    try a.copy(&instanceTokens, &c.instance_tokens, &c.n_instance_tokens)
-    try a.copy(&candidates, &c.candidates, &c.n_candidates)
-    try a.copy(&studyToken, &c.study_token)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HasFilesRequest>) { sfmedir__v1__has_files_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HasFilesRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&names, &c.names, &c.n_names)
   }
 }
 
-public struct HasImagesReply: WireMessage, Equatable {
+public struct HasFilesReply: WireMessage, Equatable {
   public var stored: [Bool] = []
 
   public init() {}
@@ -79,9 +72,169 @@ public struct HasImagesReply: WireMessage, Equatable {
     self.stored = stored
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HasImagesReply>) { sfmedir__v1__has_images_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__HasImagesReply, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HasFilesReply>) { sfmedir__v1__has_files_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HasFilesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&stored, &c.stored, &c.n_stored)
+  }
+}
+
+public struct LookupRequest: WireMessage, Equatable {
+  public var names: [[UInt8]] = []
+  public var samples: Bool = false
+  public var withAllFiles: Bool = false
+  public var withDescriptions: Bool = false
+  public var withPictures: Bool = false
+  public var studyID: [UInt8] = []
+
+  public init() {}
+  public init(
+    names: [[UInt8]] = [], samples: Bool = false, withAllFiles: Bool = false,
+    withDescriptions: Bool = false, withPictures: Bool = false, studyID: [UInt8] = []
+  ) {
+    self.names = names
+    self.samples = samples
+    self.withAllFiles = withAllFiles
+    self.withDescriptions = withDescriptions
+    self.withPictures = withPictures
+    self.studyID = studyID
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LookupRequest>) { sfmedir__v1__lookup_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__LookupRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&names, &c.names, &c.n_names)
+    try a.copy(&samples, &c.samples)
+    try a.copy(&withAllFiles, &c.with_all_files)
+    try a.copy(&withDescriptions, &c.with_descriptions)
+    try a.copy(&withPictures, &c.with_pictures)
+    try a.copy(&studyID, &c.study_id)
+  }
+}
+
+public struct NameMatch: WireMessage, Equatable {
+  public var index: UInt32 = 0
+  public var objectIDs: [[UInt8]] = []
+  public var counts: SubjectCounts?
+  public var rejected: Bool = false
+  public var erased: Bool = false
+
+  public init() {}
+  public init(
+    index: UInt32 = 0, objectIDs: [[UInt8]] = [], counts: SubjectCounts? = nil,
+    rejected: Bool = false, erased: Bool = false
+  ) {
+    self.index = index
+    self.objectIDs = objectIDs
+    self.counts = counts
+    self.rejected = rejected
+    self.erased = erased
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NameMatch>) { sfmedir__v1__name_match__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__NameMatch, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&index, &c.index)
+    try a.copy(&objectIDs, &c.object_ids, &c.n_object_ids)
+    try a.copy(&counts, &c.counts)
+    try a.copy(&rejected, &c.rejected)
+    try a.copy(&erased, &c.erased)
+  }
+}
+
+public struct LookupReply: WireMessage, Equatable {
+  public var matches: [NameMatch] = []
+  public var records: [ObjectRecord] = []
+  public var consents: [SealedRow] = []
+
+  public init() {}
+  public init(
+    matches: [NameMatch] = [], records: [ObjectRecord] = [], consents: [SealedRow] = []
+  ) {
+    self.matches = matches
+    self.records = records
+    self.consents = consents
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LookupReply>) { sfmedir__v1__lookup_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__LookupReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&matches, &c.matches, &c.n_matches)
+    try a.copy(&records, &c.records, &c.n_records)
+    try a.copy(&consents, &c.consents, &c.n_consents)
+  }
+}
+
+public struct ReadRowsRequest: WireMessage, Equatable {
+  public enum Selection: Equatable, Sendable {
+    case kind(RowKind)
+    case outdated(Empty)
+    case historyOf([UInt8])
+    case commandDigits(String)
+    case sinceMilliseconds(UInt64)
+  }
+
+  public var selection: Selection?
+  public var id: [UInt8] = []
+  public var afterKind: RowKind = RowKind(rawValue: 0)
+
+  public init() {}
+  public init(
+    selection: Selection? = nil, id: [UInt8] = [], afterKind: RowKind = RowKind(rawValue: 0)
+  ) {
+    self.selection = selection
+    self.id = id
+    self.afterKind = afterKind
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReadRowsRequest>) { sfmedir__v1__read_rows_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReadRowsRequest, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch selection {
+      case .kind(let v):
+        c.selection_case.rawValue = 1
+        c.kind = v.wire(in: a)
+      case .outdated(let v):
+        c.selection_case.rawValue = 2
+        c.outdated = v.wire(in: a)
+      case .historyOf(let v):
+        c.selection_case.rawValue = 3
+        c.history_of = v.wire(in: a)
+      case .commandDigits(let v):
+        c.selection_case.rawValue = 4
+        c.command_digits = v.wire(in: a)
+      case .sinceMilliseconds(let v):
+        c.selection_case.rawValue = 5
+        c.since_milliseconds = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.selection_case.rawValue {
+      case 1: selection = .kind(.init(wire: c.kind, in: a))
+      case 2: selection = .outdated(try .init(wire: c.outdated, in: a))
+      case 3: selection = .historyOf(.init(wire: c.history_of, in: a))
+      case 4: selection = .commandDigits(try .init(wire: c.command_digits, in: a))
+      case 5: selection = .sinceMilliseconds(.init(wire: c.since_milliseconds, in: a))
+      default: break
+      }
+    }
+    try a.copy(&id, &c.id)
+    try a.copy(&afterKind, &c.after_kind)
+  }
+}
+
+public struct ReadRowsReply: WireMessage, Equatable {
+  public var rows: [SealedRow] = []
+  public var undoDays: UInt32 = 0
+
+  public init() {}
+  public init(
+    rows: [SealedRow] = [], undoDays: UInt32 = 0
+  ) {
+    self.rows = rows
+    self.undoDays = undoDays
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReadRowsReply>) { sfmedir__v1__read_rows_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReadRowsReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&rows, &c.rows, &c.n_rows)
+    try a.copy(&undoDays, &c.undo_days)
   }
 }
 
@@ -120,7 +273,7 @@ public struct CheckExcludedReply: WireMessage, Equatable {
   }
 }
 
-public struct SearchImagesRequest: WireMessage, Equatable {
+public struct SearchCodesRequest: WireMessage, Equatable {
   public var codes: [MaskedCode] = []
   public var count: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
@@ -134,8 +287,8 @@ public struct SearchImagesRequest: WireMessage, Equatable {
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchImagesRequest>) { sfmedir__v1__search_images_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__SearchImagesRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchCodesRequest>) { sfmedir__v1__search_codes_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SearchCodesRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&codes, &c.codes, &c.n_codes)
     try a.copy(&count, &c.count)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
@@ -145,11 +298,11 @@ public struct SearchImagesRequest: WireMessage, Equatable {
 public struct SearchResult: WireMessage, Equatable {
   public var rank: UInt32 = 0
   public var distance: UInt32 = 0
-  public var record: ImageRecord?
+  public var record: ObjectRecord?
 
   public init() {}
   public init(
-    rank: UInt32 = 0, distance: UInt32 = 0, record: ImageRecord? = nil
+    rank: UInt32 = 0, distance: UInt32 = 0, record: ObjectRecord? = nil
   ) {
     self.rank = rank
     self.distance = distance
@@ -164,47 +317,47 @@ public struct SearchResult: WireMessage, Equatable {
   }
 }
 
-public struct FetchImageRequest: WireMessage, Equatable {
-  public var imageIDs: [[UInt8]] = []
+public struct FetchFilesRequest: WireMessage, Equatable {
+  public var fileIDs: [[UInt8]] = []
   public var maximumAgeMilliseconds: UInt64 = 0
-  public var withoutImage: Bool = false
+  public var withoutContent: Bool = false
   public var range: ByteRange?
-  public var withRemainder: Bool = false
+  public var objectID: [UInt8] = []
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = [], maximumAgeMilliseconds: UInt64 = 0, withoutImage: Bool = false,
-    range: ByteRange? = nil, withRemainder: Bool = false
+    fileIDs: [[UInt8]] = [], maximumAgeMilliseconds: UInt64 = 0, withoutContent: Bool = false,
+    range: ByteRange? = nil, objectID: [UInt8] = []
   ) {
-    self.imageIDs = imageIDs
+    self.fileIDs = fileIDs
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
-    self.withoutImage = withoutImage
+    self.withoutContent = withoutContent
     self.range = range
-    self.withRemainder = withRemainder
+    self.objectID = objectID
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchImageRequest>) { sfmedir__v1__fetch_image_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__FetchImageRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchFilesRequest>) { sfmedir__v1__fetch_files_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FetchFilesRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
-    try a.copy(&withoutImage, &c.without_image)
+    try a.copy(&withoutContent, &c.without_content)
     try a.copy(&range, &c.range)
-    try a.copy(&withRemainder, &c.with_remainder)
+    try a.copy(&objectID, &c.object_id)
   }
 }
 
-public struct FetchImageHeader: WireMessage, Equatable {
-  public var records: [ImageRecord] = []
+public struct FetchFilesHeader: WireMessage, Equatable {
+  public var records: [ObjectRecord] = []
 
   public init() {}
   public init(
-    records: [ImageRecord] = []
+    records: [ObjectRecord] = []
   ) {
     self.records = records
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchImageHeader>) { sfmedir__v1__fetch_image_header__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__FetchImageHeader, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchFilesHeader>) { sfmedir__v1__fetch_files_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FetchFilesHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&records, &c.records, &c.n_records)
   }
 }
@@ -253,207 +406,154 @@ public struct StreamChangesRequest: WireMessage, Equatable {
   }
 }
 
-public struct ImageChange: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-  public var record: ImageRecord?
+public struct ObjectChange: WireMessage, Equatable {
+  public var objectID: [UInt8] = []
+  public var record: ObjectRecord?
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], record: ImageRecord? = nil
+    objectID: [UInt8] = [], record: ObjectRecord? = nil
   ) {
-    self.imageID = imageID
+    self.objectID = objectID
     self.record = record
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageChange>) { sfmedir__v1__image_change__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ImageChange, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectChange>) { sfmedir__v1__object_change__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ObjectChange, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&objectID, &c.object_id)
     try a.copy(&record, &c.record)
   }
 }
 
-public struct ImageChanges: WireMessage, Equatable {
+public struct ObjectChanges: WireMessage, Equatable {
   public var startsAgain: Bool = false
-  public var changes: [ImageChange] = []
+  public var changes: [ObjectChange] = []
   public var position: ChangePosition?
-  public var images: UInt64 = 0
+  public var files: UInt64 = 0
 
   public init() {}
   public init(
-    startsAgain: Bool = false, changes: [ImageChange] = [], position: ChangePosition? = nil,
-    images: UInt64 = 0
+    startsAgain: Bool = false, changes: [ObjectChange] = [], position: ChangePosition? = nil,
+    files: UInt64 = 0
   ) {
     self.startsAgain = startsAgain
     self.changes = changes
     self.position = position
-    self.images = images
+    self.files = files
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageChanges>) { sfmedir__v1__image_changes__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ImageChanges, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectChanges>) { sfmedir__v1__object_changes__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ObjectChanges, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&startsAgain, &c.starts_again)
     try a.copy(&changes, &c.changes, &c.n_changes)
     try a.copy(&position, &c.position)
-    try a.copy(&images, &c.images)
+    try a.copy(&files, &c.files)
   }
 }
 
 public struct FetchRegionsRequest: WireMessage, Equatable {
-  public var imageIDs: [[UInt8]] = []
+  public var objectIDs: [[UInt8]] = []
   public var maximumAgeMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = [], maximumAgeMilliseconds: UInt64 = 0
+    objectIDs: [[UInt8]] = [], maximumAgeMilliseconds: UInt64 = 0
   ) {
-    self.imageIDs = imageIDs
+    self.objectIDs = objectIDs
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchRegionsRequest>) { sfmedir__v1__fetch_regions_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__FetchRegionsRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+    try a.copy(&objectIDs, &c.object_ids, &c.n_object_ids)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
   }
 }
 
 public struct ReportResultsRequest: WireMessage, Equatable {
-  public var imageIDs: [[UInt8]] = []
+  public var fileIDs: [[UInt8]] = []
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = []
+    fileIDs: [[UInt8]] = []
   ) {
-    self.imageIDs = imageIDs
+    self.fileIDs = fileIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportResultsRequest>) { sfmedir__v1__report_results_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ReportResultsRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+    try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
   }
 }
 
 public struct DescribedRegions: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var objectID: [UInt8] = []
+  public var file: UInt32 = 0
   public var frame: UInt32 = 0
   public var encoder: UInt64 = 0
   public var sealedRegions: [UInt8] = []
-  public var owner: String = ""
-  public var collection: String = ""
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], frame: UInt32 = 0, encoder: UInt64 = 0, sealedRegions: [UInt8] = [],
-    owner: String = "", collection: String = ""
+    objectID: [UInt8] = [], file: UInt32 = 0, frame: UInt32 = 0, encoder: UInt64 = 0,
+    sealedRegions: [UInt8] = []
   ) {
-    self.imageID = imageID
+    self.objectID = objectID
+    self.file = file
     self.frame = frame
     self.encoder = encoder
     self.sealedRegions = sealedRegions
-    self.owner = owner
-    self.collection = collection
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DescribedRegions>) { sfmedir__v1__described_regions__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__DescribedRegions, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&objectID, &c.object_id)
+    try a.copy(&file, &c.file)
     try a.copy(&frame, &c.frame)
     try a.copy(&encoder, &c.encoder)
     try a.copy(&sealedRegions, &c.sealed_regions)
-    try a.copy(&owner, &c.owner)
-    try a.copy(&collection, &c.collection)
   }
 }
 
-public struct ImageRegions: WireMessage, Equatable {
+public struct ObjectRegions: WireMessage, Equatable {
   public var regions: [DescribedRegions] = []
+  public var keys: [ObjectRecord] = []
 
   public init() {}
   public init(
-    regions: [DescribedRegions] = []
+    regions: [DescribedRegions] = [], keys: [ObjectRecord] = []
   ) {
     self.regions = regions
+    self.keys = keys
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageRegions>) { sfmedir__v1__image_regions__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ImageRegions, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectRegions>) { sfmedir__v1__object_regions__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ObjectRegions, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&regions, &c.regions, &c.n_regions)
-  }
-}
-
-public struct DeleteImageRequest: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-  public var client: [UInt8] = []
-  public var sequence: UInt64 = 0
-  public var forUpload: Bool = false
-  public var replaces: [UInt8] = []
-
-  public init() {}
-  public init(
-    imageID: [UInt8] = [], client: [UInt8] = [], sequence: UInt64 = 0, forUpload: Bool = false,
-    replaces: [UInt8] = []
-  ) {
-    self.imageID = imageID
-    self.client = client
-    self.sequence = sequence
-    self.forUpload = forUpload
-    self.replaces = replaces
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteImageRequest>) { sfmedir__v1__delete_image_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteImageRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&client, &c.client)
-    try a.copy(&sequence, &c.sequence)
-    try a.copy(&forUpload, &c.for_upload)
-    try a.copy(&replaces, &c.replaces)
-  }
-}
-
-public struct DeleteImageReply: WireMessage, Equatable {
-  public var existed: Bool = false
-  public var undoDays: UInt32 = 0
-  public var packedFiles: UInt32 = 0
-
-  public init() {}
-  public init(
-    existed: Bool = false, undoDays: UInt32 = 0, packedFiles: UInt32 = 0
-  ) {
-    self.existed = existed
-    self.undoDays = undoDays
-    self.packedFiles = packedFiles
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteImageReply>) { sfmedir__v1__delete_image_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteImageReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&existed, &c.existed)
-    try a.copy(&undoDays, &c.undo_days)
-    try a.copy(&packedFiles, &c.packed_files)
+    try a.copy(&keys, &c.keys, &c.n_keys)
   }
 }
 
 public struct ListRecordsRequest: WireMessage, Equatable {
   public enum Selection: Equatable, Sendable {
-    case imageID([UInt8])
-    case token([UInt8])
     case outdated(Empty)
-    case supersededID([UInt8])
     case coding(Coding)
   }
 
   public var after: [UInt8] = []
   public var selection: Selection?
   public var limit: UInt32 = 0
-  public var abridged: Bool = false
+  public var withoutRegions: Bool = false
 
   public init() {}
   public init(
-    after: [UInt8] = [], selection: Selection? = nil, limit: UInt32 = 0, abridged: Bool = false
+    after: [UInt8] = [], selection: Selection? = nil, limit: UInt32 = 0,
+    withoutRegions: Bool = false
   ) {
     self.after = after
     self.selection = selection
     self.limit = limit
-    self.abridged = abridged
+    self.withoutRegions = withoutRegions
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListRecordsRequest>) { sfmedir__v1__list_records_request__init(c) }
@@ -461,70 +561,39 @@ public struct ListRecordsRequest: WireMessage, Equatable {
     try a.copy(&after, &c.after)
     if a.encodes {
       switch selection {
-      case .imageID(let v):
-        c.selection_case.rawValue = 2
-        c.image_id = v.wire(in: a)
-      case .token(let v):
-        c.selection_case.rawValue = 3
-        c.token = v.wire(in: a)
       case .outdated(let v):
-        c.selection_case.rawValue = 4
+        c.selection_case.rawValue = 2
         c.outdated = v.wire(in: a)
-      case .supersededID(let v):
-        c.selection_case.rawValue = 5
-        c.superseded_id = v.wire(in: a)
       case .coding(let v):
-        c.selection_case.rawValue = 8
+        c.selection_case.rawValue = 3
         c.coding = v.wire(in: a)
       case nil: break
       }
     } else {
       switch c.selection_case.rawValue {
-      case 2: selection = .imageID(.init(wire: c.image_id, in: a))
-      case 3: selection = .token(.init(wire: c.token, in: a))
-      case 4: selection = .outdated(try .init(wire: c.outdated, in: a))
-      case 5: selection = .supersededID(.init(wire: c.superseded_id, in: a))
-      case 8: selection = .coding(try .init(wire: c.coding, in: a))
+      case 2: selection = .outdated(try .init(wire: c.outdated, in: a))
+      case 3: selection = .coding(try .init(wire: c.coding, in: a))
       default: break
       }
     }
     try a.copy(&limit, &c.limit)
-    try a.copy(&abridged, &c.abridged)
-  }
-}
-
-public struct ResealImageRequest: WireMessage, Equatable {
-  public var record: ImageRecord?
-  public var previousDigest: [UInt8] = []
-
-  public init() {}
-  public init(
-    record: ImageRecord? = nil, previousDigest: [UInt8] = []
-  ) {
-    self.record = record
-    self.previousDigest = previousDigest
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ResealImageRequest>) { sfmedir__v1__reseal_image_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ResealImageRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&record, &c.record)
-    try a.copy(&previousDigest, &c.previous_digest)
+    try a.copy(&withoutRegions, &c.without_regions)
   }
 }
 
 public struct SetCodesRequest: WireMessage, Equatable {
-  public var images: [RecodedImage] = []
+  public var objects: [RecodedObject] = []
 
   public init() {}
   public init(
-    images: [RecodedImage] = []
+    objects: [RecodedObject] = []
   ) {
-    self.images = images
+    self.objects = objects
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetCodesRequest>) { sfmedir__v1__set_codes_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__SetCodesRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&images, &c.images, &c.n_images)
+    try a.copy(&objects, &c.objects, &c.n_objects)
   }
 }
 
@@ -546,20 +615,20 @@ public struct SetCodesReply: WireMessage, Equatable {
 
 public struct CodingCount: WireMessage, Equatable {
   public var coding: Coding?
-  public var images: UInt64 = 0
+  public var files: UInt64 = 0
 
   public init() {}
   public init(
-    coding: Coding? = nil, images: UInt64 = 0
+    coding: Coding? = nil, files: UInt64 = 0
   ) {
     self.coding = coding
-    self.images = images
+    self.files = files
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CodingCount>) { sfmedir__v1__coding_count__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CodingCount, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&coding, &c.coding)
-    try a.copy(&images, &c.images)
+    try a.copy(&files, &c.files)
   }
 }
 
@@ -579,78 +648,52 @@ public struct CountCodesReply: WireMessage, Equatable {
   }
 }
 
-public struct SetWithheldRequest: WireMessage, Equatable {
-  public var patientToken: [UInt8] = []
-  public var withheld: Bool = false
-
-  public init() {}
-  public init(
-    patientToken: [UInt8] = [], withheld: Bool = false
-  ) {
-    self.patientToken = patientToken
-    self.withheld = withheld
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetWithheldRequest>) { sfmedir__v1__set_withheld_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__SetWithheldRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&patientToken, &c.patient_token)
-    try a.copy(&withheld, &c.withheld)
-  }
-}
-
-public struct ListImagesRequest: WireMessage, Equatable {
+public struct ListFilesRequest: WireMessage, Equatable {
   public var after: [UInt8] = []
   public var limit: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
   public var removed: Bool = false
-  public var studyToken: [UInt8] = []
-  public var patientToken: [UInt8] = []
-  public var packID: [UInt8] = []
+  public var names: [[UInt8]] = []
   public var withRemainders: Bool = false
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
-    removed: Bool = false, studyToken: [UInt8] = [], patientToken: [UInt8] = [],
-    packID: [UInt8] = [], withRemainders: Bool = false
+    removed: Bool = false, names: [[UInt8]] = [], withRemainders: Bool = false
   ) {
     self.after = after
     self.limit = limit
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.removed = removed
-    self.studyToken = studyToken
-    self.patientToken = patientToken
-    self.packID = packID
+    self.names = names
     self.withRemainders = withRemainders
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListImagesRequest>) { sfmedir__v1__list_images_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ListImagesRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListFilesRequest>) { sfmedir__v1__list_files_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListFilesRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&after, &c.after)
     try a.copy(&limit, &c.limit)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&removed, &c.removed)
-    try a.copy(&studyToken, &c.study_token)
-    try a.copy(&patientToken, &c.patient_token)
-    try a.copy(&packID, &c.pack_id)
+    try a.copy(&names, &c.names, &c.n_names)
     try a.copy(&withRemainders, &c.with_remainders)
   }
 }
 
-public struct ListImagesReply: WireMessage, Equatable {
-  public var records: [ImageRecord] = []
+public struct ListFilesReply: WireMessage, Equatable {
+  public var records: [ObjectRecord] = []
   public var more: Bool = false
 
   public init() {}
   public init(
-    records: [ImageRecord] = [], more: Bool = false
+    records: [ObjectRecord] = [], more: Bool = false
   ) {
     self.records = records
     self.more = more
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListImagesReply>) { sfmedir__v1__list_images_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ListImagesReply, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListFilesReply>) { sfmedir__v1__list_files_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListFilesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&records, &c.records, &c.n_records)
     try a.copy(&more, &c.more)
   }
@@ -781,14 +824,14 @@ public struct SlaveHealth: WireMessage, Equatable {
 public struct RepairStatus: WireMessage, Equatable {
   public var pendingShadows: UInt64 = 0
   public var pendingBytes: UInt64 = 0
-  public var pendingImages: UInt64 = 0
+  public var pendingFiles: UInt64 = 0
   public var doneShadows: UInt64 = 0
   public var doneBytes: UInt64 = 0
   public var failedAttempts: UInt64 = 0
   public var bytesPerSecond: UInt64 = 0
   public var secondsLeft: UInt64 = 0
   public var fewestLossesSurvived: UInt32 = 0
-  public var lostImages: UInt64 = 0
+  public var lostFiles: UInt64 = 0
   public var waitingShadows: UInt64 = 0
   public var balancingShadows: UInt64 = 0
   public var rebuiltShadows: UInt64 = 0
@@ -800,23 +843,23 @@ public struct RepairStatus: WireMessage, Equatable {
 
   public init() {}
   public init(
-    pendingShadows: UInt64 = 0, pendingBytes: UInt64 = 0, pendingImages: UInt64 = 0,
+    pendingShadows: UInt64 = 0, pendingBytes: UInt64 = 0, pendingFiles: UInt64 = 0,
     doneShadows: UInt64 = 0, doneBytes: UInt64 = 0, failedAttempts: UInt64 = 0,
     bytesPerSecond: UInt64 = 0, secondsLeft: UInt64 = 0, fewestLossesSurvived: UInt32 = 0,
-    lostImages: UInt64 = 0, waitingShadows: UInt64 = 0, balancingShadows: UInt64 = 0,
+    lostFiles: UInt64 = 0, waitingShadows: UInt64 = 0, balancingShadows: UInt64 = 0,
     rebuiltShadows: UInt64 = 0, copiedShadows: UInt64 = 0, lastProblem: String = "",
     off: Bool = false, madeBytes: UInt64 = 0, passes: UInt64 = 0
   ) {
     self.pendingShadows = pendingShadows
     self.pendingBytes = pendingBytes
-    self.pendingImages = pendingImages
+    self.pendingFiles = pendingFiles
     self.doneShadows = doneShadows
     self.doneBytes = doneBytes
     self.failedAttempts = failedAttempts
     self.bytesPerSecond = bytesPerSecond
     self.secondsLeft = secondsLeft
     self.fewestLossesSurvived = fewestLossesSurvived
-    self.lostImages = lostImages
+    self.lostFiles = lostFiles
     self.waitingShadows = waitingShadows
     self.balancingShadows = balancingShadows
     self.rebuiltShadows = rebuiltShadows
@@ -831,14 +874,14 @@ public struct RepairStatus: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__RepairStatus, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&pendingShadows, &c.pending_shadows)
     try a.copy(&pendingBytes, &c.pending_bytes)
-    try a.copy(&pendingImages, &c.pending_images)
+    try a.copy(&pendingFiles, &c.pending_files)
     try a.copy(&doneShadows, &c.done_shadows)
     try a.copy(&doneBytes, &c.done_bytes)
     try a.copy(&failedAttempts, &c.failed_attempts)
     try a.copy(&bytesPerSecond, &c.bytes_per_second)
     try a.copy(&secondsLeft, &c.seconds_left)
     try a.copy(&fewestLossesSurvived, &c.fewest_losses_survived)
-    try a.copy(&lostImages, &c.lost_images)
+    try a.copy(&lostFiles, &c.lost_files)
     try a.copy(&waitingShadows, &c.waiting_shadows)
     try a.copy(&balancingShadows, &c.balancing_shadows)
     try a.copy(&rebuiltShadows, &c.rebuilt_shadows)
@@ -852,8 +895,8 @@ public struct RepairStatus: WireMessage, Equatable {
 
 public struct ClusterStatusReply: WireMessage, Equatable {
   public var node: String = ""
-  public var images: UInt64 = 0
-  public var imageBytes: UInt64 = 0
+  public var files: UInt64 = 0
+  public var fileBytes: UInt64 = 0
   public var shadows: UInt64 = 0
   public var pendingUploads: UInt64 = 0
   public var pendingDeletions: UInt64 = 0
@@ -861,19 +904,23 @@ public struct ClusterStatusReply: WireMessage, Equatable {
   public var slaves: [SlaveHealth] = []
   public var repair: RepairStatus?
   public var level: UInt32 = 0
-  public var removedImages: UInt64 = 0
+  public var removedFiles: UInt64 = 0
   public var missingKeys: [KeyUsage] = []
+  public var patients: UInt64 = 0
+  public var studies: UInt64 = 0
+  public var series: UInt64 = 0
 
   public init() {}
   public init(
-    node: String = "", images: UInt64 = 0, imageBytes: UInt64 = 0, shadows: UInt64 = 0,
+    node: String = "", files: UInt64 = 0, fileBytes: UInt64 = 0, shadows: UInt64 = 0,
     pendingUploads: UInt64 = 0, pendingDeletions: UInt64 = 0, appliedIndex: UInt64 = 0,
     slaves: [SlaveHealth] = [], repair: RepairStatus? = nil, level: UInt32 = 0,
-    removedImages: UInt64 = 0, missingKeys: [KeyUsage] = []
+    removedFiles: UInt64 = 0, missingKeys: [KeyUsage] = [], patients: UInt64 = 0,
+    studies: UInt64 = 0, series: UInt64 = 0
   ) {
     self.node = node
-    self.images = images
-    self.imageBytes = imageBytes
+    self.files = files
+    self.fileBytes = fileBytes
     self.shadows = shadows
     self.pendingUploads = pendingUploads
     self.pendingDeletions = pendingDeletions
@@ -881,15 +928,18 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     self.slaves = slaves
     self.repair = repair
     self.level = level
-    self.removedImages = removedImages
+    self.removedFiles = removedFiles
     self.missingKeys = missingKeys
+    self.patients = patients
+    self.studies = studies
+    self.series = series
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ClusterStatusReply>) { sfmedir__v1__cluster_status_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ClusterStatusReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&node, &c.node)
-    try a.copy(&images, &c.images)
-    try a.copy(&imageBytes, &c.image_bytes)
+    try a.copy(&files, &c.files)
+    try a.copy(&fileBytes, &c.file_bytes)
     try a.copy(&shadows, &c.shadows)
     try a.copy(&pendingUploads, &c.pending_uploads)
     try a.copy(&pendingDeletions, &c.pending_deletions)
@@ -897,8 +947,11 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     try a.copy(&slaves, &c.slaves, &c.n_slaves)
     try a.copy(&repair, &c.repair)
     try a.copy(&level, &c.level)
-    try a.copy(&removedImages, &c.removed_images)
+    try a.copy(&removedFiles, &c.removed_files)
     try a.copy(&missingKeys, &c.missing_keys, &c.n_missing_keys)
+    try a.copy(&patients, &c.patients)
+    try a.copy(&studies, &c.studies)
+    try a.copy(&series, &c.series)
   }
 }
 
@@ -956,21 +1009,21 @@ public struct ListMastersReply: WireMessage, Equatable {
   }
 }
 
-public struct ExplainImageRequest: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+public struct ExplainObjectRequest: WireMessage, Equatable {
+  public var id: [UInt8] = []
   public var verify: Bool = false
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], verify: Bool = false
+    id: [UInt8] = [], verify: Bool = false
   ) {
-    self.imageID = imageID
+    self.id = id
     self.verify = verify
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ExplainImageRequest>) { sfmedir__v1__explain_image_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ExplainImageRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ExplainObjectRequest>) { sfmedir__v1__explain_object_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ExplainObjectRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&id, &c.id)
     try a.copy(&verify, &c.verify)
   }
 }
@@ -1026,8 +1079,8 @@ public struct ExplainedShadow: WireMessage, Equatable {
   }
 }
 
-public struct ExplainImageReply: WireMessage, Equatable {
-  public var record: ImageRecord?
+public struct ExplainObjectReply: WireMessage, Equatable {
+  public var record: ObjectRecord?
   public var epoch: UInt32 = 0
   public var shadows: [ExplainedShadow] = []
   public var good: UInt32 = 0
@@ -1039,13 +1092,14 @@ public struct ExplainImageReply: WireMessage, Equatable {
   public var lastProblem: String = ""
   public var verified: Bool = false
   public var missing: UInt32 = 0
+  public var objects: UInt32 = 0
 
   public init() {}
   public init(
-    record: ImageRecord? = nil, epoch: UInt32 = 0, shadows: [ExplainedShadow] = [],
+    record: ObjectRecord? = nil, epoch: UInt32 = 0, shadows: [ExplainedShadow] = [],
     good: UInt32 = 0, lossesSurvived: UInt32 = 0, mostOnAHost: UInt32 = 0, mostInARack: UInt32 = 0,
     mostInAZone: UInt32 = 0, plan: String = "", lastProblem: String = "", verified: Bool = false,
-    missing: UInt32 = 0
+    missing: UInt32 = 0, objects: UInt32 = 0
   ) {
     self.record = record
     self.epoch = epoch
@@ -1059,10 +1113,11 @@ public struct ExplainImageReply: WireMessage, Equatable {
     self.lastProblem = lastProblem
     self.verified = verified
     self.missing = missing
+    self.objects = objects
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ExplainImageReply>) { sfmedir__v1__explain_image_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ExplainImageReply, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ExplainObjectReply>) { sfmedir__v1__explain_object_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ExplainObjectReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&record, &c.record)
     try a.copy(&epoch, &c.epoch)
     try a.copy(&shadows, &c.shadows, &c.n_shadows)
@@ -1075,6 +1130,7 @@ public struct ExplainImageReply: WireMessage, Equatable {
     try a.copy(&lastProblem, &c.last_problem)
     try a.copy(&verified, &c.verified)
     try a.copy(&missing, &c.missing)
+    try a.copy(&objects, &c.objects)
   }
 }
 
@@ -1100,61 +1156,65 @@ public struct ListEndangeredRequest: WireMessage, Equatable {
   }
 }
 
-public struct EndangeredImage: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-  public var owner: String = ""
+public struct EndangeredObject: WireMessage, Equatable {
+  public var objectID: [UInt8] = []
+  public var site: String = ""
   public var shadows: UInt32 = 0
   public var good: UInt32 = 0
   public var lossesSurvived: UInt32 = 0
   public var missing: UInt32 = 0
   public var problem: String = ""
   public var files: UInt32 = 0
+  public var seriesID: [UInt8] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], owner: String = "", shadows: UInt32 = 0, good: UInt32 = 0,
-    lossesSurvived: UInt32 = 0, missing: UInt32 = 0, problem: String = "", files: UInt32 = 0
+    objectID: [UInt8] = [], site: String = "", shadows: UInt32 = 0, good: UInt32 = 0,
+    lossesSurvived: UInt32 = 0, missing: UInt32 = 0, problem: String = "", files: UInt32 = 0,
+    seriesID: [UInt8] = []
   ) {
-    self.imageID = imageID
-    self.owner = owner
+    self.objectID = objectID
+    self.site = site
     self.shadows = shadows
     self.good = good
     self.lossesSurvived = lossesSurvived
     self.missing = missing
     self.problem = problem
     self.files = files
+    self.seriesID = seriesID
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EndangeredImage>) { sfmedir__v1__endangered_image__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__EndangeredImage, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&owner, &c.owner)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EndangeredObject>) { sfmedir__v1__endangered_object__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__EndangeredObject, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&objectID, &c.object_id)
+    try a.copy(&site, &c.site)
     try a.copy(&shadows, &c.shadows)
     try a.copy(&good, &c.good)
     try a.copy(&lossesSurvived, &c.losses_survived)
     try a.copy(&missing, &c.missing)
     try a.copy(&problem, &c.problem)
     try a.copy(&files, &c.files)
+    try a.copy(&seriesID, &c.series_id)
   }
 }
 
 public struct ListEndangeredReply: WireMessage, Equatable {
-  public var images: [EndangeredImage] = []
+  public var objects: [EndangeredObject] = []
   public var more: Bool = false
   public var scannedThrough: [UInt8] = []
 
   public init() {}
   public init(
-    images: [EndangeredImage] = [], more: Bool = false, scannedThrough: [UInt8] = []
+    objects: [EndangeredObject] = [], more: Bool = false, scannedThrough: [UInt8] = []
   ) {
-    self.images = images
+    self.objects = objects
     self.more = more
     self.scannedThrough = scannedThrough
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEndangeredReply>) { sfmedir__v1__list_endangered_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListEndangeredReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&images, &c.images, &c.n_images)
+    try a.copy(&objects, &c.objects, &c.n_objects)
     try a.copy(&more, &c.more)
     try a.copy(&scannedThrough, &c.scanned_through)
   }
@@ -1200,75 +1260,75 @@ public struct RemoveSlaveRequest: WireMessage, Equatable {
 }
 
 public struct SetQuotaRequest: WireMessage, Equatable {
-  public var owner: String = ""
+  public var site: String = ""
   public var maximumBytes: UInt64 = 0
-  public var maximumImages: UInt64 = 0
+  public var maximumFiles: UInt64 = 0
 
   public init() {}
   public init(
-    owner: String = "", maximumBytes: UInt64 = 0, maximumImages: UInt64 = 0
+    site: String = "", maximumBytes: UInt64 = 0, maximumFiles: UInt64 = 0
   ) {
-    self.owner = owner
+    self.site = site
     self.maximumBytes = maximumBytes
-    self.maximumImages = maximumImages
+    self.maximumFiles = maximumFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetQuotaRequest>) { sfmedir__v1__set_quota_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__SetQuotaRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&owner, &c.owner)
+    try a.copy(&site, &c.site)
     try a.copy(&maximumBytes, &c.maximum_bytes)
-    try a.copy(&maximumImages, &c.maximum_images)
+    try a.copy(&maximumFiles, &c.maximum_files)
   }
 }
 
-public struct OwnerUsage: WireMessage, Equatable {
-  public var owner: String = ""
-  public var images: UInt64 = 0
+public struct SiteUsage: WireMessage, Equatable {
+  public var site: String = ""
+  public var files: UInt64 = 0
   public var bytes: UInt64 = 0
   public var pendingBytes: UInt64 = 0
   public var maximumBytes: UInt64 = 0
-  public var maximumImages: UInt64 = 0
-  public var pendingImages: UInt64 = 0
+  public var maximumFiles: UInt64 = 0
+  public var pendingFiles: UInt64 = 0
 
   public init() {}
   public init(
-    owner: String = "", images: UInt64 = 0, bytes: UInt64 = 0, pendingBytes: UInt64 = 0,
-    maximumBytes: UInt64 = 0, maximumImages: UInt64 = 0, pendingImages: UInt64 = 0
+    site: String = "", files: UInt64 = 0, bytes: UInt64 = 0, pendingBytes: UInt64 = 0,
+    maximumBytes: UInt64 = 0, maximumFiles: UInt64 = 0, pendingFiles: UInt64 = 0
   ) {
-    self.owner = owner
-    self.images = images
+    self.site = site
+    self.files = files
     self.bytes = bytes
     self.pendingBytes = pendingBytes
     self.maximumBytes = maximumBytes
-    self.maximumImages = maximumImages
-    self.pendingImages = pendingImages
+    self.maximumFiles = maximumFiles
+    self.pendingFiles = pendingFiles
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OwnerUsage>) { sfmedir__v1__owner_usage__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__OwnerUsage, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&owner, &c.owner)
-    try a.copy(&images, &c.images)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SiteUsage>) { sfmedir__v1__site_usage__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SiteUsage, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&site, &c.site)
+    try a.copy(&files, &c.files)
     try a.copy(&bytes, &c.bytes)
     try a.copy(&pendingBytes, &c.pending_bytes)
     try a.copy(&maximumBytes, &c.maximum_bytes)
-    try a.copy(&maximumImages, &c.maximum_images)
-    try a.copy(&pendingImages, &c.pending_images)
+    try a.copy(&maximumFiles, &c.maximum_files)
+    try a.copy(&pendingFiles, &c.pending_files)
   }
 }
 
-public struct ListOwnersReply: WireMessage, Equatable {
-  public var owners: [OwnerUsage] = []
+public struct ListSitesReply: WireMessage, Equatable {
+  public var sites: [SiteUsage] = []
 
   public init() {}
   public init(
-    owners: [OwnerUsage] = []
+    sites: [SiteUsage] = []
   ) {
-    self.owners = owners
+    self.sites = sites
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListOwnersReply>) { sfmedir__v1__list_owners_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ListOwnersReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&owners, &c.owners, &c.n_owners)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSitesReply>) { sfmedir__v1__list_sites_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListSitesReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sites, &c.sites, &c.n_sites)
   }
 }
 
@@ -1276,19 +1336,19 @@ public struct StateCopyHeader: WireMessage, Equatable {
   public var sizeBytes: UInt64 = 0
   public var digest: [UInt8] = []
   public var appliedIndex: UInt64 = 0
-  public var images: UInt64 = 0
+  public var files: UInt64 = 0
   public var unneededKeys: [KnownKey] = []
   public var missingKeys: [KeyUsage] = []
 
   public init() {}
   public init(
-    sizeBytes: UInt64 = 0, digest: [UInt8] = [], appliedIndex: UInt64 = 0, images: UInt64 = 0,
+    sizeBytes: UInt64 = 0, digest: [UInt8] = [], appliedIndex: UInt64 = 0, files: UInt64 = 0,
     unneededKeys: [KnownKey] = [], missingKeys: [KeyUsage] = []
   ) {
     self.sizeBytes = sizeBytes
     self.digest = digest
     self.appliedIndex = appliedIndex
-    self.images = images
+    self.files = files
     self.unneededKeys = unneededKeys
     self.missingKeys = missingKeys
   }
@@ -1298,7 +1358,7 @@ public struct StateCopyHeader: WireMessage, Equatable {
     try a.copy(&sizeBytes, &c.size_bytes)
     try a.copy(&digest, &c.digest)
     try a.copy(&appliedIndex, &c.applied_index)
-    try a.copy(&images, &c.images)
+    try a.copy(&files, &c.files)
     try a.copy(&unneededKeys, &c.unneeded_keys, &c.n_unneeded_keys)
     try a.copy(&missingKeys, &c.missing_keys, &c.n_missing_keys)
   }
@@ -1306,44 +1366,42 @@ public struct StateCopyHeader: WireMessage, Equatable {
 
 /// Methods of the service MasterCloud.
 public enum MasterCloudMethods {
-  public static let putImage = Method<PutImageHeader, PutImageReply>(
-    "sfmedir.v1.MasterCloud/PutImage", clientStreams: true, serverStreams: false, idempotency: .idempotent)
-  public static let hasImages = Method<HasImagesRequest, HasImagesReply>(
-    "sfmedir.v1.MasterCloud/HasImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let searchImages = Method<SearchImagesRequest, SearchResult>(
-    "sfmedir.v1.MasterCloud/SearchImages", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
-  public static let fetchImage = Method<FetchImageRequest, FetchImageHeader>(
-    "sfmedir.v1.MasterCloud/FetchImage", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
-  public static let streamChanges = Method<StreamChangesRequest, ImageChanges>(
+  public static let putObject = Method<PutObjectHeader, PutObjectReply>(
+    "sfmedir.v1.MasterCloud/PutObject", clientStreams: true, serverStreams: false, idempotency: .idempotent)
+  public static let hasFiles = Method<HasFilesRequest, HasFilesReply>(
+    "sfmedir.v1.MasterCloud/HasFiles", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let searchCodes = Method<SearchCodesRequest, SearchResult>(
+    "sfmedir.v1.MasterCloud/SearchCodes", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let fetchFiles = Method<FetchFilesRequest, FetchFilesHeader>(
+    "sfmedir.v1.MasterCloud/FetchFiles", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let streamChanges = Method<StreamChangesRequest, ObjectChanges>(
     "sfmedir.v1.MasterCloud/StreamChanges", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
-  public static let fetchRegions = Method<FetchRegionsRequest, ImageRegions>(
+  public static let fetchRegions = Method<FetchRegionsRequest, ObjectRegions>(
     "sfmedir.v1.MasterCloud/FetchRegions", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let reportResults = Method<ReportResultsRequest, Empty>(
     "sfmedir.v1.MasterCloud/ReportResults", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let deleteImage = Method<DeleteImageRequest, DeleteImageReply>(
-    "sfmedir.v1.MasterCloud/DeleteImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let restoreImage = Method<DeleteImageRequest, DeleteImageReply>(
-    "sfmedir.v1.MasterCloud/RestoreImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let listRecords = Method<ListRecordsRequest, ListImagesReply>(
+  public static let commit = Method<RowCommit, CommitReply>(
+    "sfmedir.v1.MasterCloud/Commit", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let lookup = Method<LookupRequest, LookupReply>(
+    "sfmedir.v1.MasterCloud/Lookup", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let readRows = Method<ReadRowsRequest, ReadRowsReply>(
+    "sfmedir.v1.MasterCloud/ReadRows", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let listRecords = Method<ListRecordsRequest, ListFilesReply>(
     "sfmedir.v1.MasterCloud/ListRecords", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let resealImage = Method<ResealImageRequest, Empty>(
-    "sfmedir.v1.MasterCloud/ResealImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let checkExcluded = Method<CheckExcludedRequest, CheckExcludedReply>(
     "sfmedir.v1.MasterCloud/CheckExcluded", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let setCodes = Method<SetCodesRequest, SetCodesReply>(
     "sfmedir.v1.MasterCloud/SetCodes", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let countCodes = Method<Empty, CountCodesReply>(
     "sfmedir.v1.MasterCloud/CountCodes", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let setWithheld = Method<SetWithheldRequest, Empty>(
-    "sfmedir.v1.MasterCloud/SetWithheld", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let listImages = Method<ListImagesRequest, ListImagesReply>(
-    "sfmedir.v1.MasterCloud/ListImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let listFiles = Method<ListFilesRequest, ListFilesReply>(
+    "sfmedir.v1.MasterCloud/ListFiles", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let completeID = Method<CompletionRequest, CompletionReply>(
     "sfmedir.v1.MasterCloud/CompleteID", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let clusterStatus = Method<Empty, ClusterStatusReply>(
     "sfmedir.v1.MasterCloud/ClusterStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let explainImage = Method<ExplainImageRequest, ExplainImageReply>(
-    "sfmedir.v1.MasterCloud/ExplainImage", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let explainObject = Method<ExplainObjectRequest, ExplainObjectReply>(
+    "sfmedir.v1.MasterCloud/ExplainObject", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let listEndangered = Method<ListEndangeredRequest, ListEndangeredReply>(
     "sfmedir.v1.MasterCloud/ListEndangered", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let setSlaveCondition = Method<SetSlaveConditionRequest, Empty>(
@@ -1362,6 +1420,6 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/ListMasters", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let upgradeCluster = Method<Empty, UpgradeClusterReply>(
     "sfmedir.v1.MasterCloud/UpgradeCluster", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let listOwners = Method<Empty, ListOwnersReply>(
-    "sfmedir.v1.MasterCloud/ListOwners", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let listSites = Method<Empty, ListSitesReply>(
+    "sfmedir.v1.MasterCloud/ListSites", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

@@ -2,29 +2,7 @@
 // swift-format-ignore-file
 public import CWire
 
-public struct Label: WireMessage, Equatable {
-  public var key: String = ""
-  public var value: String = ""
-  public var ofStudy: Bool = false
-
-  public init() {}
-  public init(
-    key: String = "", value: String = "", ofStudy: Bool = false
-  ) {
-    self.key = key
-    self.value = value
-    self.ofStudy = ofStudy
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Label>) { sfmedir__v1__label__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__Label, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&key, &c.key)
-    try a.copy(&value, &c.value)
-    try a.copy(&ofStudy, &c.of_study)
-  }
-}
-
-public struct DicomTags: WireMessage, Equatable {
+public struct DicomAttributes: WireMessage, Equatable {
   public var patientID: String = ""
   public var patientName: String = ""
   public var accession: String = ""
@@ -82,8 +60,8 @@ public struct DicomTags: WireMessage, Equatable {
     self.seriesNumber = seriesNumber
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DicomTags>) { sfmedir__v1__dicom_tags__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__DicomTags, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DicomAttributes>) { sfmedir__v1__dicom_attributes__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DicomAttributes, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&patientID, &c.patient_id)
     try a.copy(&patientName, &c.patient_name)
     try a.copy(&accession, &c.accession)
@@ -109,22 +87,25 @@ public struct DicomTags: WireMessage, Equatable {
   }
 }
 
-public struct FileLabels: WireMessage, Equatable {
-  public var numbers: [UInt32] = []
-  public var labels: [Label] = []
+public struct ObjectSummary: WireMessage, Equatable {
+  public var common: FileMetadata?
+  public var instanceNumbers: [UInt32] = []
+  public var places: SlicePlaces?
 
   public init() {}
   public init(
-    numbers: [UInt32] = [], labels: [Label] = []
+    common: FileMetadata? = nil, instanceNumbers: [UInt32] = [], places: SlicePlaces? = nil
   ) {
-    self.numbers = numbers
-    self.labels = labels
+    self.common = common
+    self.instanceNumbers = instanceNumbers
+    self.places = places
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileLabels>) { sfmedir__v1__file_labels__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__FileLabels, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&numbers, &c.numbers, &c.n_numbers)
-    try a.copy(&labels, &c.labels, &c.n_labels)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectSummary>) { sfmedir__v1__object_summary__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ObjectSummary, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&common, &c.common)
+    try a.copy(&instanceNumbers, &c.instance_numbers, &c.n_instance_numbers)
+    try a.copy(&places, &c.places)
   }
 }
 
@@ -153,7 +134,7 @@ public struct SlicePlaces: WireMessage, Equatable {
   }
 }
 
-public struct ImageTags: WireMessage, Equatable {
+public struct FileMetadata: WireMessage, Equatable {
   public var fileName: String = ""
   public var format: String = ""
   public var width: UInt32 = 0
@@ -162,28 +143,26 @@ public struct ImageTags: WireMessage, Equatable {
   public var fileBytes: UInt64 = 0
   public var fileDigest: [UInt8] = []
   public var labels: [Label] = []
-  public var dicom: DicomTags?
+  public var dicom: DicomAttributes?
   public var pseudonymised: Bool = false
   public var staysAtSite: String = ""
   public var burntInText: Bool = false
   public var noCase: String = ""
   public var frameSpacingMicrometres: UInt32 = 0
   public var mayShowFace: Bool = false
-  public var instanceNumbers: [UInt32] = []
-  public var fileLabels: [FileLabels] = []
   public var damage: String = ""
   public var attachedBytes: UInt32 = 0
-  public var head: [UInt8] = []
+  public var header: [UInt8] = []
   public var places: SlicePlaces?
 
   public init() {}
   public init(
     fileName: String = "", format: String = "", width: UInt32 = 0, height: UInt32 = 0,
     frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], labels: [Label] = [],
-    dicom: DicomTags? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
+    dicom: DicomAttributes? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
     burntInText: Bool = false, noCase: String = "", frameSpacingMicrometres: UInt32 = 0,
-    mayShowFace: Bool = false, instanceNumbers: [UInt32] = [], fileLabels: [FileLabels] = [],
-    damage: String = "", attachedBytes: UInt32 = 0, head: [UInt8] = [], places: SlicePlaces? = nil
+    mayShowFace: Bool = false, damage: String = "", attachedBytes: UInt32 = 0, header: [UInt8] = [],
+    places: SlicePlaces? = nil
   ) {
     self.fileName = fileName
     self.format = format
@@ -200,16 +179,14 @@ public struct ImageTags: WireMessage, Equatable {
     self.noCase = noCase
     self.frameSpacingMicrometres = frameSpacingMicrometres
     self.mayShowFace = mayShowFace
-    self.instanceNumbers = instanceNumbers
-    self.fileLabels = fileLabels
     self.damage = damage
     self.attachedBytes = attachedBytes
-    self.head = head
+    self.header = header
     self.places = places
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageTags>) { sfmedir__v1__image_tags__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ImageTags, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileMetadata>) { sfmedir__v1__file_metadata__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FileMetadata, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&fileName, &c.file_name)
     try a.copy(&format, &c.format)
     try a.copy(&width, &c.width)
@@ -225,70 +202,90 @@ public struct ImageTags: WireMessage, Equatable {
     try a.copy(&noCase, &c.no_case)
     try a.copy(&frameSpacingMicrometres, &c.frame_spacing_micrometres)
     try a.copy(&mayShowFace, &c.may_show_face)
-    try a.copy(&instanceNumbers, &c.instance_numbers, &c.n_instance_numbers)
-    try a.copy(&fileLabels, &c.file_labels, &c.n_file_labels)
     try a.copy(&damage, &c.damage)
     try a.copy(&attachedBytes, &c.attached_bytes)
-    try a.copy(&head, &c.head)
+    try a.copy(&header, &c.header)
     try a.copy(&places, &c.places)
   }
 }
 
-public struct ImageIdentity: WireMessage, Equatable {
-  public var tags: ImageTags?
+public struct FileIdentity: WireMessage, Equatable {
+  public var metadata: FileMetadata?
   public var contentDigest: [UInt8] = []
   public var subjectDigest: [UInt8] = []
   public var lossy: Bool = false
-  public var packKey: [UInt8] = []
 
   public init() {}
   public init(
-    tags: ImageTags? = nil, contentDigest: [UInt8] = [], subjectDigest: [UInt8] = [],
-    lossy: Bool = false, packKey: [UInt8] = []
+    metadata: FileMetadata? = nil, contentDigest: [UInt8] = [], subjectDigest: [UInt8] = [],
+    lossy: Bool = false
   ) {
-    self.tags = tags
+    self.metadata = metadata
     self.contentDigest = contentDigest
     self.subjectDigest = subjectDigest
     self.lossy = lossy
-    self.packKey = packKey
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageIdentity>) { sfmedir__v1__image_identity__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ImageIdentity, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&tags, &c.tags)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileIdentity>) { sfmedir__v1__file_identity__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FileIdentity, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&metadata, &c.metadata)
     try a.copy(&contentDigest, &c.content_digest)
     try a.copy(&subjectDigest, &c.subject_digest)
     try a.copy(&lossy, &c.lossy)
-    try a.copy(&packKey, &c.pack_key)
   }
 }
 
-public struct StoreImageHeader: WireMessage, Equatable {
+public struct StoreHeader: WireMessage, Equatable {
   public var fileName: String = ""
   public var fileBytes: UInt64 = 0
   public var labels: [Label] = []
   public var collection: String = ""
   public var onlyIntact: Bool = false
+  public var command: [UInt8] = []
 
   public init() {}
   public init(
     fileName: String = "", fileBytes: UInt64 = 0, labels: [Label] = [], collection: String = "",
-    onlyIntact: Bool = false
+    onlyIntact: Bool = false, command: [UInt8] = []
   ) {
     self.fileName = fileName
     self.fileBytes = fileBytes
     self.labels = labels
     self.collection = collection
     self.onlyIntact = onlyIntact
+    self.command = command
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreImageHeader>) { sfmedir__v1__store_image_header__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__StoreImageHeader, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreHeader>) { sfmedir__v1__store_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoreHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&fileName, &c.file_name)
     try a.copy(&fileBytes, &c.file_bytes)
     try a.copy(&labels, &c.labels, &c.n_labels)
     try a.copy(&collection, &c.collection)
     try a.copy(&onlyIntact, &c.only_intact)
+    try a.copy(&command, &c.command)
+  }
+}
+
+public struct ItemFailure: WireMessage, Equatable {
+  public var status: UInt32 = 0
+  public var reasonName: String = ""
+  public var message: String = ""
+
+  public init() {}
+  public init(
+    status: UInt32 = 0, reasonName: String = "", message: String = ""
+  ) {
+    self.status = status
+    self.reasonName = reasonName
+    self.message = message
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ItemFailure>) { sfmedir__v1__item_failure__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ItemFailure, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&status, &c.status)
+    try a.copy(&reasonName, &c.reason_name)
+    try a.copy(&message, &c.message)
   }
 }
 
@@ -304,109 +301,72 @@ public struct PictureRemark: WireEnum {
   public static let regionIgnored = PictureRemark(rawValue: 5)
 }
 
-public struct StoreImageReply: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+public struct StoreReply: WireMessage, Equatable {
+  public var index: UInt32 = 0
+  public var innerPath: String = ""
+  public var failure: ItemFailure?
+  public var dropped: String = ""
+  public var unpacked: Bool = false
+  public var fileID: [UInt8] = []
+  public var seriesID: [UInt8] = []
+  public var studyID: [UInt8] = []
+  public var patientID: [UInt8] = []
   public var existed: Bool = false
   public var sealedBytes: UInt64 = 0
   public var shadowBytes: UInt64 = 0
-  public var tags: ImageTags?
+  public var metadata: FileMetadata?
   public var remarks: [PictureRemark] = []
-  public var dropped: String = ""
   public var staysAtSite: String = ""
   public var removedIDs: [[UInt8]] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], existed: Bool = false, sealedBytes: UInt64 = 0, shadowBytes: UInt64 = 0,
-    tags: ImageTags? = nil, remarks: [PictureRemark] = [], dropped: String = "",
+    index: UInt32 = 0, innerPath: String = "", failure: ItemFailure? = nil, dropped: String = "",
+    unpacked: Bool = false, fileID: [UInt8] = [], seriesID: [UInt8] = [], studyID: [UInt8] = [],
+    patientID: [UInt8] = [], existed: Bool = false, sealedBytes: UInt64 = 0,
+    shadowBytes: UInt64 = 0, metadata: FileMetadata? = nil, remarks: [PictureRemark] = [],
     staysAtSite: String = "", removedIDs: [[UInt8]] = []
   ) {
-    self.imageID = imageID
+    self.index = index
+    self.innerPath = innerPath
+    self.failure = failure
+    self.dropped = dropped
+    self.unpacked = unpacked
+    self.fileID = fileID
+    self.seriesID = seriesID
+    self.studyID = studyID
+    self.patientID = patientID
     self.existed = existed
     self.sealedBytes = sealedBytes
     self.shadowBytes = shadowBytes
-    self.tags = tags
+    self.metadata = metadata
     self.remarks = remarks
-    self.dropped = dropped
     self.staysAtSite = staysAtSite
     self.removedIDs = removedIDs
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreImageReply>) { sfmedir__v1__store_image_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__StoreImageReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreReply>) { sfmedir__v1__store_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoreReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&index, &c.index)
+    try a.copy(&innerPath, &c.inner_path)
+    try a.copy(&failure, &c.failure)
+    try a.copy(&dropped, &c.dropped)
+    try a.copy(&unpacked, &c.unpacked)
+    try a.copy(&fileID, &c.file_id)
+    try a.copy(&seriesID, &c.series_id)
+    try a.copy(&studyID, &c.study_id)
+    try a.copy(&patientID, &c.patient_id)
     try a.copy(&existed, &c.existed)
     try a.copy(&sealedBytes, &c.sealed_bytes)
     try a.copy(&shadowBytes, &c.shadow_bytes)
-    try a.copy(&tags, &c.tags)
+    try a.copy(&metadata, &c.metadata)
     try a.copy(&remarks, &c.remarks, &c.n_remarks)
-    try a.copy(&dropped, &c.dropped)
     try a.copy(&staysAtSite, &c.stays_at_site)
     try a.copy(&removedIDs, &c.removed_ids, &c.n_removed_ids)
   }
 }
 
-public struct SeriesFile: WireMessage, Equatable {
-  public var fileName: String = ""
-  public var fileBytes: UInt64 = 0
-
-  public init() {}
-  public init(
-    fileName: String = "", fileBytes: UInt64 = 0
-  ) {
-    self.fileName = fileName
-    self.fileBytes = fileBytes
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFile>) { sfmedir__v1__series_file__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__SeriesFile, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&fileName, &c.file_name)
-    try a.copy(&fileBytes, &c.file_bytes)
-  }
-}
-
-public struct StoreSeriesHeader: WireMessage, Equatable {
-  public var files: [SeriesFile] = []
-  public var labels: [Label] = []
-  public var collection: String = ""
-
-  public init() {}
-  public init(
-    files: [SeriesFile] = [], labels: [Label] = [], collection: String = ""
-  ) {
-    self.files = files
-    self.labels = labels
-    self.collection = collection
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreSeriesHeader>) { sfmedir__v1__store_series_header__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__StoreSeriesHeader, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&files, &c.files, &c.n_files)
-    try a.copy(&labels, &c.labels, &c.n_labels)
-    try a.copy(&collection, &c.collection)
-  }
-}
-
-public struct StoredSeriesFile: WireMessage, Equatable {
-  public var index: UInt32 = 0
-  public var reply: StoreImageReply?
-
-  public init() {}
-  public init(
-    index: UInt32 = 0, reply: StoreImageReply? = nil
-  ) {
-    self.index = index
-    self.reply = reply
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredSeriesFile>) { sfmedir__v1__stored_series_file__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredSeriesFile, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&index, &c.index)
-    try a.copy(&reply, &c.reply)
-  }
-}
-
-public struct CheckImagesRequest: WireMessage, Equatable {
+public struct CheckFilesRequest: WireMessage, Equatable {
   public var fileDigests: [[UInt8]] = []
 
   public init() {}
@@ -416,28 +376,25 @@ public struct CheckImagesRequest: WireMessage, Equatable {
     self.fileDigests = fileDigests
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckImagesRequest>) { sfmedir__v1__check_images_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckImagesRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckFilesRequest>) { sfmedir__v1__check_files_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckFilesRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&fileDigests, &c.file_digests, &c.n_file_digests)
   }
 }
 
-public struct CheckImagesReply: WireMessage, Equatable {
-  public var stored: [Bool] = []
-  public var imageIDs: [[UInt8]] = []
+public struct CheckFilesReply: WireMessage, Equatable {
+  public var files: [StoreReply] = []
 
   public init() {}
   public init(
-    stored: [Bool] = [], imageIDs: [[UInt8]] = []
+    files: [StoreReply] = []
   ) {
-    self.stored = stored
-    self.imageIDs = imageIDs
+    self.files = files
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckImagesReply>) { sfmedir__v1__check_images_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckImagesReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&stored, &c.stored, &c.n_stored)
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckFilesReply>) { sfmedir__v1__check_files_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckFilesReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&files, &c.files, &c.n_files)
   }
 }
 
@@ -495,233 +452,384 @@ public struct InstanceState: WireMessage, Equatable {
   }
 }
 
-public struct LabelImagesRequest: WireMessage, Equatable {
-  public enum Target: Equatable, Sendable {
-    case imageID([UInt8])
+public struct SubjectTarget: WireMessage, Equatable {
+  public enum Name: Equatable, Sendable {
+    case id([UInt8])
     case fileDigest([UInt8])
     case uid(String)
     case accession(String)
-    case seriesOf([UInt8])
+    case patient(String)
   }
 
-  public var target: Target?
-  public var labels: [Label] = []
+  public var name: Name?
+  public var widenedTo: SubjectLevel = SubjectLevel(rawValue: 0)
   public var patientIDs: [String] = []
 
   public init() {}
   public init(
-    target: Target? = nil, labels: [Label] = [], patientIDs: [String] = []
+    name: Name? = nil, widenedTo: SubjectLevel = SubjectLevel(rawValue: 0),
+    patientIDs: [String] = []
   ) {
-    self.target = target
-    self.labels = labels
+    self.name = name
+    self.widenedTo = widenedTo
     self.patientIDs = patientIDs
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelImagesRequest>) { sfmedir__v1__label_images_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__LabelImagesRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SubjectTarget>) { sfmedir__v1__subject_target__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SubjectTarget, _ a: borrowing Arena) throws(WireError) {
     if a.encodes {
-      switch target {
-      case .imageID(let v):
-        c.target_case.rawValue = 1
-        c.image_id = v.wire(in: a)
+      switch name {
+      case .id(let v):
+        c.name_case.rawValue = 1
+        c.id = v.wire(in: a)
       case .fileDigest(let v):
-        c.target_case.rawValue = 2
+        c.name_case.rawValue = 2
         c.file_digest = v.wire(in: a)
       case .uid(let v):
-        c.target_case.rawValue = 3
+        c.name_case.rawValue = 3
         c.uid = v.wire(in: a)
       case .accession(let v):
-        c.target_case.rawValue = 4
+        c.name_case.rawValue = 4
         c.accession = v.wire(in: a)
-      case .seriesOf(let v):
-        c.target_case.rawValue = 7
-        c.series_of = v.wire(in: a)
+      case .patient(let v):
+        c.name_case.rawValue = 5
+        c.patient = v.wire(in: a)
       case nil: break
       }
     } else {
-      switch c.target_case.rawValue {
-      case 1: target = .imageID(.init(wire: c.image_id, in: a))
-      case 2: target = .fileDigest(.init(wire: c.file_digest, in: a))
-      case 3: target = .uid(try .init(wire: c.uid, in: a))
-      case 4: target = .accession(try .init(wire: c.accession, in: a))
-      case 7: target = .seriesOf(.init(wire: c.series_of, in: a))
+      switch c.name_case.rawValue {
+      case 1: name = .id(.init(wire: c.id, in: a))
+      case 2: name = .fileDigest(.init(wire: c.file_digest, in: a))
+      case 3: name = .uid(try .init(wire: c.uid, in: a))
+      case 4: name = .accession(try .init(wire: c.accession, in: a))
+      case 5: name = .patient(try .init(wire: c.patient, in: a))
       default: break
       }
     }
-    try a.copy(&labels, &c.labels, &c.n_labels)
+    try a.copy(&widenedTo, &c.widened_to)
     try a.copy(&patientIDs, &c.patient_ids, &c.n_patient_ids)
   }
 }
 
-public struct LabelImagesReply: WireMessage, Equatable {
-  public var images: UInt64 = 0
-  public var changed: UInt64 = 0
-  public var outranked: UInt64 = 0
+public struct LabelChange: WireMessage, Equatable {
+  public var target: SubjectTarget?
+  public var labels: [Label] = []
 
   public init() {}
   public init(
-    images: UInt64 = 0, changed: UInt64 = 0, outranked: UInt64 = 0
+    target: SubjectTarget? = nil, labels: [Label] = []
   ) {
-    self.images = images
+    self.target = target
+    self.labels = labels
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelChange>) { sfmedir__v1__label_change__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__LabelChange, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&target, &c.target)
+    try a.copy(&labels, &c.labels, &c.n_labels)
+  }
+}
+
+public struct LabelRequest: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var changes: [LabelChange] = []
+  public var verbatim: Bool = false
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], changes: [LabelChange] = [], verbatim: Bool = false
+  ) {
+    self.command = command
+    self.changes = changes
+    self.verbatim = verbatim
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelRequest>) { sfmedir__v1__label_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__LabelRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&changes, &c.changes, &c.n_changes)
+    try a.copy(&verbatim, &c.verbatim)
+  }
+}
+
+public struct TargetOutcome: WireMessage, Equatable {
+  public var failure: ItemFailure?
+  public var ids: [[UInt8]] = []
+  public var counts: SubjectCounts?
+  public var changed: Bool = false
+  public var remark: String = ""
+
+  public init() {}
+  public init(
+    failure: ItemFailure? = nil, ids: [[UInt8]] = [], counts: SubjectCounts? = nil,
+    changed: Bool = false, remark: String = ""
+  ) {
+    self.failure = failure
+    self.ids = ids
+    self.counts = counts
     self.changed = changed
-    self.outranked = outranked
+    self.remark = remark
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelImagesReply>) { sfmedir__v1__label_images_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__LabelImagesReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&images, &c.images)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TargetOutcome>) { sfmedir__v1__target_outcome__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__TargetOutcome, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&failure, &c.failure)
+    try a.copy(&ids, &c.ids, &c.n_ids)
+    try a.copy(&counts, &c.counts)
     try a.copy(&changed, &c.changed)
-    try a.copy(&outranked, &c.outranked)
+    try a.copy(&remark, &c.remark)
   }
 }
 
-public struct RemoveImageRequest: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-
-  public init() {}
-  public init(
-    imageID: [UInt8] = []
-  ) {
-    self.imageID = imageID
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveImageRequest>) { sfmedir__v1__remove_image_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RemoveImageRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
-  }
-}
-
-public struct RemoveImageReply: WireMessage, Equatable {
-  public var existed: Bool = false
+public struct ChangeReply: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var outcomes: [TargetOutcome] = []
   public var undoDays: UInt32 = 0
-  public var packedFiles: UInt32 = 0
 
   public init() {}
   public init(
-    existed: Bool = false, undoDays: UInt32 = 0, packedFiles: UInt32 = 0
+    command: [UInt8] = [], outcomes: [TargetOutcome] = [], undoDays: UInt32 = 0
   ) {
-    self.existed = existed
+    self.command = command
+    self.outcomes = outcomes
     self.undoDays = undoDays
-    self.packedFiles = packedFiles
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveImageReply>) { sfmedir__v1__remove_image_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RemoveImageReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&existed, &c.existed)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeReply>) { sfmedir__v1__change_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangeReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&outcomes, &c.outcomes, &c.n_outcomes)
     try a.copy(&undoDays, &c.undo_days)
-    try a.copy(&packedFiles, &c.packed_files)
   }
 }
 
-public struct MoveImageRequest: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+public struct RemoveRequest: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var targets: [SubjectTarget] = []
+  public var restores: Bool = false
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], targets: [SubjectTarget] = [], restores: Bool = false
+  ) {
+    self.command = command
+    self.targets = targets
+    self.restores = restores
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveRequest>) { sfmedir__v1__remove_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RemoveRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&targets, &c.targets, &c.n_targets)
+    try a.copy(&restores, &c.restores)
+  }
+}
+
+public struct MoveRequest: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var targets: [SubjectTarget] = []
   public var collection: String = ""
-  public var named: [[UInt8]] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], collection: String = "", named: [[UInt8]] = []
+    command: [UInt8] = [], targets: [SubjectTarget] = [], collection: String = ""
   ) {
-    self.imageID = imageID
+    self.command = command
+    self.targets = targets
     self.collection = collection
-    self.named = named
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MoveImageRequest>) { sfmedir__v1__move_image_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__MoveImageRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MoveRequest>) { sfmedir__v1__move_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MoveRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&targets, &c.targets, &c.n_targets)
     try a.copy(&collection, &c.collection)
-    try a.copy(&named, &c.named, &c.n_named)
-  }
-}
-
-public struct MoveImageReply: WireMessage, Equatable {
-  public var files: UInt32 = 0
-
-  public init() {}
-  public init(
-    files: UInt32 = 0
-  ) {
-    self.files = files
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MoveImageReply>) { sfmedir__v1__move_image_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__MoveImageReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&files, &c.files)
   }
 }
 
 public struct WithholdRequest: WireMessage, Equatable {
-  public var patient: String = ""
+  public var command: [UInt8] = []
+  public var targets: [SubjectTarget] = []
   public var withheld: Bool = false
 
   public init() {}
   public init(
-    patient: String = "", withheld: Bool = false
+    command: [UInt8] = [], targets: [SubjectTarget] = [], withheld: Bool = false
   ) {
-    self.patient = patient
+    self.command = command
+    self.targets = targets
     self.withheld = withheld
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WithholdRequest>) { sfmedir__v1__withhold_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__WithholdRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&patient, &c.patient)
+    try a.copy(&command, &c.command)
+    try a.copy(&targets, &c.targets, &c.n_targets)
     try a.copy(&withheld, &c.withheld)
   }
 }
 
-public struct WithholdReply: WireMessage, Equatable {
-  public var images: UInt64 = 0
+public struct Objections: WireMessage, Equatable {
+  public var patients: [String] = []
 
   public init() {}
   public init(
-    images: UInt64 = 0
+    patients: [String] = []
   ) {
-    self.images = images
+    self.patients = patients
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WithholdReply>) { sfmedir__v1__withhold_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__WithholdReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&images, &c.images)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Objections>) { sfmedir__v1__objections__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Objections, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&patients, &c.patients, &c.n_patients)
   }
 }
 
-public struct ListOwnImagesRequest: WireMessage, Equatable {
+public struct ChangeSelection: WireMessage, Equatable {
+  public var target: SubjectTarget?
+  public var commandDigits: String = ""
+  public var sinceMilliseconds: UInt64 = 0
+  public var person: String = ""
+
+  public init() {}
+  public init(
+    target: SubjectTarget? = nil, commandDigits: String = "", sinceMilliseconds: UInt64 = 0,
+    person: String = ""
+  ) {
+    self.target = target
+    self.commandDigits = commandDigits
+    self.sinceMilliseconds = sinceMilliseconds
+    self.person = person
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeSelection>) { sfmedir__v1__change_selection__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangeSelection, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&target, &c.target)
+    try a.copy(&commandDigits, &c.command_digits)
+    try a.copy(&sinceMilliseconds, &c.since_milliseconds)
+    try a.copy(&person, &c.person)
+  }
+}
+
+public struct HistoryEntry: WireMessage, Equatable {
+  public var command: [UInt8] = []
+  public var person: String = ""
+  public var timeMilliseconds: UInt64 = 0
+  public var action: RowAction = RowAction(rawValue: 0)
+  public var subject: [UInt8] = []
+  public var change: String = ""
+  public var obstacle: String = ""
+  public var isKept: Bool = false
+
+  public init() {}
+  public init(
+    command: [UInt8] = [], person: String = "", timeMilliseconds: UInt64 = 0,
+    action: RowAction = RowAction(rawValue: 0), subject: [UInt8] = [], change: String = "",
+    obstacle: String = "", isKept: Bool = false
+  ) {
+    self.command = command
+    self.person = person
+    self.timeMilliseconds = timeMilliseconds
+    self.action = action
+    self.subject = subject
+    self.change = change
+    self.obstacle = obstacle
+    self.isKept = isKept
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HistoryEntry>) { sfmedir__v1__history_entry__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HistoryEntry, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&command, &c.command)
+    try a.copy(&person, &c.person)
+    try a.copy(&timeMilliseconds, &c.time_milliseconds)
+    try a.copy(&action, &c.action)
+    try a.copy(&subject, &c.subject)
+    try a.copy(&change, &c.change)
+    try a.copy(&obstacle, &c.obstacle)
+    try a.copy(&isKept, &c.is_kept)
+  }
+}
+
+public struct HistoryReply: WireMessage, Equatable {
+  public var entries: [HistoryEntry] = []
+  public var undoDays: UInt32 = 0
+  public var plan: [UInt8] = []
+  public var command: [UInt8] = []
+
+  public init() {}
+  public init(
+    entries: [HistoryEntry] = [], undoDays: UInt32 = 0, plan: [UInt8] = [], command: [UInt8] = []
+  ) {
+    self.entries = entries
+    self.undoDays = undoDays
+    self.plan = plan
+    self.command = command
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HistoryReply>) { sfmedir__v1__history_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HistoryReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&entries, &c.entries, &c.n_entries)
+    try a.copy(&undoDays, &c.undo_days)
+    try a.copy(&plan, &c.plan)
+    try a.copy(&command, &c.command)
+  }
+}
+
+public struct UndoRequest: WireMessage, Equatable {
+  public var selection: ChangeSelection?
+  public var plan: [UInt8] = []
+
+  public init() {}
+  public init(
+    selection: ChangeSelection? = nil, plan: [UInt8] = []
+  ) {
+    self.selection = selection
+    self.plan = plan
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__UndoRequest>) { sfmedir__v1__undo_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__UndoRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&selection, &c.selection)
+    try a.copy(&plan, &c.plan)
+  }
+}
+
+public struct ListEntriesRequest: WireMessage, Equatable {
   public var after: [UInt8] = []
   public var limit: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
   public var removed: Bool = false
-  public var studyUid: String = ""
-  public var patient: String = ""
+  public var target: SubjectTarget?
+  public var withStoredLabels: Bool = false
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
-    removed: Bool = false, studyUid: String = "", patient: String = ""
+    removed: Bool = false, target: SubjectTarget? = nil, withStoredLabels: Bool = false
   ) {
     self.after = after
     self.limit = limit
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.removed = removed
-    self.studyUid = studyUid
-    self.patient = patient
+    self.target = target
+    self.withStoredLabels = withStoredLabels
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListOwnImagesRequest>) { sfmedir__v1__list_own_images_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ListOwnImagesRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesRequest>) { sfmedir__v1__list_entries_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListEntriesRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&after, &c.after)
     try a.copy(&limit, &c.limit)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&removed, &c.removed)
-    try a.copy(&studyUid, &c.study_uid)
-    try a.copy(&patient, &c.patient)
+    try a.copy(&target, &c.target)
+    try a.copy(&withStoredLabels, &c.with_stored_labels)
   }
 }
 
-public struct OwnImage: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-  public var owner: String = ""
-  public var tags: ImageTags?
+public struct FileEntry: WireMessage, Equatable {
+  public var fileID: [UInt8] = []
+  public var site: String = ""
+  public var metadata: FileMetadata?
   public var sealedBytes: UInt64 = 0
   public var storedAtMilliseconds: UInt64 = 0
   public var problem: String = ""
@@ -729,18 +837,22 @@ public struct OwnImage: WireMessage, Equatable {
   public var withheld: Bool = false
   public var removedAtMilliseconds: UInt64 = 0
   public var position: [UInt8] = []
-  public var packIsUnreadable: Bool = false
+  public var isUnreadable: Bool = false
+  public var seriesID: [UInt8] = []
+  public var studyID: [UInt8] = []
+  public var patientID: [UInt8] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], owner: String = "", tags: ImageTags? = nil, sealedBytes: UInt64 = 0,
+    fileID: [UInt8] = [], site: String = "", metadata: FileMetadata? = nil, sealedBytes: UInt64 = 0,
     storedAtMilliseconds: UInt64 = 0, problem: String = "", collection: String = "",
     withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, position: [UInt8] = [],
-    packIsUnreadable: Bool = false
+    isUnreadable: Bool = false, seriesID: [UInt8] = [], studyID: [UInt8] = [],
+    patientID: [UInt8] = []
   ) {
-    self.imageID = imageID
-    self.owner = owner
-    self.tags = tags
+    self.fileID = fileID
+    self.site = site
+    self.metadata = metadata
     self.sealedBytes = sealedBytes
     self.storedAtMilliseconds = storedAtMilliseconds
     self.problem = problem
@@ -748,14 +860,17 @@ public struct OwnImage: WireMessage, Equatable {
     self.withheld = withheld
     self.removedAtMilliseconds = removedAtMilliseconds
     self.position = position
-    self.packIsUnreadable = packIsUnreadable
+    self.isUnreadable = isUnreadable
+    self.seriesID = seriesID
+    self.studyID = studyID
+    self.patientID = patientID
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OwnImage>) { sfmedir__v1__own_image__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__OwnImage, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&owner, &c.owner)
-    try a.copy(&tags, &c.tags)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileEntry>) { sfmedir__v1__file_entry__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FileEntry, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileID, &c.file_id)
+    try a.copy(&site, &c.site)
+    try a.copy(&metadata, &c.metadata)
     try a.copy(&sealedBytes, &c.sealed_bytes)
     try a.copy(&storedAtMilliseconds, &c.stored_at_milliseconds)
     try a.copy(&problem, &c.problem)
@@ -763,25 +878,28 @@ public struct OwnImage: WireMessage, Equatable {
     try a.copy(&withheld, &c.withheld)
     try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
     try a.copy(&position, &c.position)
-    try a.copy(&packIsUnreadable, &c.pack_is_unreadable)
+    try a.copy(&isUnreadable, &c.is_unreadable)
+    try a.copy(&seriesID, &c.series_id)
+    try a.copy(&studyID, &c.study_id)
+    try a.copy(&patientID, &c.patient_id)
   }
 }
 
-public struct ListOwnImagesReply: WireMessage, Equatable {
-  public var images: [OwnImage] = []
+public struct ListEntriesReply: WireMessage, Equatable {
+  public var files: [FileEntry] = []
   public var more: Bool = false
 
   public init() {}
   public init(
-    images: [OwnImage] = [], more: Bool = false
+    files: [FileEntry] = [], more: Bool = false
   ) {
-    self.images = images
+    self.files = files
     self.more = more
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListOwnImagesReply>) { sfmedir__v1__list_own_images_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ListOwnImagesReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&images, &c.images, &c.n_images)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesReply>) { sfmedir__v1__list_entries_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListEntriesReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&files, &c.files, &c.n_files)
     try a.copy(&more, &c.more)
   }
 }
@@ -835,24 +953,24 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var master: String = ""
   public var problem: String = ""
   public var codeSpace: String = ""
-  public var indexedImages: UInt64 = 0
-  public var storedImages: UInt64 = 0
+  public var indexedFiles: UInt64 = 0
+  public var storedFiles: UInt64 = 0
   public var indexCompleteMilliseconds: UInt64 = 0
   public var indexProblem: String = ""
   public var encoderName: String = ""
   public var encoderVersion: String = ""
-  public var imagesToEmbed: UInt64 = 0
+  public var filesToEmbed: UInt64 = 0
   public var heads: [HeadStatus] = []
-  public var imagesToRecode: UInt64 = 0
+  public var filesToRecode: UInt64 = 0
 
   public init() {}
   public init(
     node: String = "", role: String = "", modelVersion: String = "", imageKeyVersion: UInt32 = 0,
     indexKeyVersion: UInt32 = 0, certificateExpiresMilliseconds: UInt64 = 0, master: String = "",
-    problem: String = "", codeSpace: String = "", indexedImages: UInt64 = 0,
-    storedImages: UInt64 = 0, indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "",
-    encoderName: String = "", encoderVersion: String = "", imagesToEmbed: UInt64 = 0,
-    heads: [HeadStatus] = [], imagesToRecode: UInt64 = 0
+    problem: String = "", codeSpace: String = "", indexedFiles: UInt64 = 0, storedFiles: UInt64 = 0,
+    indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
+    encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
+    filesToRecode: UInt64 = 0
   ) {
     self.node = node
     self.role = role
@@ -863,15 +981,15 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.master = master
     self.problem = problem
     self.codeSpace = codeSpace
-    self.indexedImages = indexedImages
-    self.storedImages = storedImages
+    self.indexedFiles = indexedFiles
+    self.storedFiles = storedFiles
     self.indexCompleteMilliseconds = indexCompleteMilliseconds
     self.indexProblem = indexProblem
     self.encoderName = encoderName
     self.encoderVersion = encoderVersion
-    self.imagesToEmbed = imagesToEmbed
+    self.filesToEmbed = filesToEmbed
     self.heads = heads
-    self.imagesToRecode = imagesToRecode
+    self.filesToRecode = filesToRecode
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -885,15 +1003,15 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&master, &c.master)
     try a.copy(&problem, &c.problem)
     try a.copy(&codeSpace, &c.code_space)
-    try a.copy(&indexedImages, &c.indexed_images)
-    try a.copy(&storedImages, &c.stored_images)
+    try a.copy(&indexedFiles, &c.indexed_files)
+    try a.copy(&storedFiles, &c.stored_files)
     try a.copy(&indexCompleteMilliseconds, &c.index_complete_milliseconds)
     try a.copy(&indexProblem, &c.index_problem)
     try a.copy(&encoderName, &c.encoder_name)
     try a.copy(&encoderVersion, &c.encoder_version)
-    try a.copy(&imagesToEmbed, &c.images_to_embed)
+    try a.copy(&filesToEmbed, &c.files_to_embed)
     try a.copy(&heads, &c.heads, &c.n_heads)
-    try a.copy(&imagesToRecode, &c.images_to_recode)
+    try a.copy(&filesToRecode, &c.files_to_recode)
   }
 }
 
@@ -1083,26 +1201,28 @@ public struct TrainingAnswer: WireMessage, Equatable {
 
 /// Methods of the service ImageOwner.
 public enum ImageOwnerMethods {
-  public static let storeImage = Method<StoreImageHeader, StoreImageReply>(
-    "sfmedir.v1.ImageOwner/StoreImage", clientStreams: true, serverStreams: false, idempotency: .idempotent)
-  public static let storeSeries = Method<StoreSeriesHeader, StoredSeriesFile>(
-    "sfmedir.v1.ImageOwner/StoreSeries", clientStreams: true, serverStreams: true, idempotency: .idempotent)
-  public static let checkImages = Method<CheckImagesRequest, CheckImagesReply>(
-    "sfmedir.v1.ImageOwner/CheckImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let store = Method<StoreHeader, StoreReply>(
+    "sfmedir.v1.ImageOwner/Store", clientStreams: true, serverStreams: true, idempotency: .idempotent)
+  public static let checkFiles = Method<CheckFilesRequest, CheckFilesReply>(
+    "sfmedir.v1.ImageOwner/CheckFiles", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let checkInstances = Method<CheckInstancesRequest, CheckInstancesReply>(
     "sfmedir.v1.ImageOwner/CheckInstances", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let removeImage = Method<RemoveImageRequest, RemoveImageReply>(
-    "sfmedir.v1.ImageOwner/RemoveImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let restoreImage = Method<RemoveImageRequest, RemoveImageReply>(
-    "sfmedir.v1.ImageOwner/RestoreImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let moveImage = Method<MoveImageRequest, MoveImageReply>(
-    "sfmedir.v1.ImageOwner/MoveImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let withholdPatient = Method<WithholdRequest, WithholdReply>(
-    "sfmedir.v1.ImageOwner/WithholdPatient", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let labelImages = Method<LabelImagesRequest, LabelImagesReply>(
-    "sfmedir.v1.ImageOwner/LabelImages", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let listOwnImages = Method<ListOwnImagesRequest, ListOwnImagesReply>(
-    "sfmedir.v1.ImageOwner/ListOwnImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let remove = Method<RemoveRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/Remove", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let move = Method<MoveRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/Move", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let withhold = Method<WithholdRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/Withhold", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let listObjections = Method<Empty, Objections>(
+    "sfmedir.v1.ImageOwner/ListObjections", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let setLabels = Method<LabelRequest, ChangeReply>(
+    "sfmedir.v1.ImageOwner/SetLabels", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let history = Method<ChangeSelection, HistoryReply>(
+    "sfmedir.v1.ImageOwner/History", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let undo = Method<UndoRequest, HistoryReply>(
+    "sfmedir.v1.ImageOwner/Undo", clientStreams: false, serverStreams: true, idempotency: .idempotent)
+  public static let listEntries = Method<ListEntriesRequest, ListEntriesReply>(
+    "sfmedir.v1.ImageOwner/ListEntries", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let completeID = Method<CompletionRequest, CompletionReply>(
     "sfmedir.v1.ImageOwner/CompleteID", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let supportTraining = Method<TrainingQuestion, TrainingAnswer>(

@@ -2,31 +2,6 @@
 // swift-format-ignore-file
 public import CWire
 
-public struct PictureRegion: WireMessage, Equatable {
-  public var x: UInt32 = 0
-  public var y: UInt32 = 0
-  public var width: UInt32 = 0
-  public var height: UInt32 = 0
-
-  public init() {}
-  public init(
-    x: UInt32 = 0, y: UInt32 = 0, width: UInt32 = 0, height: UInt32 = 0
-  ) {
-    self.x = x
-    self.y = y
-    self.width = width
-    self.height = height
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PictureRegion>) { sfmedir__v1__picture_region__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__PictureRegion, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&x, &c.x)
-    try a.copy(&y, &c.y)
-    try a.copy(&width, &c.width)
-    try a.copy(&height, &c.height)
-  }
-}
-
 public struct AgeRange: WireMessage, Equatable {
   public var least: UInt32 = 0
   public var most: UInt32 = 0
@@ -51,7 +26,7 @@ public struct SeriesFilter: WireMessage, Equatable {
   public var planes: [String] = []
   public var bodyParts: [String] = []
   public var sexes: [String] = []
-  public var owners: [String] = []
+  public var sites: [String] = []
   public var collections: [String] = []
   public var patients: [String] = []
   public var names: [String] = []
@@ -63,20 +38,21 @@ public struct SeriesFilter: WireMessage, Equatable {
   public var consented: Bool = false
   public var searchable: Bool = false
   public var fragments: [String] = []
+  public var ids: [[UInt8]] = []
 
   public init() {}
   public init(
     modalities: [String] = [], planes: [String] = [], bodyParts: [String] = [],
-    sexes: [String] = [], owners: [String] = [], collections: [String] = [],
-    patients: [String] = [], names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil,
-    since: UInt32 = 0, until: UInt32 = 0, text: String = "", consented: Bool = false,
-    searchable: Bool = false, fragments: [String] = []
+    sexes: [String] = [], sites: [String] = [], collections: [String] = [], patients: [String] = [],
+    names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil, since: UInt32 = 0,
+    until: UInt32 = 0, text: String = "", consented: Bool = false, searchable: Bool = false,
+    fragments: [String] = [], ids: [[UInt8]] = []
   ) {
     self.modalities = modalities
     self.planes = planes
     self.bodyParts = bodyParts
     self.sexes = sexes
-    self.owners = owners
+    self.sites = sites
     self.collections = collections
     self.patients = patients
     self.names = names
@@ -88,6 +64,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     self.consented = consented
     self.searchable = searchable
     self.fragments = fragments
+    self.ids = ids
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFilter>) { sfmedir__v1__series_filter__init(c) }
@@ -96,7 +73,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     try a.copy(&planes, &c.planes, &c.n_planes)
     try a.copy(&bodyParts, &c.body_parts, &c.n_body_parts)
     try a.copy(&sexes, &c.sexes, &c.n_sexes)
-    try a.copy(&owners, &c.owners, &c.n_owners)
+    try a.copy(&sites, &c.sites, &c.n_sites)
     try a.copy(&collections, &c.collections, &c.n_collections)
     try a.copy(&patients, &c.patients, &c.n_patients)
     try a.copy(&names, &c.names, &c.n_names)
@@ -108,6 +85,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     try a.copy(&consented, &c.consented)
     try a.copy(&searchable, &c.searchable)
     try a.copy(&fragments, &c.fragments, &c.n_fragments)
+    try a.copy(&ids, &c.ids, &c.n_ids)
   }
 }
 
@@ -156,7 +134,7 @@ public struct FilterCounts: WireMessage, Equatable {
 }
 
 public struct SeriesEntry: WireMessage, Equatable {
-  public var central: OwnImage?
+  public var central: FileEntry?
   public var files: UInt64 = 0
   public var bytes: UInt64 = 0
   public var slices: UInt64 = 0
@@ -165,7 +143,7 @@ public struct SeriesEntry: WireMessage, Equatable {
 
   public init() {}
   public init(
-    central: OwnImage? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
+    central: FileEntry? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
     labels: [Label] = [], collections: [String] = []
   ) {
     self.central = central
@@ -194,13 +172,13 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var maximumAgeMilliseconds: UInt64 = 0
   public var after: UInt64 = 0
   public var withCounts: Bool = false
-  public var imageIDs: [[UInt8]] = []
+  public var ids: [[UInt8]] = []
 
   public init() {}
   public init(
     filter: SeriesFilter? = nil, limit: UInt32 = 0, withFiles: Bool = false,
     maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
-    imageIDs: [[UInt8]] = []
+    ids: [[UInt8]] = []
   ) {
     self.filter = filter
     self.limit = limit
@@ -208,7 +186,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.after = after
     self.withCounts = withCounts
-    self.imageIDs = imageIDs
+    self.ids = ids
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -219,14 +197,14 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&after, &c.after)
     try a.copy(&withCounts, &c.with_counts)
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+    try a.copy(&ids, &c.ids, &c.n_ids)
   }
 }
 
 public struct ListedItem: WireMessage, Equatable {
   public enum Item: Equatable, Sendable {
     case series(SeriesEntry)
-    case file(OwnImage)
+    case file(FileEntry)
   }
 
   public var item: Item?
@@ -264,14 +242,17 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public var items: [ListedItem] = []
   public var next: UInt64 = 0
   public var counts: FilterCounts?
+  public var listed: SubjectCounts?
 
   public init() {}
   public init(
-    items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil
+    items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil,
+    listed: SubjectCounts? = nil
   ) {
     self.items = items
     self.next = next
     self.counts = counts
+    self.listed = listed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
@@ -279,6 +260,7 @@ public struct ListSeriesReply: WireMessage, Equatable {
     try a.copy(&items, &c.items, &c.n_items)
     try a.copy(&next, &c.next)
     try a.copy(&counts, &c.counts)
+    try a.copy(&listed, &c.listed)
   }
 }
 
@@ -306,13 +288,13 @@ public struct Preview: WireMessage, Equatable {
 
 public struct QueryImagesHeader: WireMessage, Equatable {
   public enum Stored: Equatable, Sendable {
-    case imageID([UInt8])
+    case id([UInt8])
     case seriesUid(String)
     case queryID([UInt8])
   }
 
   public var count: UInt32 = 0
-  public var withImages: Bool = false
+  public var withFiles: Bool = false
   public var fileBytes: UInt64 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
   public var byCode: Bool = false
@@ -330,14 +312,14 @@ public struct QueryImagesHeader: WireMessage, Equatable {
 
   public init() {}
   public init(
-    count: UInt32 = 0, withImages: Bool = false, fileBytes: UInt64 = 0,
+    count: UInt32 = 0, withFiles: Bool = false, fileBytes: UInt64 = 0,
     maximumAgeMilliseconds: UInt64 = 0, byCode: Bool = false, region: PictureRegion? = nil,
     everySeries: Bool = false, filter: SeriesFilter? = nil, anyKind: Bool = false,
     stored: Stored? = nil, frameNumber: UInt32 = 0, withPreviews: Bool = false,
     robust: Bool = false, withoutHead: Bool = false, head: String = "", otherPatients: Bool = false
   ) {
     self.count = count
-    self.withImages = withImages
+    self.withFiles = withFiles
     self.fileBytes = fileBytes
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.byCode = byCode
@@ -357,7 +339,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryImagesHeader>) { sfmedir__v1__query_images_header__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__QueryImagesHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&count, &c.count)
-    try a.copy(&withImages, &c.with_images)
+    try a.copy(&withFiles, &c.with_files)
     try a.copy(&fileBytes, &c.file_bytes)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&byCode, &c.by_code)
@@ -367,9 +349,9 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     try a.copy(&anyKind, &c.any_kind)
     if a.encodes {
       switch stored {
-      case .imageID(let v):
+      case .id(let v):
         c.stored_case.rawValue = 10
-        c.image_id = v.wire(in: a)
+        c.id = v.wire(in: a)
       case .seriesUid(let v):
         c.stored_case.rawValue = 11
         c.series_uid = v.wire(in: a)
@@ -380,7 +362,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
       }
     } else {
       switch c.stored_case.rawValue {
-      case 10: stored = .imageID(.init(wire: c.image_id, in: a))
+      case 10: stored = .id(.init(wire: c.id, in: a))
       case 11: stored = .seriesUid(try .init(wire: c.series_uid, in: a))
       case 17: stored = .queryID(.init(wire: c.query_id, in: a))
       default: break
@@ -399,40 +381,40 @@ public struct QuerySummary: WireMessage, Equatable {
   public var byCode: Bool = false
   public var remarks: [PictureRemark] = []
   public var head: HeadStatus?
-  public var imagesToEmbed: UInt64 = 0
-  public var rankedImages: UInt64 = 0
-  public var storedImages: UInt64 = 0
+  public var filesToEmbed: UInt64 = 0
+  public var rankedFiles: UInt64 = 0
+  public var storedFiles: UInt64 = 0
   public var unreadablePictures: UInt64 = 0
   public var problem: String = ""
   public var ownKind: SeriesFilter?
-  public var query: ImageTags?
+  public var query: FileMetadata?
   public var preview: Preview?
   public var encoder: String = ""
-  public var imageID: [UInt8] = []
-  public var imagesToRecode: UInt64 = 0
+  public var fileID: [UInt8] = []
+  public var filesToRecode: UInt64 = 0
 
   public init() {}
   public init(
     byCode: Bool = false, remarks: [PictureRemark] = [], head: HeadStatus? = nil,
-    imagesToEmbed: UInt64 = 0, rankedImages: UInt64 = 0, storedImages: UInt64 = 0,
+    filesToEmbed: UInt64 = 0, rankedFiles: UInt64 = 0, storedFiles: UInt64 = 0,
     unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
-    query: ImageTags? = nil, preview: Preview? = nil, encoder: String = "", imageID: [UInt8] = [],
-    imagesToRecode: UInt64 = 0
+    query: FileMetadata? = nil, preview: Preview? = nil, encoder: String = "", fileID: [UInt8] = [],
+    filesToRecode: UInt64 = 0
   ) {
     self.byCode = byCode
     self.remarks = remarks
     self.head = head
-    self.imagesToEmbed = imagesToEmbed
-    self.rankedImages = rankedImages
-    self.storedImages = storedImages
+    self.filesToEmbed = filesToEmbed
+    self.rankedFiles = rankedFiles
+    self.storedFiles = storedFiles
     self.unreadablePictures = unreadablePictures
     self.problem = problem
     self.ownKind = ownKind
     self.query = query
     self.preview = preview
     self.encoder = encoder
-    self.imageID = imageID
-    self.imagesToRecode = imagesToRecode
+    self.fileID = fileID
+    self.filesToRecode = filesToRecode
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QuerySummary>) { sfmedir__v1__query_summary__init(c) }
@@ -440,17 +422,17 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&byCode, &c.by_code)
     try a.copy(&remarks, &c.remarks, &c.n_remarks)
     try a.copy(&head, &c.head)
-    try a.copy(&imagesToEmbed, &c.images_to_embed)
-    try a.copy(&rankedImages, &c.ranked_images)
-    try a.copy(&storedImages, &c.stored_images)
+    try a.copy(&filesToEmbed, &c.files_to_embed)
+    try a.copy(&rankedFiles, &c.ranked_files)
+    try a.copy(&storedFiles, &c.stored_files)
     try a.copy(&unreadablePictures, &c.unreadable_pictures)
     try a.copy(&problem, &c.problem)
     try a.copy(&ownKind, &c.own_kind)
     try a.copy(&query, &c.query)
     try a.copy(&preview, &c.preview)
     try a.copy(&encoder, &c.encoder)
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&imagesToRecode, &c.images_to_recode)
+    try a.copy(&fileID, &c.file_id)
+    try a.copy(&filesToRecode, &c.files_to_recode)
   }
 }
 
@@ -505,11 +487,11 @@ public struct Likeness: WireEnum {
 public struct QueryResult: WireMessage, Equatable {
   public var rank: UInt32 = 0
   public var distance: UInt32 = 0
-  public var imageID: [UInt8] = []
-  public var owner: String = ""
-  public var tags: ImageTags?
+  public var fileID: [UInt8] = []
+  public var site: String = ""
+  public var metadata: FileMetadata?
   public var fileBytes: UInt64 = 0
-  public var imageStatus: UInt32 = 0
+  public var fileStatus: UInt32 = 0
   public var problem: String = ""
   public var likeness: Likeness = Likeness(rawValue: 0)
   public var similarity: UInt32 = 0
@@ -517,21 +499,25 @@ public struct QueryResult: WireMessage, Equatable {
   public var series: SeriesEntry?
   public var slice: UInt64 = 0
   public var preview: Preview?
+  public var seriesID: [UInt8] = []
+  public var studyID: [UInt8] = []
+  public var patientID: [UInt8] = []
 
   public init() {}
   public init(
-    rank: UInt32 = 0, distance: UInt32 = 0, imageID: [UInt8] = [], owner: String = "",
-    tags: ImageTags? = nil, fileBytes: UInt64 = 0, imageStatus: UInt32 = 0, problem: String = "",
-    likeness: Likeness = Likeness(rawValue: 0), similarity: UInt32 = 0, frame: UInt32 = 0,
-    series: SeriesEntry? = nil, slice: UInt64 = 0, preview: Preview? = nil
+    rank: UInt32 = 0, distance: UInt32 = 0, fileID: [UInt8] = [], site: String = "",
+    metadata: FileMetadata? = nil, fileBytes: UInt64 = 0, fileStatus: UInt32 = 0,
+    problem: String = "", likeness: Likeness = Likeness(rawValue: 0), similarity: UInt32 = 0,
+    frame: UInt32 = 0, series: SeriesEntry? = nil, slice: UInt64 = 0, preview: Preview? = nil,
+    seriesID: [UInt8] = [], studyID: [UInt8] = [], patientID: [UInt8] = []
   ) {
     self.rank = rank
     self.distance = distance
-    self.imageID = imageID
-    self.owner = owner
-    self.tags = tags
+    self.fileID = fileID
+    self.site = site
+    self.metadata = metadata
     self.fileBytes = fileBytes
-    self.imageStatus = imageStatus
+    self.fileStatus = fileStatus
     self.problem = problem
     self.likeness = likeness
     self.similarity = similarity
@@ -539,17 +525,20 @@ public struct QueryResult: WireMessage, Equatable {
     self.series = series
     self.slice = slice
     self.preview = preview
+    self.seriesID = seriesID
+    self.studyID = studyID
+    self.patientID = patientID
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryResult>) { sfmedir__v1__query_result__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__QueryResult, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&rank, &c.rank)
     try a.copy(&distance, &c.distance)
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&owner, &c.owner)
-    try a.copy(&tags, &c.tags)
+    try a.copy(&fileID, &c.file_id)
+    try a.copy(&site, &c.site)
+    try a.copy(&metadata, &c.metadata)
     try a.copy(&fileBytes, &c.file_bytes)
-    try a.copy(&imageStatus, &c.image_status)
+    try a.copy(&fileStatus, &c.file_status)
     try a.copy(&problem, &c.problem)
     try a.copy(&likeness, &c.likeness)
     try a.copy(&similarity, &c.similarity)
@@ -557,71 +546,74 @@ public struct QueryResult: WireMessage, Equatable {
     try a.copy(&series, &c.series)
     try a.copy(&slice, &c.slice)
     try a.copy(&preview, &c.preview)
+    try a.copy(&seriesID, &c.series_id)
+    try a.copy(&studyID, &c.study_id)
+    try a.copy(&patientID, &c.patient_id)
   }
 }
 
-public struct GetImageRequest: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+public struct GetFileRequest: WireMessage, Equatable {
+  public var fileID: [UInt8] = []
   public var maximumAgeMilliseconds: UInt64 = 0
   public var furtherIDs: [[UInt8]] = []
   public var uncompressed: Bool = false
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = [],
+    fileID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = [],
     uncompressed: Bool = false
   ) {
-    self.imageID = imageID
+    self.fileID = fileID
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.furtherIDs = furtherIDs
     self.uncompressed = uncompressed
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetImageRequest>) { sfmedir__v1__get_image_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__GetImageRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFileRequest>) { sfmedir__v1__get_file_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GetFileRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileID, &c.file_id)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&furtherIDs, &c.further_ids, &c.n_further_ids)
     try a.copy(&uncompressed, &c.uncompressed)
   }
 }
 
-public struct GetHeadsRequest: WireMessage, Equatable {
-  public var imageIDs: [[UInt8]] = []
+public struct GetHeadersRequest: WireMessage, Equatable {
+  public var fileIDs: [[UInt8]] = []
   public var wholeSeries: Bool = false
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = [], wholeSeries: Bool = false
+    fileIDs: [[UInt8]] = [], wholeSeries: Bool = false
   ) {
-    self.imageIDs = imageIDs
+    self.fileIDs = fileIDs
     self.wholeSeries = wholeSeries
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetHeadsRequest>) { sfmedir__v1__get_heads_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__GetHeadsRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetHeadersRequest>) { sfmedir__v1__get_headers_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GetHeadersRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
     try a.copy(&wholeSeries, &c.whole_series)
   }
 }
 
 public struct GetPixelsRequest: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var fileID: [UInt8] = []
   public var frameNumbers: [UInt32] = []
   public var uncompressed: Bool = false
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], frameNumbers: [UInt32] = [], uncompressed: Bool = false
+    fileID: [UInt8] = [], frameNumbers: [UInt32] = [], uncompressed: Bool = false
   ) {
-    self.imageID = imageID
+    self.fileID = fileID
     self.frameNumbers = frameNumbers
     self.uncompressed = uncompressed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetPixelsRequest>) { sfmedir__v1__get_pixels_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__GetPixelsRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&fileID, &c.file_id)
     try a.copy(&frameNumbers, &c.frame_numbers, &c.n_frame_numbers)
     try a.copy(&uncompressed, &c.uncompressed)
   }
@@ -646,27 +638,27 @@ public struct PixelsHeader: WireMessage, Equatable {
   }
 }
 
-public struct GetImageHeader: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-  public var owner: String = ""
-  public var tags: ImageTags?
+public struct GetFileHeader: WireMessage, Equatable {
+  public var fileID: [UInt8] = []
+  public var site: String = ""
+  public var metadata: FileMetadata?
   public var fileBytes: UInt64 = 0
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], owner: String = "", tags: ImageTags? = nil, fileBytes: UInt64 = 0
+    fileID: [UInt8] = [], site: String = "", metadata: FileMetadata? = nil, fileBytes: UInt64 = 0
   ) {
-    self.imageID = imageID
-    self.owner = owner
-    self.tags = tags
+    self.fileID = fileID
+    self.site = site
+    self.metadata = metadata
     self.fileBytes = fileBytes
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetImageHeader>) { sfmedir__v1__get_image_header__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__GetImageHeader, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&owner, &c.owner)
-    try a.copy(&tags, &c.tags)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFileHeader>) { sfmedir__v1__get_file_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GetFileHeader, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileID, &c.file_id)
+    try a.copy(&site, &c.site)
+    try a.copy(&metadata, &c.metadata)
     try a.copy(&fileBytes, &c.file_bytes)
   }
 }
@@ -721,7 +713,7 @@ public struct KeptQuery: WireMessage, Equatable {
 
 public struct GetFrameRequest: WireMessage, Equatable {
   public enum Picture: Equatable, Sendable {
-    case imageID([UInt8])
+    case id([UInt8])
     case queryID([UInt8])
   }
 
@@ -753,9 +745,9 @@ public struct GetFrameRequest: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__GetFrameRequest, _ a: borrowing Arena) throws(WireError) {
     if a.encodes {
       switch picture {
-      case .imageID(let v):
+      case .id(let v):
         c.picture_case.rawValue = 1
-        c.image_id = v.wire(in: a)
+        c.id = v.wire(in: a)
       case .queryID(let v):
         c.picture_case.rawValue = 2
         c.query_id = v.wire(in: a)
@@ -763,7 +755,7 @@ public struct GetFrameRequest: WireMessage, Equatable {
       }
     } else {
       switch c.picture_case.rawValue {
-      case 1: picture = .imageID(.init(wire: c.image_id, in: a))
+      case 1: picture = .id(.init(wire: c.id, in: a))
       case 2: picture = .queryID(.init(wire: c.query_id, in: a))
       default: break
       }
@@ -824,16 +816,16 @@ public struct FrameReply: WireMessage, Equatable {
 }
 
 public struct CaseListEntry: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var fileID: [UInt8] = []
   public var frameNumber: UInt32 = 0
   public var label: String = ""
   public var note: String = ""
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], frameNumber: UInt32 = 0, label: String = "", note: String = ""
+    fileID: [UInt8] = [], frameNumber: UInt32 = 0, label: String = "", note: String = ""
   ) {
-    self.imageID = imageID
+    self.fileID = fileID
     self.frameNumber = frameNumber
     self.label = label
     self.note = note
@@ -841,7 +833,7 @@ public struct CaseListEntry: WireMessage, Equatable {
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CaseListEntry>) { sfmedir__v1__case_list_entry__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CaseListEntry, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&fileID, &c.file_id)
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&label, &c.label)
     try a.copy(&note, &c.note)
@@ -879,17 +871,20 @@ public struct CaseList: WireMessage, Equatable {
 
 public struct GetListsRequest: WireMessage, Equatable {
   public var listID: [UInt8] = []
+  public var ofSite: Bool = false
 
   public init() {}
   public init(
-    listID: [UInt8] = []
+    listID: [UInt8] = [], ofSite: Bool = false
   ) {
     self.listID = listID
+    self.ofSite = ofSite
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetListsRequest>) { sfmedir__v1__get_lists_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__GetListsRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&listID, &c.list_id)
+    try a.copy(&ofSite, &c.of_site)
   }
 }
 
@@ -900,11 +895,12 @@ public struct ChangeListRequest: WireMessage, Equatable {
   public var name: String = ""
   public var put: [CaseListEntry] = []
   public var remove: [[UInt8]] = []
+  public var author: String = ""
 
   public init() {}
   public init(
     listID: [UInt8] = [], create: Bool = false, deleteList: Bool = false, name: String = "",
-    put: [CaseListEntry] = [], remove: [[UInt8]] = []
+    put: [CaseListEntry] = [], remove: [[UInt8]] = [], author: String = ""
   ) {
     self.listID = listID
     self.create = create
@@ -912,6 +908,7 @@ public struct ChangeListRequest: WireMessage, Equatable {
     self.name = name
     self.put = put
     self.remove = remove
+    self.author = author
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeListRequest>) { sfmedir__v1__change_list_request__init(c) }
@@ -922,11 +919,49 @@ public struct ChangeListRequest: WireMessage, Equatable {
     try a.copy(&name, &c.name)
     try a.copy(&put, &c.put, &c.n_put)
     try a.copy(&remove, &c.remove, &c.n_remove)
+    try a.copy(&author, &c.author)
+  }
+}
+
+public struct SiteSetting: WireMessage, Equatable {
+  public var id: [UInt8] = []
+  public var value: [UInt8] = []
+
+  public init() {}
+  public init(
+    id: [UInt8] = [], value: [UInt8] = []
+  ) {
+    self.id = id
+    self.value = value
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SiteSetting>) { sfmedir__v1__site_setting__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SiteSetting, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&id, &c.id)
+    try a.copy(&value, &c.value)
+  }
+}
+
+public struct SiteSettings: WireMessage, Equatable {
+  public var settings: [SiteSetting] = []
+
+  public init() {}
+  public init(
+    settings: [SiteSetting] = []
+  ) {
+    self.settings = settings
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SiteSettings>) { sfmedir__v1__site_settings__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SiteSettings, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&settings, &c.settings, &c.n_settings)
   }
 }
 
 /// Methods of the service ImageUser.
 public enum ImageUserMethods {
+  public static let syncSettings = Method<SiteSettings, SiteSettings>(
+    "sfmedir.v1.ImageUser/SyncSettings", clientStreams: false, serverStreams: true, idempotency: .idempotent)
   public static let keepQuery = Method<KeepQueryHeader, KeptQuery>(
     "sfmedir.v1.ImageUser/KeepQuery", clientStreams: true, serverStreams: false, idempotency: .idempotent)
   public static let getFrame = Method<GetFrameRequest, FrameReply>(
@@ -939,10 +974,10 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/Similar", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let queryImages = Method<QueryImagesHeader, QueryReply>(
     "sfmedir.v1.ImageUser/QueryImages", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
-  public static let getImage = Method<GetImageRequest, GetImageHeader>(
-    "sfmedir.v1.ImageUser/GetImage", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
-  public static let getHeads = Method<GetHeadsRequest, GetImageHeader>(
-    "sfmedir.v1.ImageUser/GetHeads", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let getFile = Method<GetFileRequest, GetFileHeader>(
+    "sfmedir.v1.ImageUser/GetFile", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let getHeaders = Method<GetHeadersRequest, GetFileHeader>(
+    "sfmedir.v1.ImageUser/GetHeaders", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let getPixels = Method<GetPixelsRequest, PixelsHeader>(
     "sfmedir.v1.ImageUser/GetPixels", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listSeries = Method<ListSeriesRequest, ListSeriesReply>(

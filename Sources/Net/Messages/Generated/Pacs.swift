@@ -188,22 +188,22 @@ public struct SyncedInstances: WireMessage, Equatable {
 public struct SendInstanceHeader: WireMessage, Equatable {
   public var pacs: String = ""
   public var fileBytes: UInt64 = 0
-  public var imageID: [UInt8] = []
+  public var fileID: [UInt8] = []
 
   public init() {}
   public init(
-    pacs: String = "", fileBytes: UInt64 = 0, imageID: [UInt8] = []
+    pacs: String = "", fileBytes: UInt64 = 0, fileID: [UInt8] = []
   ) {
     self.pacs = pacs
     self.fileBytes = fileBytes
-    self.imageID = imageID
+    self.fileID = fileID
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SendInstanceHeader>) { sfmedir__v1__send_instance_header__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__SendInstanceHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&pacs, &c.pacs)
     try a.copy(&fileBytes, &c.file_bytes)
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&fileID, &c.file_id)
   }
 }
 

@@ -25,62 +25,59 @@ public struct ShadowPlacement: WireMessage, Equatable {
 }
 
 public struct BeginUpload: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var objectID: [UInt8] = []
   public var epoch: UInt32 = 0
   public var placements: [ShadowPlacement] = []
-  public var owner: String = ""
+  public var site: String = ""
   public var sealedBytes: UInt64 = 0
-  public var lostEpoch: UInt32 = 0
   public var fileCount: UInt32 = 0
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], epoch: UInt32 = 0, placements: [ShadowPlacement] = [],
-    owner: String = "", sealedBytes: UInt64 = 0, lostEpoch: UInt32 = 0, fileCount: UInt32 = 0
+    objectID: [UInt8] = [], epoch: UInt32 = 0, placements: [ShadowPlacement] = [],
+    site: String = "", sealedBytes: UInt64 = 0, fileCount: UInt32 = 0
   ) {
-    self.imageID = imageID
+    self.objectID = objectID
     self.epoch = epoch
     self.placements = placements
-    self.owner = owner
+    self.site = site
     self.sealedBytes = sealedBytes
-    self.lostEpoch = lostEpoch
     self.fileCount = fileCount
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BeginUpload>) { sfmedir__v1__begin_upload__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__BeginUpload, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&objectID, &c.object_id)
     try a.copy(&epoch, &c.epoch)
     try a.copy(&placements, &c.placements, &c.n_placements)
-    try a.copy(&owner, &c.owner)
+    try a.copy(&site, &c.site)
     try a.copy(&sealedBytes, &c.sealed_bytes)
-    try a.copy(&lostEpoch, &c.lost_epoch)
     try a.copy(&fileCount, &c.file_count)
   }
 }
 
 public struct CommitUpload: WireMessage, Equatable {
-  public var record: ImageRecord?
+  public var record: ObjectRecord?
   public var epoch: UInt32 = 0
   public var encryptedThreshold: [UInt8] = []
   public var thresholdKeyVersion: UInt32 = 0
   public var placements: [ShadowPlacement] = []
-  public var replaces: [UInt8] = []
-  public var lostEpoch: UInt32 = 0
+  public var commit: RowCommit?
+  public var overridesErasure: Bool = false
 
   public init() {}
   public init(
-    record: ImageRecord? = nil, epoch: UInt32 = 0, encryptedThreshold: [UInt8] = [],
-    thresholdKeyVersion: UInt32 = 0, placements: [ShadowPlacement] = [], replaces: [UInt8] = [],
-    lostEpoch: UInt32 = 0
+    record: ObjectRecord? = nil, epoch: UInt32 = 0, encryptedThreshold: [UInt8] = [],
+    thresholdKeyVersion: UInt32 = 0, placements: [ShadowPlacement] = [], commit: RowCommit? = nil,
+    overridesErasure: Bool = false
   ) {
     self.record = record
     self.epoch = epoch
     self.encryptedThreshold = encryptedThreshold
     self.thresholdKeyVersion = thresholdKeyVersion
     self.placements = placements
-    self.replaces = replaces
-    self.lostEpoch = lostEpoch
+    self.commit = commit
+    self.overridesErasure = overridesErasure
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CommitUpload>) { sfmedir__v1__commit_upload__init(c) }
@@ -90,195 +87,129 @@ public struct CommitUpload: WireMessage, Equatable {
     try a.copy(&encryptedThreshold, &c.encrypted_threshold)
     try a.copy(&thresholdKeyVersion, &c.threshold_key_version)
     try a.copy(&placements, &c.placements, &c.n_placements)
-    try a.copy(&replaces, &c.replaces)
-    try a.copy(&lostEpoch, &c.lost_epoch)
+    try a.copy(&commit, &c.commit)
+    try a.copy(&overridesErasure, &c.overrides_erasure)
   }
 }
 
 public struct AbortUpload: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var objectID: [UInt8] = []
   public var epoch: UInt32 = 0
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], epoch: UInt32 = 0
+    objectID: [UInt8] = [], epoch: UInt32 = 0
   ) {
-    self.imageID = imageID
+    self.objectID = objectID
     self.epoch = epoch
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AbortUpload>) { sfmedir__v1__abort_upload__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__AbortUpload, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&objectID, &c.object_id)
     try a.copy(&epoch, &c.epoch)
   }
 }
 
-public struct DeleteImage: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-  public var owner: String = ""
+public struct CommitRows: WireMessage, Equatable {
+  public var site: String = ""
+  public var commit: RowCommit?
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], owner: String = ""
+    site: String = "", commit: RowCommit? = nil
   ) {
-    self.imageID = imageID
-    self.owner = owner
+    self.site = site
+    self.commit = commit
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteImage>) { sfmedir__v1__delete_image__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteImage, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&owner, &c.owner)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CommitRows>) { sfmedir__v1__commit_rows__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CommitRows, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&site, &c.site)
+    try a.copy(&commit, &c.commit)
   }
 }
 
-public struct RestoreImage: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-  public var owner: String = ""
-  public var forUpload: Bool = false
-  public var replaces: [UInt8] = []
-
-  public init() {}
-  public init(
-    imageID: [UInt8] = [], owner: String = "", forUpload: Bool = false, replaces: [UInt8] = []
-  ) {
-    self.imageID = imageID
-    self.owner = owner
-    self.forUpload = forUpload
-    self.replaces = replaces
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RestoreImage>) { sfmedir__v1__restore_image__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RestoreImage, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&owner, &c.owner)
-    try a.copy(&forUpload, &c.for_upload)
-    try a.copy(&replaces, &c.replaces)
-  }
-}
-
-public struct EraseImages: WireMessage, Equatable {
-  public var imageIDs: [[UInt8]] = []
+public struct EraseFiles: WireMessage, Equatable {
+  public var fileIDs: [[UInt8]] = []
   public var removedUntilMilliseconds: UInt64 = 0
   public var order: ErasureOrder?
   public var completesOrder: Bool = false
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = [], removedUntilMilliseconds: UInt64 = 0, order: ErasureOrder? = nil,
+    fileIDs: [[UInt8]] = [], removedUntilMilliseconds: UInt64 = 0, order: ErasureOrder? = nil,
     completesOrder: Bool = false
   ) {
-    self.imageIDs = imageIDs
+    self.fileIDs = fileIDs
     self.removedUntilMilliseconds = removedUntilMilliseconds
     self.order = order
     self.completesOrder = completesOrder
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EraseImages>) { sfmedir__v1__erase_images__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__EraseImages, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EraseFiles>) { sfmedir__v1__erase_files__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__EraseFiles, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
     try a.copy(&removedUntilMilliseconds, &c.removed_until_milliseconds)
     try a.copy(&order, &c.order)
     try a.copy(&completesOrder, &c.completes_order)
   }
 }
 
-public struct ResealImage: WireMessage, Equatable {
-  public var record: ImageRecord?
-  public var previousDigest: [UInt8] = []
-
-  public init() {}
-  public init(
-    record: ImageRecord? = nil, previousDigest: [UInt8] = []
-  ) {
-    self.record = record
-    self.previousDigest = previousDigest
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ResealImage>) { sfmedir__v1__reseal_image__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ResealImage, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&record, &c.record)
-    try a.copy(&previousDigest, &c.previous_digest)
-  }
-}
-
 public struct SetCodes: WireMessage, Equatable {
-  public var owner: String = ""
-  public var images: [RecodedImage] = []
+  public var site: String = ""
+  public var objects: [RecodedObject] = []
 
   public init() {}
   public init(
-    owner: String = "", images: [RecodedImage] = []
+    site: String = "", objects: [RecodedObject] = []
   ) {
-    self.owner = owner
-    self.images = images
+    self.site = site
+    self.objects = objects
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetCodes>) { sfmedir__v1__set_codes__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__SetCodes, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&owner, &c.owner)
-    try a.copy(&images, &c.images, &c.n_images)
+    try a.copy(&site, &c.site)
+    try a.copy(&objects, &c.objects, &c.n_objects)
   }
 }
 
 public struct ResealThreshold: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var objectID: [UInt8] = []
   public var epoch: UInt32 = 0
   public var encryptedThreshold: [UInt8] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], epoch: UInt32 = 0, encryptedThreshold: [UInt8] = []
+    objectID: [UInt8] = [], epoch: UInt32 = 0, encryptedThreshold: [UInt8] = []
   ) {
-    self.imageID = imageID
+    self.objectID = objectID
     self.epoch = epoch
     self.encryptedThreshold = encryptedThreshold
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ResealThreshold>) { sfmedir__v1__reseal_threshold__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ResealThreshold, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&objectID, &c.object_id)
     try a.copy(&epoch, &c.epoch)
     try a.copy(&encryptedThreshold, &c.encrypted_threshold)
   }
 }
 
-public struct ForgetSuperseded: WireMessage, Equatable {
-  public var imageIDs: [[UInt8]] = []
+public struct ForgetHistory: WireMessage, Equatable {
+  public var replacedUntilMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = []
+    replacedUntilMilliseconds: UInt64 = 0
   ) {
-    self.imageIDs = imageIDs
+    self.replacedUntilMilliseconds = replacedUntilMilliseconds
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ForgetSuperseded>) { sfmedir__v1__forget_superseded__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ForgetSuperseded, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
-  }
-}
-
-public struct SetWithheld: WireMessage, Equatable {
-  public var owner: String = ""
-  public var patientToken: [UInt8] = []
-  public var withheld: Bool = false
-
-  public init() {}
-  public init(
-    owner: String = "", patientToken: [UInt8] = [], withheld: Bool = false
-  ) {
-    self.owner = owner
-    self.patientToken = patientToken
-    self.withheld = withheld
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetWithheld>) { sfmedir__v1__set_withheld__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__SetWithheld, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&owner, &c.owner)
-    try a.copy(&patientToken, &c.patient_token)
-    try a.copy(&withheld, &c.withheld)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ForgetHistory>) { sfmedir__v1__forget_history__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ForgetHistory, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&replacedUntilMilliseconds, &c.replaced_until_milliseconds)
   }
 }
 
@@ -302,7 +233,7 @@ public struct ShadowsCollected: WireMessage, Equatable {
 }
 
 public struct BeginMove: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var objectID: [UInt8] = []
   public var epoch: UInt32 = 0
   public var index: UInt32 = 0
   public var oldName: [UInt8] = []
@@ -312,10 +243,10 @@ public struct BeginMove: WireMessage, Equatable {
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], epoch: UInt32 = 0, index: UInt32 = 0, oldName: [UInt8] = [],
+    objectID: [UInt8] = [], epoch: UInt32 = 0, index: UInt32 = 0, oldName: [UInt8] = [],
     slave: String = "", name: [UInt8] = [], adopted: Bool = false
   ) {
-    self.imageID = imageID
+    self.objectID = objectID
     self.epoch = epoch
     self.index = index
     self.oldName = oldName
@@ -326,7 +257,7 @@ public struct BeginMove: WireMessage, Equatable {
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BeginMove>) { sfmedir__v1__begin_move__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__BeginMove, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&objectID, &c.object_id)
     try a.copy(&epoch, &c.epoch)
     try a.copy(&index, &c.index)
     try a.copy(&oldName, &c.old_name)
@@ -337,16 +268,16 @@ public struct BeginMove: WireMessage, Equatable {
 }
 
 public struct CommitMove: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var objectID: [UInt8] = []
   public var epoch: UInt32 = 0
   public var index: UInt32 = 0
   public var name: [UInt8] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], epoch: UInt32 = 0, index: UInt32 = 0, name: [UInt8] = []
+    objectID: [UInt8] = [], epoch: UInt32 = 0, index: UInt32 = 0, name: [UInt8] = []
   ) {
-    self.imageID = imageID
+    self.objectID = objectID
     self.epoch = epoch
     self.index = index
     self.name = name
@@ -354,7 +285,7 @@ public struct CommitMove: WireMessage, Equatable {
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CommitMove>) { sfmedir__v1__commit_move__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CommitMove, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&objectID, &c.object_id)
     try a.copy(&epoch, &c.epoch)
     try a.copy(&index, &c.index)
     try a.copy(&name, &c.name)
@@ -362,16 +293,16 @@ public struct CommitMove: WireMessage, Equatable {
 }
 
 public struct AbortMove: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var objectID: [UInt8] = []
   public var epoch: UInt32 = 0
   public var index: UInt32 = 0
   public var name: [UInt8] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], epoch: UInt32 = 0, index: UInt32 = 0, name: [UInt8] = []
+    objectID: [UInt8] = [], epoch: UInt32 = 0, index: UInt32 = 0, name: [UInt8] = []
   ) {
-    self.imageID = imageID
+    self.objectID = objectID
     self.epoch = epoch
     self.index = index
     self.name = name
@@ -379,7 +310,7 @@ public struct AbortMove: WireMessage, Equatable {
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AbortMove>) { sfmedir__v1__abort_move__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__AbortMove, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&objectID, &c.object_id)
     try a.copy(&epoch, &c.epoch)
     try a.copy(&index, &c.index)
     try a.copy(&name, &c.name)
@@ -461,24 +392,24 @@ public struct RaiseLevel: WireMessage, Equatable {
 }
 
 public struct SetQuota: WireMessage, Equatable {
-  public var owner: String = ""
+  public var site: String = ""
   public var maximumBytes: UInt64 = 0
-  public var maximumImages: UInt64 = 0
+  public var maximumFiles: UInt64 = 0
 
   public init() {}
   public init(
-    owner: String = "", maximumBytes: UInt64 = 0, maximumImages: UInt64 = 0
+    site: String = "", maximumBytes: UInt64 = 0, maximumFiles: UInt64 = 0
   ) {
-    self.owner = owner
+    self.site = site
     self.maximumBytes = maximumBytes
-    self.maximumImages = maximumImages
+    self.maximumFiles = maximumFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetQuota>) { sfmedir__v1__set_quota__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__SetQuota, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&owner, &c.owner)
+    try a.copy(&site, &c.site)
     try a.copy(&maximumBytes, &c.maximum_bytes)
-    try a.copy(&maximumImages, &c.maximum_images)
+    try a.copy(&maximumFiles, &c.maximum_files)
   }
 }
 
@@ -519,7 +450,7 @@ public struct LogCommand: WireMessage, Equatable {
     case beginUpload(BeginUpload)
     case commitUpload(CommitUpload)
     case abortUpload(AbortUpload)
-    case deleteImage(DeleteImage)
+    case commitRows(CommitRows)
     case shadowsCollected(ShadowsCollected)
     case beginMove(BeginMove)
     case commitMove(CommitMove)
@@ -531,12 +462,9 @@ public struct LogCommand: WireMessage, Equatable {
     case acceptState(AcceptState)
     case addSlave(AddSlave)
     case raiseLevel(RaiseLevel)
-    case restoreImage(RestoreImage)
-    case eraseImages(EraseImages)
-    case resealImage(ResealImage)
+    case eraseFiles(EraseFiles)
     case resealThreshold(ResealThreshold)
-    case setWithheld(SetWithheld)
-    case forgetSuperseded(ForgetSuperseded)
+    case forgetHistory(ForgetHistory)
     case setCodes(SetCodes)
     case tick(Empty)
   }
@@ -570,9 +498,9 @@ public struct LogCommand: WireMessage, Equatable {
       case .abortUpload(let v):
         c.command_case.rawValue = 3
         c.abort_upload = v.wire(in: a)
-      case .deleteImage(let v):
+      case .commitRows(let v):
         c.command_case.rawValue = 4
-        c.delete_image = v.wire(in: a)
+        c.commit_rows = v.wire(in: a)
       case .shadowsCollected(let v):
         c.command_case.rawValue = 5
         c.shadows_collected = v.wire(in: a)
@@ -606,24 +534,15 @@ public struct LogCommand: WireMessage, Equatable {
       case .raiseLevel(let v):
         c.command_case.rawValue = 18
         c.raise_level = v.wire(in: a)
-      case .restoreImage(let v):
-        c.command_case.rawValue = 19
-        c.restore_image = v.wire(in: a)
-      case .eraseImages(let v):
+      case .eraseFiles(let v):
         c.command_case.rawValue = 20
-        c.erase_images = v.wire(in: a)
-      case .resealImage(let v):
-        c.command_case.rawValue = 21
-        c.reseal_image = v.wire(in: a)
+        c.erase_files = v.wire(in: a)
       case .resealThreshold(let v):
         c.command_case.rawValue = 22
         c.reseal_threshold = v.wire(in: a)
-      case .setWithheld(let v):
-        c.command_case.rawValue = 23
-        c.set_withheld = v.wire(in: a)
-      case .forgetSuperseded(let v):
+      case .forgetHistory(let v):
         c.command_case.rawValue = 24
-        c.forget_superseded = v.wire(in: a)
+        c.forget_history = v.wire(in: a)
       case .setCodes(let v):
         c.command_case.rawValue = 25
         c.set_codes = v.wire(in: a)
@@ -637,7 +556,7 @@ public struct LogCommand: WireMessage, Equatable {
       case 1: command = .beginUpload(try .init(wire: c.begin_upload, in: a))
       case 2: command = .commitUpload(try .init(wire: c.commit_upload, in: a))
       case 3: command = .abortUpload(try .init(wire: c.abort_upload, in: a))
-      case 4: command = .deleteImage(try .init(wire: c.delete_image, in: a))
+      case 4: command = .commitRows(try .init(wire: c.commit_rows, in: a))
       case 5: command = .shadowsCollected(try .init(wire: c.shadows_collected, in: a))
       case 7: command = .beginMove(try .init(wire: c.begin_move, in: a))
       case 8: command = .commitMove(try .init(wire: c.commit_move, in: a))
@@ -649,12 +568,9 @@ public struct LogCommand: WireMessage, Equatable {
       case 16: command = .acceptState(try .init(wire: c.accept_state, in: a))
       case 17: command = .addSlave(try .init(wire: c.add_slave, in: a))
       case 18: command = .raiseLevel(try .init(wire: c.raise_level, in: a))
-      case 19: command = .restoreImage(try .init(wire: c.restore_image, in: a))
-      case 20: command = .eraseImages(try .init(wire: c.erase_images, in: a))
-      case 21: command = .resealImage(try .init(wire: c.reseal_image, in: a))
+      case 20: command = .eraseFiles(try .init(wire: c.erase_files, in: a))
       case 22: command = .resealThreshold(try .init(wire: c.reseal_threshold, in: a))
-      case 23: command = .setWithheld(try .init(wire: c.set_withheld, in: a))
-      case 24: command = .forgetSuperseded(try .init(wire: c.forget_superseded, in: a))
+      case 24: command = .forgetHistory(try .init(wire: c.forget_history, in: a))
       case 25: command = .setCodes(try .init(wire: c.set_codes, in: a))
       case 26: command = .tick(try .init(wire: c.tick, in: a))
       default: break
@@ -673,12 +589,12 @@ public struct LogOutcome: WireMessage, Equatable {
   public var existed: Bool = false
   public var epoch: UInt32 = 0
   public var skipped: UInt32 = 0
-  public var packedFiles: UInt32 = 0
+  public var commit: CommitReply?
 
   public init() {}
   public init(
     status: UInt32 = 0, message: String = "", reasonName: String = "", existed: Bool = false,
-    epoch: UInt32 = 0, skipped: UInt32 = 0, packedFiles: UInt32 = 0
+    epoch: UInt32 = 0, skipped: UInt32 = 0, commit: CommitReply? = nil
   ) {
     self.status = status
     self.message = message
@@ -686,7 +602,7 @@ public struct LogOutcome: WireMessage, Equatable {
     self.existed = existed
     self.epoch = epoch
     self.skipped = skipped
-    self.packedFiles = packedFiles
+    self.commit = commit
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LogOutcome>) { sfmedir__v1__log_outcome__init(c) }
@@ -697,7 +613,7 @@ public struct LogOutcome: WireMessage, Equatable {
     try a.copy(&existed, &c.existed)
     try a.copy(&epoch, &c.epoch)
     try a.copy(&skipped, &c.skipped)
-    try a.copy(&packedFiles, &c.packed_files)
+    try a.copy(&commit, &c.commit)
   }
 }
 

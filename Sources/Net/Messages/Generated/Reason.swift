@@ -54,7 +54,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   /// two readers were killed or stalled with this file
   case readerLost = "ReaderLost"
   /// the image is larger than this daemon accepts
-  case imageTooLarge = "ImageTooLarge"
+  case fileTooLarge = "FileTooLarge"
   /// the owner's disk has no room for the encrypted copy of a large file
   case noRoomForUpload = "NoRoomForUpload"
   /// the file's image cannot be decoded
@@ -88,11 +88,11 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   /// the sealed image does not end with the announced tag
   case sealMismatch = "SealMismatch"
   /// the image is not stored, or the caller may not see it
-  case noSuchImage = "NoSuchImage"
+  case notStored = "NotStored"
   /// the image is removed and can be restored
   case imageRemoved = "ImageRemoved"
-  /// another change of the record came first
-  case recordChanged = "RecordChanged"
+  /// another change of the row came first
+  case rowChanged = "RowChanged"
   /// the patient's images must not be shared
   case patientWithheld = "PatientWithheld"
   /// the image belongs to another owner
@@ -444,7 +444,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .cut: .unavailable
     case .noReader: .failedPrecondition
     case .readerLost: .internalError
-    case .imageTooLarge: .resourceExhausted
+    case .fileTooLarge: .resourceExhausted
     case .noRoomForUpload: .resourceExhausted
     case .undecodableImage: .invalidArgument
     case .notAnImage: .invalidArgument
@@ -461,9 +461,9 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .catalogueBehind: .unavailable
     case .digestMismatch: .dataLoss
     case .sealMismatch: .invalidArgument
-    case .noSuchImage: .notFound
+    case .notStored: .notFound
     case .imageRemoved: .failedPrecondition
-    case .recordChanged: .failedPrecondition
+    case .rowChanged: .failedPrecondition
     case .patientWithheld: .permissionDenied
     case .notOwner: .permissionDenied
     case .idTaken: .alreadyExists
@@ -648,7 +648,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   /// What a user of the command line can do. Nil if the advice for the status applies.
   public var advice: String? {
     switch self {
-    case .imageTooLarge: "store a larger file first, and search by its id; 'whole_file_bytes' in the user's configuration sets the limit for queries"
+    case .fileTooLarge: "store a larger file first, and search by its id; 'whole_file_bytes' in the user's configuration sets the limit for queries"
     case .noRoomForUpload: "free space in the owner's state directory"
     case .unusableFilter: "--text finds plain words; 'sfmedir help ls' describes the filters"
     case .severalPatients: "name the study by its UID instead; 'sfmedir ls --uids' shows it"

@@ -133,19 +133,19 @@ public struct ShadowNames: WireMessage, Equatable {
 public struct DeleteShadowsRequest: WireMessage, Equatable {
   public var names: [[UInt8]] = []
   public var order: ErasureOrder?
-  public var owner: String = ""
-  public var imageIDs: [[UInt8]] = []
+  public var site: String = ""
+  public var fileIDs: [[UInt8]] = []
   public var packs: [[UInt8]] = []
 
   public init() {}
   public init(
-    names: [[UInt8]] = [], order: ErasureOrder? = nil, owner: String = "", imageIDs: [[UInt8]] = [],
+    names: [[UInt8]] = [], order: ErasureOrder? = nil, site: String = "", fileIDs: [[UInt8]] = [],
     packs: [[UInt8]] = []
   ) {
     self.names = names
     self.order = order
-    self.owner = owner
-    self.imageIDs = imageIDs
+    self.site = site
+    self.fileIDs = fileIDs
     self.packs = packs
   }
 
@@ -153,8 +153,8 @@ public struct DeleteShadowsRequest: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteShadowsRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&names, &c.names, &c.n_names)
     try a.copy(&order, &c.order)
-    try a.copy(&owner, &c.owner)
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+    try a.copy(&site, &c.site)
+    try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
     try a.copy(&packs, &c.packs, &c.n_packs)
   }
 }

@@ -387,8 +387,8 @@ public struct ParticipantKey: WireMessage, Equatable {
 public struct ErasureOrder: WireMessage, Equatable {
   public var number: UInt64 = 0
   public var site: String = ""
-  public var imageIDs: [[UInt8]] = []
-  public var owner: String = ""
+  public var fileIDs: [[UInt8]] = []
+  public var wholeSite: Bool = false
   public var unknownShadows: Bool = false
   public var orderedAtMilliseconds: UInt64 = 0
   public var signers: String = ""
@@ -396,14 +396,14 @@ public struct ErasureOrder: WireMessage, Equatable {
 
   public init() {}
   public init(
-    number: UInt64 = 0, site: String = "", imageIDs: [[UInt8]] = [], owner: String = "",
+    number: UInt64 = 0, site: String = "", fileIDs: [[UInt8]] = [], wholeSite: Bool = false,
     unknownShadows: Bool = false, orderedAtMilliseconds: UInt64 = 0, signers: String = "",
     signature: [UInt8] = []
   ) {
     self.number = number
     self.site = site
-    self.imageIDs = imageIDs
-    self.owner = owner
+    self.fileIDs = fileIDs
+    self.wholeSite = wholeSite
     self.unknownShadows = unknownShadows
     self.orderedAtMilliseconds = orderedAtMilliseconds
     self.signers = signers
@@ -414,8 +414,8 @@ public struct ErasureOrder: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__ErasureOrder, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&number, &c.number)
     try a.copy(&site, &c.site)
-    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
-    try a.copy(&owner, &c.owner)
+    try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
+    try a.copy(&wholeSite, &c.whole_site)
     try a.copy(&unknownShadows, &c.unknown_shadows)
     try a.copy(&orderedAtMilliseconds, &c.ordered_at_milliseconds)
     try a.copy(&signers, &c.signers)
@@ -425,7 +425,7 @@ public struct ErasureOrder: WireMessage, Equatable {
 
 public struct ErasureOutcome: WireMessage, Equatable {
   public var number: UInt64 = 0
-  public var erasedImages: UInt64 = 0
+  public var erasedFiles: UInt64 = 0
   public var unknownIDs: [[UInt8]] = []
   public var awaitedSlaves: [String] = []
   public var keptShadows: UInt64 = 0
@@ -433,11 +433,11 @@ public struct ErasureOutcome: WireMessage, Equatable {
 
   public init() {}
   public init(
-    number: UInt64 = 0, erasedImages: UInt64 = 0, unknownIDs: [[UInt8]] = [],
+    number: UInt64 = 0, erasedFiles: UInt64 = 0, unknownIDs: [[UInt8]] = [],
     awaitedSlaves: [String] = [], keptShadows: UInt64 = 0, unknownShadows: UInt64 = 0
   ) {
     self.number = number
-    self.erasedImages = erasedImages
+    self.erasedFiles = erasedFiles
     self.unknownIDs = unknownIDs
     self.awaitedSlaves = awaitedSlaves
     self.keptShadows = keptShadows
@@ -447,7 +447,7 @@ public struct ErasureOutcome: WireMessage, Equatable {
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOutcome>) { sfmedir__v1__erasure_outcome__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ErasureOutcome, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&number, &c.number)
-    try a.copy(&erasedImages, &c.erased_images)
+    try a.copy(&erasedFiles, &c.erased_files)
     try a.copy(&unknownIDs, &c.unknown_ids, &c.n_unknown_ids)
     try a.copy(&awaitedSlaves, &c.awaited_slaves, &c.n_awaited_slaves)
     try a.copy(&keptShadows, &c.kept_shadows)

@@ -100,11 +100,11 @@ final class EmbeddedEngine: IndexEngine {
     return true
   }
 
-  func removePictures(of image: ImageID, isKnown: Bool) {
+  func removePictures(of image: ObjectID, isKnown: Bool) {
     if isKnown { table.remove(image) }
   }
 
-  func pictures(of image: ImageID) -> [DescriptorSet.Entry] {
+  func pictures(of image: ObjectID) -> [DescriptorSet.Entry] {
     table.entries(of: image)
   }
 

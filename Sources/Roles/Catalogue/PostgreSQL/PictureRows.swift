@@ -21,7 +21,7 @@ enum PictureRows {
   /// One patient may have all nearest pictures. Further rounds leave out the patients so far.
   private static let maximumRounds = 16
 
-  static func part(of image: ImageID) -> Int { Int(image.bytes[0]) % parts }
+  static func part(of image: ObjectID) -> Int { Int(image.bytes[0]) % parts }
 
   static func insertion(of pictures: [DescriptorSet.Entry]) -> (
     sql: String, values: [Connection.Value]
@@ -47,7 +47,7 @@ enum PictureRows {
   }
 
   static func read(_ row: some SQLRow) -> DescriptorSet.Entry? {
-    guard let image = ImageID(row.blob(0)), let descriptor = Descriptor(bytes: row.blob(6)) else {
+    guard let image = ObjectID(row.blob(0)), let descriptor = Descriptor(bytes: row.blob(6)) else {
       return nil
     }
     let place = SeriesPlace(

@@ -79,7 +79,7 @@ final class PostgreSQLEngine: IndexEngine {
   }
 
   /// Makes the next purge rewrite the files that may have this image.
-  func noteRemoval(of image: ImageID) {
+  func noteRemoval(of image: ObjectID) {
     changes[PictureRows.part(of: image), default: (0, 0)].removals += 1
   }
 
@@ -194,7 +194,7 @@ final class PostgreSQLEngine: IndexEngine {
     return true
   }
 
-  func removePictures(of image: ImageID, isKnown: Bool) throws {
+  func removePictures(of image: ObjectID, isKnown: Bool) throws {
     // Shards commit first, so they may have the rows of an update that has failed.
     guard isKnown || hasShards else { return }
     let part = PictureRows.part(of: image)
@@ -204,7 +204,7 @@ final class PostgreSQLEngine: IndexEngine {
     }
   }
 
-  func pictures(of image: ImageID) throws -> [DescriptorSet.Entry] {
+  func pictures(of image: ObjectID) throws -> [DescriptorSet.Entry] {
     try all(
       "SELECT \(PictureRows.columns) FROM pictures_\(PictureRows.part(of: image)) WHERE image = ?",
       [.blob(image.bytes)]

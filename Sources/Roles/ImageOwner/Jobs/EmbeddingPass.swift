@@ -11,7 +11,7 @@ import RPC
 /// (docs/design/search.md).
 struct EmbeddingPass: Sendable {
   private struct Work: Sendable {
-    let record: ImageRecord
+    let record: ObjectRecord
     /// Its key frames.
     let frames: [UInt32]
   }
@@ -28,7 +28,7 @@ struct EmbeddingPass: Sendable {
   private var readers: Int { min(owner.limits.workers, 8) }
 
   /// Returns how many images the masters have taken. An image that fails does not stop the others.
-  func run(_ records: [ImageRecord]) async throws -> Int {
+  func run(_ records: [ObjectRecord]) async throws -> Int {
     var (seen, queue, done): (Set<[UInt8]>, ArraySlice<Work>, Int) = ([], [], 0)
     for (number, record) in records.enumerated() {
       let series = record.tokens?.series ?? []
@@ -50,9 +50,9 @@ struct EmbeddingPass: Sendable {
     return done
   }
 
-  private func files(ofSeries token: [UInt8]) async throws -> [ImageRecord] {
+  private func files(ofSeries token: [UInt8]) async throws -> [ObjectRecord] {
     var request = ListRecordsRequest(selection: .token(token), abridged: true)
-    var files: [ImageRecord] = []
+    var files: [ObjectRecord] = []
     while true {
       let page = try await owner.ask(MasterCloudMethods.listRecords, request, .background())
       files += page.records.filter {
@@ -60,14 +60,14 @@ struct EmbeddingPass: Sendable {
           && (files.count < Self.maximumSeriesFiles || $0.coding.encoder != encoder.id)
       }
       guard page.more, let last = page.records.last, files.count < 2 * Self.maximumSeriesFiles,
-        request.after.lexicographicallyPrecedes(last.imageID)
+        request.after.lexicographicallyPrecedes(last.fileID)
       else { return files }
-      request.after = last.imageID
+      request.after = last.fileID
     }
   }
 
   /// The files whose key slices differ from what they should be.
-  private func plan(_ records: [ImageRecord]) async -> [Work] {
+  private func plan(_ records: [ObjectRecord]) async -> [Work] {
     var files: [KeySlices.File] = []
     for record in records where !record.pictures.isEmpty {
       do { files.append(KeySlices.File(record, tags: try await owner.opened(record).tags)) } catch {
@@ -82,10 +82,10 @@ struct EmbeddingPass: Sendable {
     }
   }
 
-  private func perform(_ step: ArraySlice<Work>) async throws -> [RecodedImage] {
+  private func perform(_ step: ArraySlice<Work>) async throws -> [RecodedObject] {
     let embedder = RecordEmbedder(encoder: encoder, keys: owner.keys.ring, entropy: owner.entropy)
     var results = step.filter(\.frames.isEmpty).map { embedder.skipped($0.record) }
-    try await withThrowingTaskGroup(of: RecodedImage?.self) { group in
+    try await withThrowingTaskGroup(of: RecodedObject?.self) { group in
       for (number, work) in step.filter({ !$0.frames.isEmpty }).enumerated() {
         if number >= readers, let image = try await group.next() ?? nil { results.append(image) }
         try await owner.yieldToUploads()
@@ -106,10 +106,10 @@ struct EmbeddingPass: Sendable {
     return results
   }
 
-  private func logFailure(_ error: any Error, _ record: ImageRecord) {
-    if Task.isCancelled || RPCError(answering: error).reason == .noSuchImage { return }
+  private func logFailure(_ error: any Error, _ record: ObjectRecord) {
+    if Task.isCancelled || RPCError(answering: error).reason == .notStored { return }
     owner.logger.warning(
       "an image cannot be embedded",
-      metadata: ["image": "\(record.imageID.hex.prefix(32))", "reason": "\(error)"])
+      metadata: ["image": "\(record.fileID.hex.prefix(32))", "reason": "\(error)"])
   }
 }

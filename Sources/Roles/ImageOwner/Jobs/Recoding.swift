@@ -69,9 +69,9 @@ extension ImageOwner {
         }
         try await countCodes()
         guard page.more, let last = page.records.last,
-          request.after.lexicographicallyPrecedes(last.imageID)
+          request.after.lexicographicallyPrecedes(last.fileID)
         else { break }
-        request.after = last.imageID
+        request.after = last.fileID
       }
     }
     return (done, backlog.withLock { $0.images })
@@ -110,17 +110,17 @@ extension ImageOwner {
   }
 
   /// Returns how many the masters have taken. An image that fails does not stop the others.
-  private func recode(_ records: [ImageRecord]) async throws -> Int {
-    var images: [RecodedImage] = []
+  private func recode(_ records: [ObjectRecord]) async throws -> Int {
+    var images: [RecodedObject] = []
     var failure: Logger.Metadata?
-    for record in records where !unreadable.withLock({ $0.contains(record.imageID) }) {
+    for record in records where !unreadable.withLock({ $0.contains(record.fileID) }) {
       try await yieldToUploads()
       do {
         images.append(try await recoded(record))
       } catch {
-        if RPCError(answering: error).reason == .noSuchImage { continue }
-        if error is Unreadable { unreadable.withLock { _ = $0.insert(record.imageID) } }
-        failure = ["image": "\(record.imageID.hex.prefix(32))", "reason": "\(error)"]
+        if RPCError(answering: error).reason == .notStored { continue }
+        if error is Unreadable { unreadable.withLock { _ = $0.insert(record.fileID) } }
+        failure = ["image": "\(record.fileID.hex.prefix(32))", "reason": "\(error)"]
       }
     }
     if let failure { logger.warning("an image cannot be re-coded", metadata: failure) }
@@ -128,7 +128,7 @@ extension ImageOwner {
   }
 
   /// Returns how many the masters have taken.
-  func setCodes(_ images: [RecodedImage]) async throws -> Int {
+  func setCodes(_ images: [RecodedObject]) async throws -> Int {
     var (batches, bytes): ([SetCodesRequest], Int) = ([], Self.batchBytes)
     for image in images {
       if bytes >= Self.batchBytes { (batches, bytes) = (batches + [SetCodesRequest()], 0) }
@@ -141,7 +141,7 @@ extension ImageOwner {
   }
 
   /// The masters refuse a call for one bad image. Halving finds it, so that it blocks no others.
-  private func send(_ images: [RecodedImage]) async throws -> Int {
+  private func send(_ images: [RecodedObject]) async throws -> Int {
     do {
       let reply = try await ask(
         MasterCloudMethods.setCodes, SetCodesRequest(images: images), .background())
@@ -150,7 +150,7 @@ extension ImageOwner {
       guard images.count > 1 else {
         logger.warning(
           "the masters refuse the new codes of an image",
-          metadata: ["image": "\(images[0].imageID.hex.prefix(32))", "reason": "\(error)"])
+          metadata: ["image": "\(images[0].fileID.hex.prefix(32))", "reason": "\(error)"])
         return 0
       }
       let half = images.count / 2
@@ -158,29 +158,29 @@ extension ImageOwner {
     }
   }
 
-  private func recoded(_ record: ImageRecord) async throws -> RecodedImage {
+  private func recoded(_ record: ObjectRecord) async throws -> RecodedObject {
     let recoder = try RecordRecoder(record, model: models.model, keys: keys.ring, entropy: entropy)
     try await Runtime.clock.sleep(for: .seconds(1) / limits.recodePerSecond)
     return try await recoder.recoded(by: readers, from: pictures(of: record))
   }
 
   /// Fetches one of this owner's images. The files of a pack are fetched when they are read.
-  func pictures(of record: ImageRecord) async throws -> PictureSource {
-    guard record.isPack else { return .file(try await file(record.imageID, of: record)) }
+  func pictures(of record: ObjectRecord) async throws -> PictureSource {
+    guard record.isPack else { return .file(try await file(record.fileID, of: record)) }
     return .pack { [self] number in
-      let id = record.files.first { $0.number == number }?.imageID ?? []
+      let id = record.files.first { $0.number == number }?.fileID ?? []
       return try await file(id, number: number, of: record)
     }
   }
 
-  private func file(_ id: [UInt8], number: UInt32? = nil, of record: ImageRecord) async throws
+  private func file(_ id: [UInt8], number: UInt32? = nil, of record: ObjectRecord) async throws
     -> PlainFile
   {
     let context = CallContext.background()
     let (fetched, sealed) = try await context.retrying(attempts: 4) { [master] in
-      let call = try await master.open(MasterCloudMethods.fetchImage, CallOptions(within: context))
-      try await call.sendLast(FetchImageRequest(imageIDs: [id]))
-      let fetched = try await call.receiveMessage()?.records.first ?? ImageRecord()
+      let call = try await master.open(MasterCloudMethods.fetchFiles, CallOptions(within: context))
+      try await call.sendLast(FetchFilesRequest(fileIDs: [id]))
+      let fetched = try await call.receiveMessage()?.records.first ?? ObjectRecord()
       guard fetched.sealedBytes <= FetchBatch.imageBytes else { return (fetched, [UInt8]?.none) }
       return (fetched, try await call.receiveBulk(count: fetched.sealedBytes, maximum: .max))
     }
@@ -188,7 +188,7 @@ extension ImageOwner {
     whole.sealedRemainder = fetched.sealedRemainder
     if let number {
       guard let file = fetched.packedFile, file.number == number else {
-        throw PipelineError.foreignRecord("asked for file \(number) of \(record.imageID.hex)")
+        throw PipelineError.foreignRecord("asked for file \(number) of \(record.fileID.hex)")
       }
       whole = record.record(of: file)
     }

@@ -14,8 +14,8 @@ extension ImageOwner {
 
   func moveImage(_ request: MoveImageRequest, _ context: CallContext) async throws -> MoveImageReply
   {
-    context.audit(images: [request.imageID], detail: "to \(request.collection)")
-    let stored = try await record(request.imageID, context)
+    context.audit(images: [request.fileID], detail: "to \(request.collection)")
+    let stored = try await record(request.fileID, context)
     if stored.packedFile != nil {
       return MoveImageReply(
         files: UInt32(try await PackEdit(stored, at: self, context).move(request)))
@@ -26,7 +26,7 @@ extension ImageOwner {
   }
 
   /// Nil if it is there already.
-  func moved(_ record: ImageRecord, to collection: String) async throws -> ImageRecord? {
+  func moved(_ record: ObjectRecord, to collection: String) async throws -> ObjectRecord? {
     if record.collection == collection { return nil }
     guard !record.withheld else {
       throw RPCError(.patientWithheld, "the patient's images are withheld")
@@ -50,12 +50,12 @@ extension ImageOwner {
       MasterCloudMethods.setWithheld,
       SetWithheldRequest(patientToken: token, withheld: request.withheld), context)
     let (studies, files) = (Locked(Set<[UInt8]>()), Locked<[[UInt8]: Int]>([:]))
-    @Sendable func set(_ stored: ImageRecord) async throws -> ImageRecord? {
+    @Sendable func set(_ stored: ObjectRecord) async throws -> ObjectRecord? {
       if let study = stored.tokens?.study, !study.isEmpty, stored.removedAtMilliseconds == 0 {
         studies.withLock { _ = $0.insert(study) }
       }
-      if files.withLock({ $0.updateValue(stored.keptFiles, forKey: stored.imageID) }) == nil {
-        context.audit(images: [stored.imageID])
+      if files.withLock({ $0.updateValue(stored.keptFiles, forKey: stored.fileID) }) == nil {
+        context.audit(images: [stored.fileID])
       }
       if stored.withheld == request.withheld { return nil }
       var record = stored
@@ -72,7 +72,7 @@ extension ImageOwner {
   }
 
   /// Withholds the objects that were stored before their study got a withheld patient.
-  func withholdStudy(of withheld: ImageRecord, _ context: CallContext) async throws {
+  func withholdStudy(of withheld: ObjectRecord, _ context: CallContext) async throws {
     guard withheld.withheld, let study = withheld.tokens?.study, !study.isEmpty else { return }
     labelPasses.withLock { $0 += 1 }
     _ = try await updateAll(.token(study), within: context) { [self] stored in
@@ -89,10 +89,10 @@ extension ImageOwner {
     let request = ListRecordsRequest(selection: .supersededID(id))
     guard
       let earlier = try await ask(MasterCloudMethods.listRecords, request, context).records.first,
-      earlier.imageID == id || earlier.isPack
+      earlier.fileID == id || earlier.isPack
     else { return false }
     var isRepaired = false
-    try await update(record(earlier.imageID, context), context) { stored in
+    try await update(record(earlier.fileID, context), context) { stored in
       guard (try? RecordResealer(keys: keys.ring).isIntact(stored, comparedWith: earlier)) == false
       else { return nil }
       isRepaired = true
@@ -146,10 +146,10 @@ extension ImageOwner {
 
   /// A withheld record always goes to the default collection.
   func resealed(
-    _ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil,
+    _ record: ObjectRecord, into collection: String, keyOf stored: ObjectRecord? = nil,
     labels: [Label]? = nil, fileLabels: [FileLabels]? = nil
   )
-    async throws -> ImageRecord
+    async throws -> ObjectRecord
   {
     let target = record.withheld ? CollectionName.defaultName : collection
     let resealer = RecordResealer(keys: try await ring(with: target), entropy: entropy)
@@ -159,13 +159,13 @@ extension ImageOwner {
     }
   }
 
-  func record(_ id: [UInt8], _ context: CallContext) async throws -> ImageRecord {
+  func record(_ id: [UInt8], _ context: CallContext) async throws -> ObjectRecord {
     let records = try await ask(
-      MasterCloudMethods.listRecords, ListRecordsRequest(selection: .imageID(id)), context
+      MasterCloudMethods.listRecords, ListRecordsRequest(selection: .fileID(id)), context
     ).records
     // A master must not get another image moved into a shared collection.
-    guard let record = records.first, record.imageID == id else {
-      throw RPCError(.noSuchImage, "this owner has no such image")
+    guard let record = records.first, record.fileID == id else {
+      throw RPCError(.notStored, "this owner has no such image")
     }
     return record
   }
@@ -174,8 +174,8 @@ extension ImageOwner {
   ///
   /// - Parameter change: returns the new record, or nil to keep the stored one.
   func update(
-    _ first: ImageRecord, _ context: CallContext,
-    _ change: (ImageRecord) async throws -> ImageRecord?
+    _ first: ObjectRecord, _ context: CallContext,
+    _ change: (ObjectRecord) async throws -> ObjectRecord?
   ) async throws {
     var stored = first
     for _ in 0..<Self.attempts {
@@ -188,7 +188,7 @@ extension ImageOwner {
       } catch let refusal as RPCError {
         switch refusal.reason {
         case .keyClosed: try await keys.refresh()
-        case .recordChanged: stored = try await record(stored.imageID, context)
+        case .recordChanged: stored = try await record(stored.fileID, context)
         // It is withheld under another id too.
         case .patientWithheld where stored.withheld: return
         // The call that withheld the patient was interrupted.
@@ -204,7 +204,7 @@ extension ImageOwner {
   /// the others.
   func updateAll(
     _ selection: ListRecordsRequest.Selection, within makeContext: @autoclosure () -> CallContext,
-    _ change: @escaping @Sendable (ImageRecord) async throws -> ImageRecord?
+    _ change: @escaping @Sendable (ObjectRecord) async throws -> ObjectRecord?
   ) async throws -> Int {
     var request = ListRecordsRequest(selection: selection)
     var count = 0
@@ -218,8 +218,7 @@ extension ImageOwner {
             group.addTask { try await self.update(record, context, change) }
           }
           while let result = await group.nextResult() {
-            if case .failure(let error) = result, RPCError(answering: error).reason != .noSuchImage
-            {
+            if case .failure(let error) = result, RPCError(answering: error).reason != .notStored {
               failure = error
             }
           }
@@ -227,9 +226,9 @@ extension ImageOwner {
       }
       count += page.records.reduce(0) { $0 + $1.keptFiles }
       guard page.more, let last = page.records.last,
-        request.after.lexicographicallyPrecedes(last.imageID)
+        request.after.lexicographicallyPrecedes(last.fileID)
       else { break }
-      request.after = last.imageID
+      request.after = last.fileID
     }
     if let failure { throw failure }
     return count

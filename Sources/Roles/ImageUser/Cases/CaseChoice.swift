@@ -10,7 +10,7 @@ struct CaseChoice {
   let site: String
 
   /// Two cases that share one of these texts are of one patient.
-  static func marks(of tags: ImageTags, at site: String) -> Set<String> {
+  static func marks(of tags: FileMetadata, at site: String) -> Set<String> {
     let study = tags.dicom?.studyUid ?? ""
     return Set(tags.patientIDs.map { "patient \(site) \($0)" })
       .union(study.isEmpty ? [] : ["study \(study)"])
@@ -25,11 +25,11 @@ struct CaseChoice {
     let omitsWithheld = header.filter?.consented == true
     guard omitsWithheld || header.otherPatients, let index = ranking.index else { return }
     let files = try await index.files(ranking.candidates.map(\.image))
-    let known = Dictionary(files.map { ($0.imageID, $0) }) { $1 }
+    let known = Dictionary(files.map { ($0.fileID, $0) }) { $1 }
     var own = ownMarks
     ranking.candidates = ranking.candidates.filter { candidate in
       guard let file = known[candidate.image.bytes] else { return false }
-      let marks = Self.marks(of: file.tags ?? ImageTags(), at: Identity.site(of: file.owner))
+      let marks = Self.marks(of: file.tags ?? FileMetadata(), at: Identity.site(of: file.owner))
       // The query's own picture reveals its patient under any pseudonym.
       if header.otherPatients, candidate.isCopy || !own.isDisjoint(with: marks) {
         own.formUnion(marks)

@@ -13,7 +13,7 @@ struct CaseSearch: Sendable {
     let candidate: Ranking.Candidate
     let site: String
     /// With the labels of its series.
-    let tags: ImageTags
+    let tags: FileMetadata
     /// Nil if the case must not be shown.
     var thumbnail: ShownImage?
 
@@ -31,7 +31,7 @@ struct CaseSearch: Sendable {
   /// What a reader must know about the results, in sentences.
   var notes: [String] = []
 
-  var subject: DicomTags { query.tags.dicom ?? DicomTags() }
+  var subject: DicomAttributes { query.tags.dicom ?? DicomAttributes() }
   var caption: String { CaseText.joined(subject.kind, subject.ageAndSex) }
   var picture: ShownImage {
     guard let picture = query.analysed.preview else {
@@ -96,9 +96,9 @@ extension ImageUser {
   }
 
   /// A label of any file describes its whole series.
-  private func tagsWithSeriesLabels(_ opened: Opened) async -> ImageTags {
+  private func tagsWithSeriesLabels(_ opened: Opened) async -> FileMetadata {
     var tags = opened.record.tags
-    guard let id = ImageID(opened.sealed.storedID),
+    guard let id = FileID(opened.sealed.storedID),
       let series = try? await index.snapshot.index.slice(id)?.series
     else { return tags }
     tags.labels += series.labels.filter { tags.labels[$0.key] == nil }

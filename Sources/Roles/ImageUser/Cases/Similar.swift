@@ -73,7 +73,7 @@ extension CaseSearch.Case {
   /// The card enters another patient's record, so it has no name, number, date, site or free text.
   /// - Parameter keys: of the labels that the administrator allows besides a coded diagnosis.
   func card(rank: Int, showing keys: Set<String> = []) -> CaseSheet.Card {
-    let (dicom, labels) = (tags.dicom ?? DicomTags(), tags.summaryLabels(adding: keys))
+    let (dicom, labels) = (tags.dicom ?? DicomAttributes(), tags.summaryLabels(adding: keys))
     // Without DICOM attributes, nothing says whether a name is burnt into the pixels.
     let mayShowName = tags.dicom == nil || tags.burntInText || !tags.staysAtSite.isEmpty
     let diagnosis = labels[Label.diagnosis].map {

@@ -65,13 +65,13 @@ actor CaseLists {
     }
     if !change.name.isEmpty { list.name = change.name }
     let removed = Set(change.remove)
-    list.entries.removeAll { removed.contains($0.imageID) }
-    var places = Dictionary(list.entries.enumerated().map { ($1.imageID, $0) }) { $1 }
+    list.entries.removeAll { removed.contains($0.fileID) }
+    var places = Dictionary(list.entries.enumerated().map { ($1.fileID, $0) }) { $1 }
     for entry in change.put {
-      if let place = places[entry.imageID] {
+      if let place = places[entry.fileID] {
         list.entries[place] = entry
       } else {
-        places[entry.imageID] = list.entries.count
+        places[entry.fileID] = list.entries.count
         list.entries.append(entry)
       }
     }
@@ -83,8 +83,8 @@ actor CaseLists {
 
   /// Deletes the entries of these images with their notes.
   func forget(_ images: Set<[UInt8]>) throws {
-    for var list in all where list.entries.contains(where: { images.contains($0.imageID) }) {
-      list.entries.removeAll { images.contains($0.imageID) }
+    for var list in all where list.entries.contains(where: { images.contains($0.fileID) }) {
+      list.entries.removeAll { images.contains($0.fileID) }
       try store(list)
     }
   }

@@ -31,9 +31,9 @@ public struct Shelf: Sendable {
   ///   - followsErasure: also deletes all queries, because any may be an erased picture.
   func purge(keeping index: CatalogueView, followsErasure: Bool) async throws {
     if followsErasure { try await queries.removeAll() }
-    let saved = Set(await lists.all.flatMap { $0.entries.map(\.imageID) })
-    let known = try await index.files(saved.compactMap(ImageID.init))
-    try await lists.forget(saved.subtracting(known.stored.map(\.imageID) + known.unreadable))
+    let saved = Set(await lists.all.flatMap { $0.entries.map(\.fileID) })
+    let known = try await index.files(saved.compactMap(FileID.init))
+    try await lists.forget(saved.subtracting(known.stored.map(\.fileID) + known.unreadable))
     try await lists.reseal()
   }
 }
@@ -74,10 +74,10 @@ struct ShelfCalls {
     }
     let index = try await catalogue(context)
     guard try await shown(CaseList(entries: request.put), in: index).entries == request.put else {
-      throw RPCError(.noSuchImage, "this case is no longer available")
+      throw RPCError(.notStored, "this case is no longer available")
     }
     context.audit(
-      images: request.put.map(\.imageID), detail: "list \(Array(request.listID.prefix(16)).hex)")
+      images: request.put.map(\.fileID), detail: "list \(Array(request.listID.prefix(16)).hex)")
     return try await shown(user.shelf.lists.apply(request, by: context.identity), in: index)
   }
 
@@ -86,10 +86,10 @@ struct ShelfCalls {
   }
 
   private func shown(_ list: CaseList, in index: CatalogueView) async throws -> CaseList {
-    let files = try await index.files(list.entries.compactMap { ImageID($0.imageID) }).stored
-    let ids = Set(files.filter { !$0.withheld }.map(\.imageID))
+    let files = try await index.files(list.entries.compactMap { FileID($0.fileID) }).stored
+    let ids = Set(files.filter { !$0.withheld }.map(\.fileID))
     var list = list
-    list.entries.removeAll { !ids.contains($0.imageID) }
+    list.entries.removeAll { !ids.contains($0.fileID) }
     return list
   }
 }

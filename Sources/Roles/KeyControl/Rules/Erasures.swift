@@ -72,7 +72,7 @@ extension KeyStoreContents {
       startPurge(through: leader.appliedIndex, at: now)
       let ids = Set(outcome.unknownIDs)
       var checked = outcome
-      checked.unknownIDs = state.erasures[place].order?.imageIDs.filter(ids.contains) ?? []
+      checked.unknownIDs = state.erasures[place].order?.fileIDs.filter(ids.contains) ?? []
       checked.awaitedSlaves = []
       state.erasures[place].outcome = checked
       state.erasures[place].purgeRound = state.purge?.number ?? 0
@@ -125,7 +125,7 @@ extension KeyStoreContents {
       if !items.isEmpty { lines += ["", title] + items.map { "  " + $0 } }
     }
     let unknown = Set(outcome.unknownIDs)
-    var erased = order.imageIDs.filter { !unknown.contains($0) }.map(\.hex)
+    var erased = order.fileIDs.filter { !unknown.contains($0) }.map(\.hex)
     if outcome.erasedImages > erased.count, !erased.isEmpty {
       erased.append(
         "(\(outcome.erasedImages) images, because the id of a pack names all its files)")

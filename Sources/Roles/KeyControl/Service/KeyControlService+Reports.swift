@@ -94,7 +94,7 @@ extension KeyControlService {
       let digest = sha256(Array((erasure.receipt?.text ?? "").utf8))
       try await audit.record(
         AuditEvent(
-          action: "signed a receipt", images: erasure.order?.imageIDs ?? [],
+          action: "signed a receipt", images: erasure.order?.fileIDs ?? [],
           detail: "erasure \(erasure.order?.number ?? 0), SHA-256 \(digest.hex)"))
     }
   }
@@ -102,11 +102,11 @@ extension KeyControlService {
   private func orderErasure(_ request: ErasureOrder, _ context: CallContext) async throws
     -> ErasureOrder
   {
-    let ids = Set(request.imageIDs).sorted { $0.lexicographicallyPrecedes($1) }
+    let ids = Set(request.fileIDs).sorted { $0.lexicographicallyPrecedes($1) }
     let kinds = [!ids.isEmpty, !request.owner.isEmpty, request.unknownShadows]
     guard kinds.count(where: { $0 }) == 1,
       request.owner.isEmpty || Identity.isNodeName(request.owner),
-      ids.count <= KeyStoreContents.maximumErasedIDs, ids.allSatisfy({ ImageID($0) != nil })
+      ids.count <= KeyStoreContents.maximumErasedIDs, ids.allSatisfy({ FileID($0) != nil })
     else {
       throw RPCError(
         .invalidArgument,
@@ -117,7 +117,7 @@ extension KeyControlService {
     // Without an owner and without ids this is the site that runs the cluster.
     let site = ids.isEmpty ? Identity.site(of: request.owner) : context.identity.site
     let order = ErasureOrder(
-      site: site, imageIDs: ids, owner: request.owner, unknownShadows: request.unknownShadows)
+      site: site, fileIDs: ids, owner: request.owner, unknownShadows: request.unknownShadows)
     let statement =
       order.unknownShadows
       ? "delete all shadows that no image has, also those that only another backup knows"
@@ -129,7 +129,7 @@ extension KeyControlService {
     // The command was interrupted, and continues to wait.
     let running = store.contents.state.erasures.filter { $0.receipt == nil }.compactMap(\.order)
     if let same = running.first(where: {
-      ($0.site, $0.imageIDs, $0.owner) == (site, ids, order.owner)
+      ($0.site, $0.fileIDs, $0.owner) == (site, ids, order.owner)
     }) {
       return same
     }

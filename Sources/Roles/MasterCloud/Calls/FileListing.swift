@@ -4,14 +4,14 @@ import MasterState
 import Messages
 import RPC
 
-/// Answers `ListImages`. The descriptions of the files of a pack come from its shadows.
+/// Answers `ListFiles`. The descriptions of the files of a pack come from its shadows.
 struct FileListing: Sendable {
   let state: ClusterState
   let fetches: FetchPipeline
-  let request: ListImagesRequest
+  let request: ListFilesRequest
   let context: CallContext
 
-  func page(with access: CollectionAccess) async throws -> ListImagesReply {
+  func page(with access: CollectionAccess) async throws -> ListFilesReply {
     guard request.studyToken.isEmpty || request.patientToken.isEmpty else {
       throw RPCError(.invalidArgument, "a list is of a study or of a patient, not of both")
     }
@@ -26,16 +26,16 @@ struct FileListing: Sendable {
         && (removed ? record.keptFiles > record.visibleFiles : !record.isRemoved)
     }
     let (records, more) = try await records(selection, limit: limit)
-    var (reply, left, room) = (ListImagesReply(more: more), limit, RecordPage.maximumBytes)
+    var (reply, left, room) = (ListFilesReply(more: more), limit, RecordPage.maximumBytes)
     for var record in records {
       var isCut = false
       if record.isPack {
         record.pictures = []
         (record.files, isCut) = try await files(
-          of: record.imageID, removed: removed, limit: left, room: room - record.encoded().count)
+          of: record.objectID, removed: removed, limit: left, room: room - record.encoded().count)
         if record.files.isEmpty, !isCut { continue }
       }
-      let ids = record.isPack ? record.files.map(\.imageID) : [record.imageID]
+      let ids = record.isPack ? record.files.map(\.objectID) : [record.objectID]
       (left, room) = (left - ids.count, room - record.encoded().count)
       guard reply.records.isEmpty || min(left, room) >= 0 && !ids.isEmpty else {
         reply.more = true
@@ -43,17 +43,17 @@ struct FileListing: Sendable {
       }
       context.audit(images: ids)
       reply.records.append(record.visible(to: caller))
-      if isCut { return ListImagesReply(records: reply.records, more: true) }
+      if isCut { return ListFilesReply(records: reply.records, more: true) }
     }
     return reply
   }
 
   /// Begins with the pack in which the previous page has ended.
   private func records(_ selection: RecordSelection, limit: Int) async throws -> (
-    [ImageRecord], Bool
+    [ObjectRecord], Bool
   ) {
-    let after = Array(request.after.prefix(ImageID.byteCount))
-    var first: [ImageRecord] = []
+    let after = Array(request.after.prefix(ObjectID.byteCount))
+    var first: [ObjectRecord] = []
     if !request.packID.isEmpty || request.after.count > after.count {
       let record = try await state.image(request.packID.isEmpty ? after : request.packID)?.record
       if let record, record.isPack, selection.includes(record) { first = [record] }
@@ -64,7 +64,7 @@ struct FileListing: Sendable {
   }
 
   private func files(of packID: [UInt8], removed: Bool, limit: Int, room: Int) async throws -> (
-    [PackedFile], isCut: Bool
+    [ObjectFile], isCut: Bool
   ) {
     let (image, members) = try await state.read {
       (try $0.imageTable.image(packID), try $0.packTable.members(of: packID))

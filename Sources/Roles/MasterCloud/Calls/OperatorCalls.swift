@@ -31,9 +31,9 @@ struct OperatorCalls: Sendable {
         "operator accepted the restored state", metadata: ["caller": "\(context.identity)"])
       return Empty()
     }
-    router.unary(MasterCloudMethods.listOwners) { _, _ in
+    router.unary(MasterCloudMethods.listSites) { _, _ in
       try await log.readBarrier()
-      return ListOwnersReply(owners: try await state.owners())
+      return ListSitesReply(owners: try await state.owners())
     }
   }
 
@@ -92,7 +92,7 @@ struct OperatorCalls: Sendable {
     var reply = ListEndangeredReply(more: true, scannedThrough: request.after)
     var checked = 0
     while checked < Self.checkedForReply {
-      let ids = try await state.imageIDs(
+      let ids = try await state.objectIDs(
         after: reply.scannedThrough, limit: Self.checkedAtOnce)
       if ids.isEmpty {
         reply.more = false
@@ -100,9 +100,9 @@ struct OperatorCalls: Sendable {
       }
       for sharing in try await state.sharings(of: ids) {
         checked += 1
-        reply.scannedThrough = sharing.imageID
+        reply.scannedThrough = sharing.objectID
         guard var image = await endangered(sharing, lostOnly: request.lostOnly) else { continue }
-        image.files = UInt32(try await state.image(sharing.imageID)?.record.keptFiles ?? 0)
+        image.files = UInt32(try await state.image(sharing.objectID)?.record.keptFiles ?? 0)
         reply.images.append(image)
         if reply.images.count == limit { return reply }
       }
@@ -112,9 +112,9 @@ struct OperatorCalls: Sendable {
   }
 
   /// Returns nil if the image has all its shadows.
-  private func endangered(_ sharing: ImageSharing, lostOnly: Bool) async -> EndangeredImage? {
-    var image = EndangeredImage(
-      imageID: sharing.imageID, owner: sharing.owner, shadows: UInt32(sharing.places.count))
+  private func endangered(_ sharing: ObjectSharing, lostOnly: Bool) async -> EndangeredObject? {
+    var image = EndangeredObject(
+      objectID: sharing.objectID, owner: sharing.owner, shadows: UInt32(sharing.places.count))
     do {
       let (health, _) = try await survey.check(sharing)
       guard !health.isWhole, health.isLost || !lostOnly else { return nil }

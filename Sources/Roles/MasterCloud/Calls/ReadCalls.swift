@@ -18,16 +18,16 @@ struct ReadCalls: Sendable {
   private static let maximumResults = 1000
 
   func register(on router: inout Router) {
-    router.streaming(MasterCloudMethods.searchImages) { call in
-      try await foreground.run { try await searchImages(call) }
+    router.streaming(MasterCloudMethods.searchCodes) { call in
+      try await foreground.run { try await searchCodes(call) }
     }
-    router.streaming(MasterCloudMethods.fetchImage) { call in
-      try await foreground.run { try await fetchImage(call) }
+    router.streaming(MasterCloudMethods.fetchFiles) { call in
+      try await foreground.run { try await fetchFiles(call) }
     }
     router.streaming(MasterCloudMethods.streamChanges) { try await streamChanges($0) }
     router.streaming(MasterCloudMethods.fetchRegions) { try await fetchRegions($0) }
     router.unary(MasterCloudMethods.reportResults) { try reportResults($0, $1) }
-    router.unary(MasterCloudMethods.listImages) { request, context in
+    router.unary(MasterCloudMethods.listFiles) { request, context in
       try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
       return try await queries.run(for: context.caller) {
         try await FileListing(state: state, fetches: fetches, request: request, context: context)
@@ -42,24 +42,24 @@ struct ReadCalls: Sendable {
   }
 
   /// An owner fetches for re-coding. Its site's grants and other owners do not count for it.
-  private func mayFetch(_ record: ImageRecord, _ caller: Identity) -> Bool {
+  private func mayFetch(_ record: ObjectRecord, _ caller: Identity) -> Bool {
     caller.role == .imageOwner
       ? record.owner == caller.node : access(of: caller).opens(record.collectionName)
   }
 
-  private func fetchImage(_ call: ServerCall<FetchImageRequest, FetchImageHeader>) async throws {
+  private func fetchFiles(_ call: ServerCall<FetchFilesRequest, FetchFilesHeader>) async throws {
     let request = try await call.receiveMessage()
-    guard (1...Self.maximumResults).contains(request.imageIDs.count) else {
+    guard (1...Self.maximumResults).contains(request.objectIDs.count) else {
       throw RPCError(.invalidArgument, "a call must name 1 to \(Self.maximumResults) images")
     }
-    let first = try request.imageIDs.map(RecordRules.imageID)[0]
+    let first = try request.objectIDs.map(RecordRules.objectID)[0]
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     let (context, caller) = (call.context, call.context.identity)
     context.audit(images: [first.bytes], detail: request.withoutImage ? "tags only" : "original")
     let found = try await state.read { try batch(for: request, of: caller, in: $0.packTable) }
     // A user without a grant does not learn that the image exists.
     if found.isEmpty {
-      throw RPCError(.noSuchImage, "image \(first) is not stored, or not granted to this site")
+      throw RPCError(.notStored, "image \(first) is not stored, or not granted to this site")
     }
     if let range = request.range, !request.withoutImage {
       return try await send(range, of: found[0], request, to: call)
@@ -74,14 +74,14 @@ struct ReadCalls: Sendable {
     }
     let files = try await fetches.fetch(
       found, withImages: withImages, mayBeOld: request.maximumAgeMilliseconds > 0, within: context)
-    context.audit(images: files.dropFirst().map(\.record.imageID))
-    try await call.send(FetchImageHeader(records: files.map { $0.record.visible(to: caller) }))
+    context.audit(images: files.dropFirst().map(\.record.objectID))
+    try await call.send(FetchFilesHeader(records: files.map { $0.record.visible(to: caller) }))
     for case let sealed? in files.map(\.sealed) { try await call.send(bulk: sealed) }
   }
 
   private func send(
     _ asked: ByteRange, of found: StoredFile,
-    _ request: FetchImageRequest, to call: ServerCall<FetchImageRequest, FetchImageHeader>
+    _ request: FetchFilesRequest, to call: ServerCall<FetchFilesRequest, FetchFilesHeader>
   ) async throws {
     let sealedBytes = Int(clamping: found.record.sealedBytes)
     guard let range = asked.within(sealedBytes) else {
@@ -102,10 +102,10 @@ struct ReadCalls: Sendable {
         throw RPCError(.notEnoughShadows, "the pack of this file cannot be read")
       }
       try await call.send(
-        FetchImageHeader(records: [file.record.visible(to: call.context.identity)]))
+        FetchFilesHeader(records: [file.record.visible(to: call.context.identity)]))
       return try await call.send(bulk: Array(sealed[range]))
     }
-    var header: FetchImageHeader? = FetchImageHeader(
+    var header: FetchFilesHeader? = FetchFilesHeader(
       records: [found.record.visible(to: call.context.identity)])
     try await fetches.fetch(
       found.image, range: range, mayBeOld: request.maximumAgeMilliseconds > 0, within: call.context
@@ -116,12 +116,12 @@ struct ReadCalls: Sendable {
   }
 
   /// The first requested images that the caller may fetch and that fit one answer.
-  private func batch(for request: FetchImageRequest, of caller: Identity, in table: PackTable)
+  private func batch(for request: FetchFilesRequest, of caller: Identity, in table: PackTable)
     throws -> [StoredFile]
   {
     var found: [StoredFile] = []
     var (recordBytes, imageBytes) = (0, UInt64(0))
-    for id in request.imageIDs.prefix(FetchBatch.maximumImages) {
+    for id in request.objectIDs.prefix(FetchBatch.maximumImages) {
       // An owner re-codes all key slices of a pack, also removed ones.
       guard var file = try table.file(id, near: found.last?.image), mayFetch(file.record, caller),
         !(caller.role == .imageOwner ? file.image.record : file.record).isRemoved
@@ -148,14 +148,14 @@ struct ReadCalls: Sendable {
   private func completeID(_ request: CompletionRequest, _ context: CallContext) async throws
     -> CompletionReply
   {
-    guard let prefix = ImageID.Prefix(request.digits) else {
+    guard let prefix = IDPrefix(request.digits) else {
       throw RPCError(.invalidArgument, "the start of an id has 12 to 32 hexadecimal digits")
     }
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     let caller = context.identity
     let ids = try await queries.run(for: caller) {
       try await state.read { machine in
-        try machine.imageTable.imageIDs(startingWith: prefix).filter { id in
+        try machine.imageTable.objectIDs(startingWith: prefix).filter { id in
           let record =
             try machine.packTable.file(id)?.record ?? machine.imageTable.image(id)?.record
           guard let record else { return false }
@@ -164,22 +164,22 @@ struct ReadCalls: Sendable {
         }
       }
     }
-    return CompletionReply(imageIDs: Array(ids.prefix(2)))
+    return CompletionReply(objectIDs: Array(ids.prefix(2)))
   }
 
   private func reportResults(_ request: ReportResultsRequest, _ context: CallContext) throws
     -> Empty
   {
-    guard request.imageIDs.count <= Self.maximumResults else {
+    guard request.objectIDs.count <= Self.maximumResults else {
       throw RPCError(.invalidArgument, "a call may name \(Self.maximumResults) images")
     }
-    for id in request.imageIDs { _ = try RecordRules.imageID(id) }
-    context.audit(images: request.imageIDs, detail: "tags only")
+    for id in request.objectIDs { _ = try RecordRules.objectID(id) }
+    context.audit(images: request.objectIDs, detail: "tags only")
     return Empty()
   }
 
-  private func searchImages(
-    _ call: ServerCall<SearchImagesRequest, SearchResult>
+  private func searchCodes(
+    _ call: ServerCall<SearchCodesRequest, SearchResult>
   ) async throws {
     let request = try await call.receiveMessage()
     guard (1...Self.maximumResults).contains(Int(request.count)) else {
@@ -206,7 +206,7 @@ struct ReadCalls: Sendable {
     let hits = try await queries.run(for: call.context.caller) {
       try await state.search(request.codes, count: Int(request.count)) { access.opens($0) }
     }
-    call.context.audit(images: hits.map(\.record.imageID))
+    call.context.audit(images: hits.map(\.record.objectID))
     for (rank, hit) in hits.enumerated() {
       let result = SearchResult(
         rank: UInt32(rank + 1), distance: UInt32(hit.distance),
@@ -216,7 +216,7 @@ struct ReadCalls: Sendable {
   }
 
   /// Sends pages of changes until the reader has everything that was committed before the call.
-  private func streamChanges(_ call: ServerCall<StreamChangesRequest, ImageChanges>) async throws {
+  private func streamChanges(_ call: ServerCall<StreamChangesRequest, ObjectChanges>) async throws {
     let request = try await call.receiveMessage()
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     let caller = call.context.identity
@@ -233,7 +233,7 @@ struct ReadCalls: Sendable {
     }
     var sent = startsAgain ? nil : position
     while true {
-      let changes = try ImageChanges(page, startsAgain: startsAgain, for: caller, with: access)
+      let changes = try ObjectChanges(page, startsAgain: startsAgain, for: caller, with: access)
       for part in changes.parts(after: sent) { try await call.send(part) }
       sent = changes.position
       if page.isLast { return }
@@ -245,26 +245,26 @@ struct ReadCalls: Sendable {
 
   private static let maximumRegionImages = 1000
 
-  private func fetchRegions(_ call: ServerCall<FetchRegionsRequest, ImageRegions>) async throws {
+  private func fetchRegions(_ call: ServerCall<FetchRegionsRequest, ObjectRegions>) async throws {
     let request = try await call.receiveMessage()
-    guard request.imageIDs.count <= Self.maximumRegionImages else {
+    guard request.objectIDs.count <= Self.maximumRegionImages else {
       throw RPCError(
         .invalidArgument,
-        "\(request.imageIDs.count) images in one call, at most \(Self.maximumRegionImages)")
+        "\(request.objectIDs.count) images in one call, at most \(Self.maximumRegionImages)")
     }
-    for id in request.imageIDs { _ = try RecordRules.imageID(id) }
+    for id in request.objectIDs { _ = try RecordRules.objectID(id) }
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     let access = access(of: call.context.identity)
-    call.context.audit(detail: "regions of \(request.imageIDs.count) images")
-    var remaining = request.imageIDs[...]
+    call.context.audit(detail: "regions of \(request.objectIDs.count) images")
+    var remaining = request.objectIDs[...]
     while !remaining.isEmpty {
       let ids = remaining
       let (found, lookedUp) = try await queries.run(for: call.context.caller) {
         try await state.regions(of: ids)
       }
       remaining = remaining.dropFirst(lookedUp)
-      var message = ImageRegions()
-      for regions in found { message.regions += try ImageRegions(decoding: regions).regions }
+      var message = ObjectRegions()
+      for regions in found { message.regions += try ObjectRegions(decoding: regions).regions }
       message.regions.removeAll {
         !access.opens(CollectionName(owner: $0.owner, name: $0.collection))
       }
@@ -273,10 +273,10 @@ struct ReadCalls: Sendable {
   }
 }
 
-extension ImageRecord {
+extension ObjectRecord {
   /// The record without the identity, unless the caller is a daemon of the owner's site. Users do
   /// not get the removed files of a pack.
-  func visible(to caller: Identity) -> ImageRecord {
+  func visible(to caller: Identity) -> ObjectRecord {
     var record = self
     let isForeign = caller.site != collectionName.site
     if isForeign { record.sealedIdentity = [] }
@@ -284,7 +284,7 @@ extension ImageRecord {
     (record.pictures, record.partBytes) = (visiblePictures, [])
     for (at, file) in files.enumerated() {
       if !file.isVisible {
-        record.files[at] = PackedFile(number: file.number, removedAtMilliseconds: 1)
+        record.files[at] = ObjectFile(number: file.number, removedAtMilliseconds: 1)
       }
       guard isForeign, let sealed = file.sealed else { continue }
       record.files[at].sealed = FileDescription(sealedTags: sealed.sealedTags)
@@ -293,15 +293,15 @@ extension ImageRecord {
   }
 }
 
-extension ImageChanges {
+extension ObjectChanges {
   init(_ page: ChangePage, startsAgain: Bool, for caller: Identity, with access: CollectionAccess)
     throws
   {
     let opened = page.images.filter { access.opens($0.key) }
     let owners = Set(opened.keys.map(\.owner))
-    let changes = try page.items.compactMap { item -> ImageChange? in
-      let deletion = ImageChange(imageID: item.imageID)
-      guard var record = try item.record.map({ try ImageRecord(decoding: $0) }) else {
+    let changes = try page.items.compactMap { item -> ObjectChange? in
+      let deletion = ObjectChange(objectID: item.objectID)
+      guard var record = try item.record.map({ try ObjectRecord(decoding: $0) }) else {
         return owners.isEmpty ? nil : deletion
       }
       guard access.opens(record.collectionName) else {
@@ -309,7 +309,7 @@ extension ImageChanges {
         return !page.isListing && owners.contains(record.owner) ? deletion : nil
       }
       (record.tokens, record.patientToken, record.aliasToken) = (nil, [], [])
-      return ImageChange(imageID: item.imageID, record: record.visible(to: caller))
+      return ObjectChange(objectID: item.objectID, record: record.visible(to: caller))
     }
     self.init(
       startsAgain: startsAgain, changes: changes, position: page.next.position,
@@ -318,12 +318,12 @@ extension ImageChanges {
   }
 
   /// Messages that each fit into a frame. Only the last one advances the reader's position.
-  func parts(after previous: ChangePosition?) -> [ImageChanges] {
-    var parts = [ImageChanges(startsAgain: startsAgain, position: previous, images: images)]
+  func parts(after previous: ChangePosition?) -> [ObjectChanges] {
+    var parts = [ObjectChanges(startsAgain: startsAgain, position: previous, images: images)]
     var bytes = 0
     for change in changes {
       if bytes >= 2 * ChangeLog.pageBytes {
-        parts.append(ImageChanges(position: previous, images: images))
+        parts.append(ObjectChanges(position: previous, images: images))
         bytes = 0
       }
       parts[parts.count - 1].changes.append(change)

@@ -18,26 +18,26 @@ struct RecordCalls: Sendable {
 
   func register(on router: inout Router) {
     router.unary(MasterCloudMethods.deleteImage) { request, context in
-      let removal = DeleteImage(imageID: request.imageID, owner: context.identity.node)
+      let removal = DeleteImage(objectID: request.objectID, owner: context.identity.node)
       let reply = try await change(request, context, by: .deleteImage(removal))
       if reply.existed, configuration.undoDays == 0 {
-        let erase = EraseImages(
-          imageIDs: [request.imageID],
+        let erase = EraseFiles(
+          objectIDs: [request.objectID],
           removedUntilMilliseconds: Runtime.clock.wallMilliseconds() + 60_000)
-        try await log.propose(.eraseImages(erase)).check()
+        try await log.propose(.eraseFiles(erase)).check()
       }
       return reply
     }
     router.unary(MasterCloudMethods.restoreImage) { request, context in
-      if !request.replaces.isEmpty { _ = try RecordRules.imageID(request.replaces) }
+      if !request.replaces.isEmpty { _ = try RecordRules.objectID(request.replaces) }
       let restore = RestoreImage(
-        imageID: request.imageID, owner: context.identity.node, forUpload: request.forUpload,
+        objectID: request.objectID, owner: context.identity.node, forUpload: request.forUpload,
         replaces: request.replaces)
       return try await change(request, context, by: .restoreImage(restore))
     }
     router.unary(MasterCloudMethods.listRecords) { request, context in
       let reply = try await listRecords(request, context)
-      context.audit(images: reply.records.map(\.imageID))
+      context.audit(images: reply.records.map(\.objectID))
       return reply
     }
     router.unary(MasterCloudMethods.resealImage) { try await resealImage($0, $1) }
@@ -67,7 +67,7 @@ struct RecordCalls: Sendable {
   private func change(
     _ request: DeleteImageRequest, _ context: CallContext, by command: LogCommand.Command
   ) async throws -> DeleteImageReply {
-    context.audit(images: [try RecordRules.imageID(request.imageID).bytes])
+    context.audit(images: [try RecordRules.objectID(request.objectID).bytes])
     guard request.client.isEmpty || request.client.count == 16 else {
       throw RPCError(.invalidArgument, "a client id has 16 bytes, not \(request.client.count)")
     }
@@ -80,7 +80,7 @@ struct RecordCalls: Sendable {
   }
 
   private func listRecords(_ request: ListRecordsRequest, _ context: CallContext) async throws
-    -> ListImagesReply
+    -> ListFilesReply
   {
     try await log.readBarrier()
     let owner = context.identity.node
@@ -88,33 +88,33 @@ struct RecordCalls: Sendable {
       if let file = try await state.read({
         try Self.packedFile(request, of: owner, in: $0.packTable)
       }) {
-        return ListImagesReply(
+        return ListFilesReply(
           records: try await fetches.fetch([file], withImages: false, within: context).map(\.record)
         )
       }
       var selection = RecordSelection(owner: owner, isWhole: !request.abridged) { _ in true }
       switch request.selection {
-      case .imageID(let id):
+      case .objectID(let id):
         let record = try await state.read { try $0.imageTable.row(id)?.record }
-        return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
+        return ListFilesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
       case .supersededID(let id):
         let record = try await state.read {
           try $0.supersededTable.superseded($0.packTable.storedID(of: id))
         }
-        return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
+        return ListFilesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
       case .token(let token): selection.token = token
       case .coding(let coding): selection.token = coding.token(of: owner)
       case .outdated:
         let keys = try await state.read { try $0.keyTable.outdatedKeys(of: owner) }.filter {
           $0.name != .threshold
         }
-        if keys.isEmpty { return ListImagesReply() }
+        if keys.isEmpty { return ListFilesReply() }
         selection.includes = { !$0.keys.isDisjoint(with: keys) }
       case nil: throw RPCError(.invalidArgument, "the request selects no records")
       }
       let (records, more) = try await state.records(
         after: request.after, limit: CallLimits.pageLimit(request.limit), selection)
-      return ListImagesReply(records: records, more: more)
+      return ListFilesReply(records: records, more: more)
     }
   }
 
@@ -126,7 +126,7 @@ struct RecordCalls: Sendable {
   {
     let id: [UInt8]? =
       switch request.selection {
-      case .imageID(let id): try table.member(id)?.file.imageID
+      case .objectID(let id): try table.member(id)?.file.objectID
       case .token(let token): try table.instance(token, owner: owner)
       default: nil
       }
@@ -138,7 +138,7 @@ struct RecordCalls: Sendable {
   {
     let set = SetCodes(owner: context.identity.node, images: request.images)
     try RecordRules.check(set)
-    context.audit(images: set.images.map(\.imageID))
+    context.audit(images: set.images.map(\.objectID))
     let needs = set.images.flatMap(\.pictures).compactMap(\.code).flatMap { code -> [KeyNeed] in
       [.codeSpace(code.codeSpace), .version(.index, code.indexKeyVersion)]
     }

@@ -20,22 +20,22 @@ struct UploadCalls: Sendable {
   let foreground: ForegroundGauge
 
   func register(on router: inout Router) {
-    router.streaming(MasterCloudMethods.putImage) { call in
-      try await foreground.run { try await putImage(call) }
+    router.streaming(MasterCloudMethods.putObject) { call in
+      try await foreground.run { try await putObject(call) }
     }
-    router.unary(MasterCloudMethods.hasImages) { try await hasImages($0, $1) }
+    router.unary(MasterCloudMethods.hasFiles) { try await hasFiles($0, $1) }
   }
 
-  private func putImage(_ call: ServerCall<PutImageHeader, PutImageReply>) async throws {
+  private func putObject(_ call: ServerCall<PutObjectHeader, PutObjectReply>) async throws {
     let header = try await call.receiveMessage()
     guard var record = header.record else {
       throw RPCError(.invalidArgument, "the header has no record")
     }
     let id = try RecordRules.check(record)
     try RecordRules.checkFiles(record)
-    if !header.replaces.isEmpty { _ = try RecordRules.imageID(header.replaces) }
+    if !header.replaces.isEmpty { _ = try RecordRules.objectID(header.replaces) }
     record.owner = call.context.identity.node
-    call.context.audit(images: [id.bytes] + record.files.map(\.imageID))
+    call.context.audit(images: [id.bytes] + record.files.map(\.objectID))
     // Fail fast: a follower refuses before the client sends the image.
     try await log.readBarrier()
     try await RecordRules.check(RecordRules.needs(of: record), against: keys)
@@ -43,9 +43,9 @@ struct UploadCalls: Sendable {
     // Answer before the bytes arrive if the image is stored: the owner does not ask first.
     guard let lostEpoch = try await lostEpoch(record, replacing: header.replaces, call.context)
     else {
-      return try await call.send(PutImageReply(existed: true))
+      return try await call.send(PutObjectReply(existed: true))
     }
-    let sealed = try await ArrivingImage(of: record, from: call, entering: uploadsInMemory)
+    let sealed = try await ArrivingObject(of: record, from: call, entering: uploadsInMemory)
     defer { sealed.release() }
     let reply = try await uploads.store(
       record, id: id, sealed: sealed, replacing: header.replaces, lostEpoch: lostEpoch,
@@ -57,13 +57,15 @@ struct UploadCalls: Sendable {
   /// stored.
   ///
   /// Throws if the owner must seal the record differently, or must restore a removed image instead.
-  private func lostEpoch(_ record: ImageRecord, replacing replaced: [UInt8], _ context: CallContext)
+  private func lostEpoch(
+    _ record: ObjectRecord, replacing replaced: [UInt8], _ context: CallContext
+  )
     async throws -> UInt32?
   {
     let (found, refusal) = try await queries.run(for: context.caller) {
       try await state.read {
         (
-          try $0.packTable.file(record.imageID),
+          try $0.packTable.file(record.objectID),
           try $0.tokenTable.instanceRefusal(of: record, replacing: replaced)
             ?? $0.records.refusal(of: record, under: record.keys)
         )
@@ -72,7 +74,7 @@ struct UploadCalls: Sendable {
     let file = found?.record.owner == record.owner ? found : nil
     if let file, !file.record.isRemoved {
       guard try await seemsLost(file.image), try await !isIntact(file, context) else { return nil }
-      let removal = DeleteImage(imageID: record.imageID, owner: record.owner)
+      let removal = DeleteImage(objectID: record.objectID, owner: record.owner)
       try await log.propose(.deleteImage(removal)).check()
       return file.image.epoch
     }
@@ -84,11 +86,11 @@ struct UploadCalls: Sendable {
   }
 
   /// Whether a key or too many shadows are known to be missing. It calls no slave.
-  private func seemsLost(_ image: StoredImage) async throws -> Bool {
+  private func seemsLost(_ image: StoredObject) async throws -> Bool {
     let threshold = KeyID(.threshold, UInt32(bigEndian: image.encryptedThreshold, at: 0) ?? 0)
     if image.record.keys.union([threshold]).contains(where: keys.ring.lacks) { return true }
     guard progress.status.lostImages > 0,
-      let sharing = try await state.sharings(of: [image.record.imageID]).first
+      let sharing = try await state.sharings(of: [image.record.objectID]).first
     else { return false }
     return (try? await survey.check(sharing).0.isLostForGood) ?? true
   }
@@ -111,7 +113,9 @@ struct UploadCalls: Sendable {
       }
       return true
     } catch {
-      guard let sharing = try await state.sharings(of: [record.imageID]).first else { return false }
+      guard let sharing = try await state.sharings(of: [record.objectID]).first else {
+        return false
+      }
       let failure = RPCError(answering: error)
       if failure.reason == .noKey || failure.reason == .thresholdUnreadable { return false }
       // Slaves that are only away, or a short deadline, must not count as a loss.
@@ -120,10 +124,10 @@ struct UploadCalls: Sendable {
     }
   }
 
-  private func hasImages(
-    _ request: HasImagesRequest, _ context: CallContext
-  ) async throws -> HasImagesReply {
-    let count = request.imageIDs.count + request.instanceTokens.count + request.candidates.count
+  private func hasFiles(
+    _ request: HasFilesRequest, _ context: CallContext
+  ) async throws -> HasFilesReply {
+    let count = request.objectIDs.count + request.instanceTokens.count + request.candidates.count
     guard count <= CallLimits.maximumQueriedIDs else {
       throw RPCError(
         .invalidArgument,
@@ -132,11 +136,11 @@ struct UploadCalls: Sendable {
     try await log.readBarrier()
     let stored = try await queries.run(for: context.caller) {
       let owner = context.identity.node
-      var stored = try await state.contains(request.imageIDs, owner: owner)
+      var stored = try await state.contains(request.objectIDs, owner: owner)
       // An owner that still has the file of a lost image must send it again.
       let missing = try await state.read { [keys] in try $0.keyTable.missing(in: keys.ring) }
       if !missing.isEmpty || progress.status.lostImages > 0 {
-        for (place, id) in request.imageIDs.enumerated() where stored[place] {
+        for (place, id) in request.objectIDs.enumerated() where stored[place] {
           guard let file = try await state.read({ try $0.packTable.file(id) }) else { continue }
           stored[place] = try await !seemsLost(file.image)
         }
@@ -156,6 +160,6 @@ struct UploadCalls: Sendable {
       }
       return stored
     }
-    return HasImagesReply(stored: stored)
+    return HasFilesReply(stored: stored)
   }
 }

@@ -61,16 +61,16 @@ struct OrderedErasure: Sendable {
       try await upkeep.keys.refresh()
       try await upkeep.storeInventory()
     }
-    var erase = EraseImages(imageIDs: order.imageIDs, order: order)
+    var erase = EraseFiles(objectIDs: order.objectIDs, order: order)
     while !erase.completesOrder {
       erase.completesOrder = order.owner.isEmpty
       if !order.owner.isEmpty {
         let page = try await state.records(
-          after: erase.imageIDs.last ?? [], limit: CallLimits.maximumListed,
+          after: erase.objectIDs.last ?? [], limit: CallLimits.maximumListed,
           RecordSelection(owner: order.owner) { _ in true })
-        (erase.imageIDs, erase.completesOrder) = (page.records.map(\.imageID), !page.more)
+        (erase.objectIDs, erase.completesOrder) = (page.records.map(\.objectID), !page.more)
       }
-      try await log.propose(.eraseImages(erase)).check()
+      try await log.propose(.eraseFiles(erase)).check()
     }
   }
 
@@ -110,17 +110,17 @@ struct OrderedErasure: Sendable {
     for owner in owners {
       if order.owner.isEmpty { kept += try await overwriteFiles(of: order, owner, on: slave) }
       var after: [UInt8] = []
-      while case let ids = try await imageIDs(of: order, after: after), let last = ids.last {
+      while case let ids = try await objectIDs(of: order, after: after), let last = ids.last {
         after = last
         let found = try await audit.slaves.find(
-          ids.map { ShadowName(imageID: $0, owner: owner, slave: slave) }, on: slave)
+          ids.map { ShadowName(objectID: $0, owner: owner, slave: slave) }, on: slave)
         // The file may have been stored again since. The log had those names before the slave.
         let names = try await state.read { machine in
           try found.filter { try !machine.isInUse($0, on: slave) }
         }
         if names.isEmpty { continue }
         kept += try await delete(
-          DeleteShadowsRequest(names: names, order: order, owner: owner, imageIDs: ids), on: slave)
+          DeleteShadowsRequest(names: names, order: order, owner: owner, objectIDs: ids), on: slave)
         // As garbage, a shadow that returns would go to the slave's trash without being counted.
         try await log.propose(.shadowsCollected(ShadowsCollected(slave: slave, names: names)))
           .check()
@@ -137,7 +137,7 @@ struct OrderedErasure: Sendable {
   {
     func overwrite(in names: [[UInt8]]) async throws -> UInt64 {
       try await delete(
-        DeleteShadowsRequest(order: order, owner: owner, imageIDs: order.imageIDs, packs: names),
+        DeleteShadowsRequest(order: order, owner: owner, objectIDs: order.objectIDs, packs: names),
         on: slave)
     }
     _ = try await overwrite(in: state.garbage(on: slave, limit: 1000))
@@ -145,20 +145,20 @@ struct OrderedErasure: Sendable {
     var kept: UInt64 = 0
     for start in stride(from: 0, to: packs.count, by: Self.imagesAtOnce) {
       let names = packs[start...].prefix(Self.imagesAtOnce).map {
-        ShadowName(imageID: $0, owner: owner, slave: slave)
+        ShadowName(objectID: $0, owner: owner, slave: slave)
       }
       kept += try await overwrite(in: audit.slaves.find(names, on: slave))
     }
     return kept
   }
 
-  private func imageIDs(of order: ErasureOrder, after id: [UInt8]) async throws -> [[UInt8]] {
+  private func objectIDs(of order: ErasureOrder, after id: [UInt8]) async throws -> [[UInt8]] {
     guard order.owner.isEmpty else {
       return try await state.read {
-        try $0.erasureTable.imageIDs(of: order, after: id, limit: Self.imagesAtOnce)
+        try $0.erasureTable.objectIDs(of: order, after: id, limit: Self.imagesAtOnce)
       }
     }
-    return Array(order.imageIDs.filter(id.lexicographicallyPrecedes).prefix(Self.imagesAtOnce))
+    return Array(order.objectIDs.filter(id.lexicographicallyPrecedes).prefix(Self.imagesAtOnce))
   }
 
   /// Returns the number of shadows that the slave keeps.

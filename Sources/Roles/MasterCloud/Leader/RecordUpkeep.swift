@@ -21,13 +21,13 @@ struct RecordUpkeep: Sendable {
     while case let ids = try await state.read({
       try $0.imageTable.removedImages(until: until, limit: Self.commandsAtOnce)
     }), !ids.isEmpty {
-      try await propose([.eraseImages(EraseImages(imageIDs: ids, removedUntilMilliseconds: until))])
+      try await propose([.eraseFiles(EraseFiles(objectIDs: ids, removedUntilMilliseconds: until))])
     }
     let retired = keys.ring.retired
     while case let ids = try await state.read({
       try $0.supersededTable.supersededIDs(before: until, orUnder: retired)
     }), !ids.isEmpty {
-      try await propose([.forgetSuperseded(ForgetSuperseded(imageIDs: ids))])
+      try await propose([.forgetSuperseded(ForgetSuperseded(objectIDs: ids))])
     }
   }
 
@@ -65,7 +65,7 @@ struct RecordUpkeep: Sendable {
     else { return }
     var after: [UInt8] = []
     var failure: RPCError?
-    while case let ids = try await state.imageIDs(after: after, limit: CallLimits.maximumListed),
+    while case let ids = try await state.objectIDs(after: after, limit: CallLimits.maximumListed),
       let last = ids.last
     {
       after = last
@@ -73,16 +73,16 @@ struct RecordUpkeep: Sendable {
       for sharing in try await state.sharings(of: ids)
       where outdated.contains(UInt32(bigEndian: sharing.encryptedThreshold, at: 0) ?? 0) {
         do throws(RPCError) {
-          let id = try RecordRules.imageID(sharing.imageID)
+          let id = try RecordRules.objectID(sharing.objectID)
           let (threshold, tagKey) = try await OpenedSharing.open(
             sharing.encryptedThreshold, of: id, epoch: sharing.epoch, keys: keys)
           let new = EncryptedThreshold(
-            threshold: threshold, tagKey: tagKey, key: key, keyVersion: version, imageID: id,
+            threshold: threshold, tagKey: tagKey, key: key, keyVersion: version, objectID: id,
             epoch: sharing.epoch, entropy: Runtime.entropy)
           commands.append(
             .resealThreshold(
               ResealThreshold(
-                imageID: id.bytes, epoch: sharing.epoch, encryptedThreshold: new.bytes)))
+                objectID: id.bytes, epoch: sharing.epoch, encryptedThreshold: new.bytes)))
         } catch { failure = error }
       }
       try await propose(commands)

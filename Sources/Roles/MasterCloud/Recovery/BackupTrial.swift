@@ -48,11 +48,11 @@ package struct BackupTrial: Sendable {
   /// pack.
   package func sample(_ count: Int) async throws -> (total: UInt64, ids: [[UInt8]]) {
     let counts = try await state.counts()
-    let later = try await state.imageIDs(after: Runtime.entropy.bytes(16), limit: count)
-    let first = try await state.imageIDs(after: [], limit: count - later.count)
+    let later = try await state.objectIDs(after: Runtime.entropy.bytes(16), limit: count)
+    let first = try await state.objectIDs(after: [], limit: count - later.count)
     let files = try await state.read { machine in
       try Set(later + first).flatMap { id in
-        let kept = try machine.packTable.members(of: id).filter { !$0.isGone }.map(\.file.imageID)
+        let kept = try machine.packTable.members(of: id).filter { !$0.isGone }.map(\.file.objectID)
         return Array(
           (kept.isEmpty ? [id] : kept.shuffled(using: &Runtime.random)).enumerated().map {
             ($0, $1)
@@ -80,17 +80,17 @@ package struct BackupTrial: Sendable {
 
   /// Returns the whole record and a source for parts of the encrypted image.
   package func fetch(_ id: [UInt8]) async throws
-    -> (record: ImageRecord, source: @Sendable (Range<Int>) -> BulkReader)
+    -> (record: ObjectRecord, source: @Sendable (Range<Int>) -> BulkReader)
   {
     guard let file = try await state.read({ try $0.packTable.file(id) }) else {
-      throw RPCError(.noSuchImage, "the backup has no record of \(id.hex)")
+      throw RPCError(.notStored, "the backup has no record of \(id.hex)")
     }
     var (image, record) = (file.image, file.record)
     record.sealedRemainder = try await state.read { try $0.imageTable.remainder(of: id) }
     let sharing = try await OpenedSharing(image, keys: keys)
     // Shadows may have moved since the backup.
     for slave in slaves.slaves.keys where slaves.isReachable(slave) {
-      let prefix = ShadowName(imageID: record.storedID, owner: record.owner, slave: slave)
+      let prefix = ShadowName(objectID: record.storedID, owner: record.owner, slave: slave)
       for name in (try? await slaves.find([prefix], on: slave)) ?? []
       where !image.placements.contains(where: { $0.name == name }) {
         let old = try? await reader.identify(

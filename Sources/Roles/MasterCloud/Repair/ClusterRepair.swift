@@ -291,7 +291,7 @@ actor ClusterRepair {
   }
 
   private struct BalancedShadow {
-    var id: ImageID
+    var id: ObjectID
     var index: UInt32
     /// The image's size. The shadow is smaller, so the batch cannot move too much.
     var bytes: UInt64
@@ -305,14 +305,14 @@ actor ClusterRepair {
     let entropy = Runtime.entropy
     var chosen: [BalancedShadow] = []
     var bytes: UInt64 = 0
-    var seen: Set<ImageID> = []
+    var seen: Set<ObjectID> = []
     var after = entropy.bytes(16)
     for _ in 0..<Self.balancePages {
       let shadows = try await state.shadows(on: step.source, after: after, limit: 256)
       after = shadows.last?.name ?? []
-      for sharing in try await state.sharings(of: shadows.map(\.imageID)) {
+      for sharing in try await state.sharings(of: shadows.map(\.objectID)) {
         guard chosen.count < Self.balanceBatch, bytes < step.bytes else { return chosen }
-        guard let id = ImageID(sharing.imageID), seen.insert(id).inserted,
+        guard let id = ObjectID(sharing.objectID), seen.insert(id).inserted,
           let place = sharing.places.first(where: { $0.slave == step.source }),
           !placement.places(
             for: [place.index], taken: TakenPlace.all(sharing.places), on: snapshots,

@@ -35,8 +35,8 @@ struct FollowerChecks: Sendable {
   func fetchRandomImage() async throws {
     let state = audit.state
     let ids =
-      try await state.imageIDs(after: Runtime.entropy.bytes(16), limit: 1)
-      + state.imageIDs(after: [], limit: 1)
+      try await state.objectIDs(after: Runtime.entropy.bytes(16), limit: 1)
+      + state.objectIDs(after: [], limit: 1)
     guard let id = ids.first, let image = try await state.image(id) else { return }
     let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
     do {

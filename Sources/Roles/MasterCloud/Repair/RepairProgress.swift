@@ -8,7 +8,7 @@ final class RepairProgress: Sendable {
     var status = RepairStatus()
     /// Writes of the last minute.
     var writes: [(at: UInt64, bytes: UInt64)] = []
-    var problems: [ImageID: String] = [:]
+    var problems: [ObjectID: String] = [:]
     /// The last pass left work, so the next one continues its counts.
     var hasUnfinishedWork = false
   }
@@ -74,7 +74,7 @@ final class RepairProgress: Sendable {
   /// Records that an image, or a shadow that moves for balance, was tried. A problem leaves it for
   /// the next survey.
   func finished(
-    _ id: ImageID, images: Int, shadows: Int, bytes: UInt64, waiting: Int, problem: String?,
+    _ id: ObjectID, images: Int, shadows: Int, bytes: UInt64, waiting: Int, problem: String?,
     isBalancing: Bool = false
   ) {
     state.withLock { state in
@@ -94,7 +94,7 @@ final class RepairProgress: Sendable {
     }
   }
 
-  func problem(of id: ImageID) -> String? { state.withLock { $0.problems[id] } }
+  func problem(of id: ObjectID) -> String? { state.withLock { $0.problems[id] } }
 
   var status: RepairStatus {
     let now = clock.monotonicNanoseconds()

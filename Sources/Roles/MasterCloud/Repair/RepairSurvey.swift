@@ -8,7 +8,7 @@ import Shadows
 
 /// An image with shadows that need repair or have to move.
 struct RepairItem: Sendable, Equatable {
-  let id: ImageID
+  let id: ObjectID
   /// How many further losses the image survives; negative: it cannot be rebuilt now.
   let margin: Int
   let hasLosses: Bool
@@ -49,7 +49,7 @@ struct RepairSurvey: Sendable {
 
   /// Checks all images that have shadows on unavailable slaves or shadows known as bad.
   func run() async throws -> Findings {
-    var seen: Set<ImageID> = []
+    var seen: Set<ObjectID> = []
     var findings = Findings()
     for (slave, availability) in slaves.availability(of: try await state.holders())
     where availability != .good {
@@ -83,9 +83,9 @@ struct RepairSurvey: Sendable {
   }
 
   private func check(
-    _ shadows: [PlacedShadow], _ seen: inout Set<ImageID>, _ findings: inout Findings
+    _ shadows: [PlacedShadow], _ seen: inout Set<ObjectID>, _ findings: inout Findings
   ) async throws {
-    let new = shadows.compactMap { ImageID($0.imageID) }.filter { seen.insert($0).inserted }
+    let new = shadows.compactMap { ObjectID($0.objectID) }.filter { seen.insert($0).inserted }
     for sharing in try await state.sharings(of: new.map(\.bytes)) {
       do {
         let (health, item) = try await check(sharing)
@@ -100,15 +100,15 @@ struct RepairSurvey: Sendable {
 
   /// Throws if the image's threshold cannot be decrypted.
   func check(
-    _ sharing: ImageSharing
-  ) async throws(RPCError) -> (ImageHealth, RepairItem?) {
-    guard let id = ImageID(sharing.imageID) else {
-      preconditionFailure("a stored image id has \(sharing.imageID.count) bytes")
+    _ sharing: ObjectSharing
+  ) async throws(RPCError) -> (ObjectHealth, RepairItem?) {
+    guard let id = ObjectID(sharing.objectID) else {
+      preconditionFailure("a stored image id has \(sharing.objectID.count) bytes")
     }
     let threshold = try await OpenedSharing.open(
       sharing.encryptedThreshold, of: id, epoch: sharing.epoch, keys: keys
     ).threshold
-    let health = ImageHealth(
+    let health = ObjectHealth(
       sharing.places, threshold: threshold, slaves: slaves, bad: bad)
     guard !health.faults.isEmpty else { return (health, nil) }
     let layout = try? StripeLayout(secretByteCount: sharing.sealedBytes, threshold: threshold)

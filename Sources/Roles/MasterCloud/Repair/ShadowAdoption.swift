@@ -24,7 +24,7 @@ struct ShadowAdoption: Sendable {
   private static let patience = Duration.seconds(5)
 
   /// Returns whether a shadow of these images was adopted. The next survey retries what fails.
-  func adopt(for ids: [ImageID]) async throws -> Bool {
+  func adopt(for ids: [ObjectID]) async throws -> Bool {
     var hasAdopted = false
     // Repairs wait meanwhile, so a slave that fails or stalls is not asked again.
     var patience = slaves.availability().filter { [.good, .leaving].contains($1) }.mapValues { _ in
@@ -43,11 +43,11 @@ struct ShadowAdoption: Sendable {
     return hasAdopted
   }
 
-  private func adopt(for images: [ImageSharing], on slave: String, _ patience: inout Duration)
+  private func adopt(for images: [ObjectSharing], on slave: String, _ patience: inout Duration)
     async throws -> Bool
   {
-    let names = images.map { ShadowName(imageID: $0.imageID, owner: $0.owner, slave: slave) }
-    let ids = Dictionary(zip(names.map(\.prefix), images.map(\.imageID))) { first, _ in first }
+    let names = images.map { ShadowName(objectID: $0.objectID, owner: $0.owner, slave: slave) }
+    let ids = Dictionary(zip(names.map(\.prefix), images.map(\.objectID))) { first, _ in first }
     var hasAdopted = false
     for name in try await state.unknown(slaves.find(names, on: slave), on: slave)
     where patience > .zero {
@@ -55,7 +55,8 @@ struct ShadowAdoption: Sendable {
         let image = try await state.image(id),
         let sharing = try? await OpenedSharing(image, keys: keys)
       else { continue }
-      let health = ImageHealth(image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
+      let health = ObjectHealth(
+        image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
       let missing = image.placements.filter { health.faults[$0.index] ?? .leaving != .leaving }
       let began = Instant.now
       guard let old = try await reader.identify(name, on: slave, among: missing, sharing)
@@ -65,7 +66,7 @@ struct ShadowAdoption: Sendable {
       }
       // One command: after a crash between the two of a usual move, the sweep would delete it.
       let move = BeginMove(
-        imageID: id, epoch: image.epoch, index: old.index, oldName: old.name, slave: slave,
+        objectID: id, epoch: image.epoch, index: old.index, oldName: old.name, slave: slave,
         name: name, adopted: true)
       // The state refuses it while the slave has another shadow of the image.
       guard try await log.propose(.beginMove(move)).status == 0 else { continue }

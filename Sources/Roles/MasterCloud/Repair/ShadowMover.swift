@@ -61,11 +61,11 @@ struct ShadowMover: Sendable {
   }
 
   /// Repairs all faulty shadows of an image.
-  func restore(_ id: ImageID) async -> Outcome {
+  func restore(_ id: ObjectID) async -> Outcome {
     do {
       guard let image = try await state.image(id.bytes) else { return Outcome() }
       let sharing = try await OpenedSharing(image, keys: keys)
-      let health = ImageHealth(
+      let health = ObjectHealth(
         image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
       let garbage = try await state.garbage(of: id.bytes, epoch: image.epoch)
       let shadows = health.repairOrder
@@ -92,7 +92,7 @@ struct ShadowMover: Sendable {
   }
 
   /// Copies one shadow to another slave, for balance.
-  func move(_ id: ImageID, index: UInt32, to slave: String) async -> Outcome {
+  func move(_ id: ObjectID, index: UInt32, to slave: String) async -> Outcome {
     do {
       guard let image = try await state.image(id.bytes) else { return Outcome() }
       let sharing = try await OpenedSharing(image, keys: keys)
@@ -107,7 +107,7 @@ struct ShadowMover: Sendable {
   /// Obtains the first window of the shadows, then commits the intents, then writes. A shadow that
   /// cannot be obtained leaves nothing in the log.
   private func move(
-    _ targets: [UInt32: String], of image: StoredImage, _ sharing: OpenedSharing,
+    _ targets: [UInt32: String], of image: StoredObject, _ sharing: OpenedSharing,
     rebuilding: (UInt32) -> Bool
   ) async -> Outcome {
     let moves = image.placements.sorted { $0.index < $1.index }.compactMap { placement in
@@ -115,10 +115,12 @@ struct ShadowMover: Sendable {
         Move(
           placement: placement,
           pending: PendingMove(
-            imageID: image.record.imageID, epoch: image.epoch, index: placement.index,
+            objectID: image.record.objectID, epoch: image.epoch, index: placement.index,
             slave: slave,
-            name: ShadowName(imageID: image.record.imageID, owner: image.record.owner, slave: slave)
-              .make(storedAt: image.record.storedAtMilliseconds)),
+            name: ShadowName(
+              objectID: image.record.objectID, owner: image.record.owner, slave: slave
+            )
+            .make(storedAt: image.record.storedAtMilliseconds)),
           mustRebuild: rebuilding(placement.index))
       }
     }
@@ -168,7 +170,7 @@ struct ShadowMover: Sendable {
 
   private func begin(_ move: Move) async throws(RPCError) {
     let begin = BeginMove(
-      imageID: move.pending.imageID, epoch: move.pending.epoch, index: move.pending.index,
+      objectID: move.pending.objectID, epoch: move.pending.epoch, index: move.pending.index,
       oldName: move.placement.name, slave: move.pending.slave, name: move.pending.name)
     try await log.propose(.beginMove(begin)).check()
   }
@@ -179,7 +181,7 @@ struct ShadowMover: Sendable {
   }
 
   private func bodies(
-    of moves: [Move], _ image: StoredImage, _ sharing: OpenedSharing, within context: CallContext
+    of moves: [Move], _ image: StoredObject, _ sharing: OpenedSharing, within context: CallContext
   ) async -> ([UInt32: Body], RPCError?) {
     let first = sharing.layout.firstWindow
     let (pieces, failure) = await obtain(first, of: moves, image, sharing, within: context)
@@ -205,7 +207,7 @@ struct ShadowMover: Sendable {
   /// Copies a window of the shadows that can be read, and rebuilds it for the others from one set
   /// of r shadows.
   private func obtain(
-    _ stripes: Range<Int>, of moves: [Move], _ image: StoredImage, _ sharing: OpenedSharing,
+    _ stripes: Range<Int>, of moves: [Move], _ image: StoredObject, _ sharing: OpenedSharing,
     within context: CallContext
   ) async -> ([UInt32: (piece: [UInt8], isRebuilt: Bool)], RPCError?) {
     var pieces: [UInt32: (piece: [UInt8], isRebuilt: Bool)] = [:]
@@ -237,12 +239,12 @@ struct ShadowMover: Sendable {
   }
 
   /// Call it after the move has begun, so that a later erasure ends the move.
-  private func contents(of image: StoredImage, _ sharing: OpenedSharing, on slave: String)
+  private func contents(of image: StoredObject, _ sharing: OpenedSharing, on slave: String)
     async throws(RPCError) -> ShadowContents?
   {
     let pack = image.record
     guard pack.isPack else { return nil }
-    let files = try? await state.read { try $0.packTable.members(of: pack.imageID).map(\.file) }
+    let files = try? await state.read { try $0.packTable.members(of: pack.objectID).map(\.file) }
     guard let files, files.count == pack.fileCount,
       files.count(where: \.erased) == pack.files.count(where: \.erased)
     else { throw RPCError(.aborted, "a file of pack \(sharing.id) was erased meanwhile") }
@@ -256,7 +258,7 @@ struct ShadowMover: Sendable {
     try await ShadowWriter(slaves: slaves).write(
       body.content, named: move.pending.name, contents: contents, to: move.pending.slave, options)
     let commit = CommitMove(
-      imageID: move.pending.imageID, epoch: move.pending.epoch, index: move.pending.index,
+      objectID: move.pending.objectID, epoch: move.pending.epoch, index: move.pending.index,
       name: move.pending.name)
     try await log.propose(.commitMove(commit)).check()
     bad.remove(move.placement.name, on: move.placement.slave)
@@ -267,7 +269,7 @@ struct ShadowMover: Sendable {
   /// committed.
   private func abort(_ move: Move) async {
     let abort = AbortMove(
-      imageID: move.pending.imageID, epoch: move.pending.epoch, index: move.pending.index,
+      objectID: move.pending.objectID, epoch: move.pending.epoch, index: move.pending.index,
       name: move.pending.name)
     try? await log.propose(.abortMove(abort)).check()
   }
@@ -275,7 +277,7 @@ struct ShadowMover: Sendable {
 
 extension TakenPlace {
   static func all(
-    _ places: [ImageSharing.Place], garbage: [ImageSharing.Place] = []
+    _ places: [ObjectSharing.Place], garbage: [ObjectSharing.Place] = []
   ) -> [TakenPlace] {
     places.map { TakenPlace(shadow: $0.index, slave: $0.slave) }
       + garbage.map { TakenPlace(shadow: $0.index, slave: $0.slave, isGarbage: true) }

@@ -96,12 +96,12 @@ struct SlaveAudit: Sendable {
   /// Erases the files that a slave has overwritten after the copy from which the masters were
   /// restored. Their shadows are still there, so nothing else would show that they are gone.
   private func adopt(_ order: ErasureOrder) async throws {
-    guard order.imageIDs.count <= 1000,
+    guard order.objectIDs.count <= 1000,
       bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true,
       case let ids = try await state.read({ try $0.erasureTable.packedFiles(awaiting: order) }),
       !ids.isEmpty
     else { return }
-    try await log.propose(.eraseImages(EraseImages(imageIDs: ids, order: order))).check()
+    try await log.propose(.eraseFiles(EraseFiles(objectIDs: ids, order: order))).check()
   }
 
   /// Takes back the missing shadows that are only deleted, and records the others for repair.
@@ -204,7 +204,7 @@ private struct Listing {
         .dataLoss, "\(slave) sent \(reply.names.count) names, at most \(page) were requested")
     }
     for name in reply.names {
-      guard name.count == ImageID.byteCount, after.lexicographicallyPrecedes(name) else {
+      guard name.count == ObjectID.byteCount, after.lexicographicallyPrecedes(name) else {
         throw RPCError(.dataLoss, "\(slave) sent names that are unordered or malformed")
       }
       after = name

@@ -23,13 +23,13 @@ struct Sweeper: Sendable {
   /// Aborts abandoned uploads and moves and deletes garbage. The next sweep retries what fails.
   func sweep() async throws {
     for upload in try await state.pendingUploads() where !active.contains(upload) {
-      let abort = AbortUpload(imageID: upload.imageID, epoch: upload.epoch)
+      let abort = AbortUpload(objectID: upload.objectID, epoch: upload.epoch)
       _ = try await log.propose(.abortUpload(abort))
       logger.info("abandoned upload aborted", metadata: ["epoch": "\(upload.epoch)"])
     }
     for move in try await state.pendingMoves() where !activeMoves.contains(move) {
       let abort = AbortMove(
-        imageID: move.imageID, epoch: move.epoch, index: move.index, name: move.name)
+        objectID: move.objectID, epoch: move.epoch, index: move.index, name: move.name)
       _ = try await log.propose(.abortMove(abort))
       logger.info("abandoned move aborted", metadata: ["slave": "\(move.slave)"])
     }

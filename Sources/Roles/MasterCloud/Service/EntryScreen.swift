@@ -82,7 +82,7 @@ final class EntryScreen: Sendable {
     let now = clock.wallMilliseconds()
     // Certificates keep honest clocks closer than this.
     if command.proposedAtMilliseconds > now + 30 * 24 * Self.hour { return "is from the future" }
-    guard case .eraseImages(let erase) = command.command else { return nil }
+    guard case .eraseFiles(let erase) = command.command else { return nil }
     if let order = erase.order {
       return bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true
         ? nil : "erases images without the officers' signatures"

@@ -302,7 +302,7 @@ public final class MasterService: Sendable {
       node: node, configuration: configuration, state: state, log: log, slaves: slaves,
       restores: restores, keys: keys, survey: survey, repair: repair, logger: logger, poller: poller
     ).register(on: &router)
-    ImageExplanation(
+    ObjectExplanation(
       state: state, log: log, slaves: slaves, bad: bad, keys: keys, reader: reader, repair: repair
     ).register(on: &router)
     StateBackup(directory: directory, state: state, log: log, keys: keys, logger: logger).register(

@@ -20,7 +20,7 @@ struct FetchPipeline: Sendable {
 
   /// Some stripes of an image, at most a window.
   private struct Piece: Sendable {
-    var image: StoredImage
+    var image: StoredObject
     var stripes: @Sendable (StripeLayout) -> Range<Int> = { $0.stripes }
   }
 
@@ -33,7 +33,7 @@ struct FetchPipeline: Sendable {
   ///   slave.
   func fetch(
     _ files: [StoredFile], withImages: Bool, mayBeOld: Bool = false, within context: CallContext
-  ) async throws -> [(record: ImageRecord, sealed: [UInt8]?)] {
+  ) async throws -> [(record: ObjectRecord, sealed: [UInt8]?)] {
     let wanted = files.map { file -> [Piece] in
       guard let number = file.record.packedFile?.number else {
         return withImages ? [Piece(image: file.image)] : []
@@ -48,7 +48,7 @@ struct FetchPipeline: Sendable {
       arrived += try await fetch(
         Array(wanted.joined().dropFirst(arrived.count)), mayBeOld, within: context)
     }
-    var found: [(ImageRecord, [UInt8]?)] = []
+    var found: [(ObjectRecord, [UInt8]?)] = []
     for (var record, pieces) in zip(files.map(\.record), wanted) {
       guard pieces.count <= arrived.count else { break }
       if record.packedFile != nil {
@@ -61,7 +61,7 @@ struct FetchPipeline: Sendable {
 
   /// Adds the descriptions to files of a pack, which are in the order of their numbers.
   func describe(
-    _ files: inout [PackedFile], of pack: StoredImage, mayBeOld: Bool, within context: CallContext
+    _ files: inout [ObjectFile], of pack: StoredObject, mayBeOld: Bool, within context: CallContext
   ) async throws {
     guard let first = files.first?.number, let last = files.last?.number else { return }
     let starts = pack.record.partBytes.reduce(into: [0]) { $0.append($0[$0.count - 1] + Int($1)) }
@@ -83,7 +83,7 @@ struct FetchPipeline: Sendable {
   ///
   /// - Parameter range: not empty. Nil is the whole image.
   func fetch(
-    _ image: StoredImage, range: Range<Int>? = nil, mayBeOld: Bool = false,
+    _ image: StoredObject, range: Range<Int>? = nil, mayBeOld: Bool = false,
     within context: CallContext, take: ([UInt8]) async throws -> Void
   ) async throws {
     let layout = try await OpenedSharing(image, keys: keys).layout
@@ -109,7 +109,7 @@ struct FetchPipeline: Sendable {
     } catch let error as RPCError where error.reason == .notEnoughShadows {
       // Retry if the record changed, because shadows may have moved.
       let before = pieces[0].image
-      guard let now = try await state.image(before.record.imageID), now != before,
+      guard let now = try await state.image(before.record.objectID), now != before,
         now.record.sealedTag == before.record.sealedTag,
         now.record.sealedBytes == before.record.sealedBytes,
         now.record.partBytes == before.record.partBytes
@@ -125,7 +125,7 @@ struct FetchPipeline: Sendable {
     let images = pieces.map(\.image)
     var opened = [try await OpenedSharing(images[0], keys: keys)]
     for image in images.dropFirst() {
-      var sharing = opened.last { $0.id.bytes == image.record.imageID }
+      var sharing = opened.last { $0.id.bytes == image.record.objectID }
       if sharing == nil { sharing = try? await OpenedSharing(image, keys: keys) }
       guard let sharing else { break }
       opened.append(sharing)
@@ -147,7 +147,7 @@ struct FetchPipeline: Sendable {
     }
   }
 
-  private static func join(_ shadows: [Shadow], _ image: StoredImage, _ sharing: OpenedSharing)
+  private static func join(_ shadows: [Shadow], _ image: StoredObject, _ sharing: OpenedSharing)
     throws(RPCError) -> [UInt8]
   {
     let sealed: [UInt8]

@@ -8,7 +8,7 @@ import Shadows
 
 /// How an image was split, with the decrypted threshold.
 struct OpenedSharing: Sendable {
-  let id: ImageID
+  let id: ObjectID
   let codec: ShadowCodec
 
   var layout: StripeLayout { codec.layout }
@@ -16,21 +16,21 @@ struct OpenedSharing: Sendable {
   var threshold: Int { layout.threshold }
 
   /// Throws FAILED_PRECONDITION (no key), UNAVAILABLE (no key yet) or DATA_LOSS.
-  init(_ image: StoredImage, keys: KeySource) async throws(RPCError) {
-    guard let id = ImageID(image.record.imageID) else {
-      preconditionFailure("a stored image id has \(image.record.imageID.count) bytes")
+  init(_ image: StoredObject, keys: KeySource) async throws(RPCError) {
+    guard let id = ObjectID(image.record.objectID) else {
+      preconditionFailure("a stored image id has \(image.record.objectID.count) bytes")
     }
     self.id = id
     let opened = try await Self.open(
       image.encryptedThreshold, of: id, epoch: image.epoch, keys: keys)
     do {
       let layout = try StripeLayout(of: image.record, threshold: opened.threshold)
-      codec = ShadowCodec(layout, imageID: id, epoch: image.epoch, tagKey: opened.tagKey)
+      codec = ShadowCodec(layout, objectID: id, epoch: image.epoch, tagKey: opened.tagKey)
     } catch { throw RPCError(.thresholdUnreadable, "image \(id): \(error)") }
   }
 
   static func open(
-    _ bytes: [UInt8], of id: ImageID, epoch: UInt32, keys: KeySource
+    _ bytes: [UInt8], of id: ObjectID, epoch: UInt32, keys: KeySource
   ) async throws(RPCError) -> (threshold: Int, tagKey: SecretBytes) {
     do {
       let encrypted = try EncryptedThreshold(parsing: bytes)
@@ -39,7 +39,7 @@ struct OpenedSharing: Sendable {
         throw RPCError(
           .noKey, "this master has no threshold key of version \(encrypted.keyVersion)")
       }
-      return try encrypted.open(key: key, imageID: id, epoch: epoch)
+      return try encrypted.open(key: key, objectID: id, epoch: epoch)
     } catch let error as RPCError {
       throw error
     } catch {
@@ -52,7 +52,7 @@ extension StripeLayout {
   /// The part of an image that a master holds at a time.
   static let windowBytes = Int(FetchBatch.imageBytes)
 
-  init(of record: ImageRecord, threshold: Int) throws(ShadowError) {
+  init(of record: ObjectRecord, threshold: Int) throws(ShadowError) {
     try self.init(
       parts: record.isPack ? record.partBytes.map(UInt64.init) : [record.sealedBytes],
       erased: record.erasedParts, threshold: threshold)
@@ -77,7 +77,7 @@ extension StripeLayout {
   /// What a slave learns about the files in its shadow of a pack. Nil for another image.
   ///
   /// - Parameter time: when the pack was stored, in milliseconds since 1970.
-  func contents(_ files: [PackedFile], of owner: String, on slave: String, storedAt time: UInt64)
+  func contents(_ files: [ObjectFile], of owner: String, on slave: String, storedAt time: UInt64)
     -> ShadowContents?
   {
     if files.isEmpty { return nil }
@@ -85,7 +85,7 @@ extension StripeLayout {
     return ShadowContents(
       files: files.filter { !$0.erased }.map { file in
         ShadowFile(
-          name: ShadowName(imageID: file.imageID, owner: owner, slave: slave)
+          name: ShadowName(objectID: file.objectID, owner: owner, slave: slave)
             .make(storedAt: time, entropy: random),
           ranges: [0, files.count].map {
             ByteRange(bodyRange(of: stripes(ofPart: $0 + Int(file.number))))
@@ -94,7 +94,7 @@ extension StripeLayout {
   }
 }
 
-extension ImageRecord {
+extension ObjectRecord {
   var erasedParts: Set<Int> {
     Set(files.filter(\.erased).flatMap { [Int($0.number), Int(fileCount + $0.number)] })
   }

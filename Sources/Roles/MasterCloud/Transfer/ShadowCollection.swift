@@ -5,7 +5,7 @@ import Shadows
 
 /// The search for r verified shadows of one image. ``ShadowReader`` does the reads for it.
 struct ShadowCollection: Sendable {
-  private let image: StoredImage
+  private let image: StoredObject
   private let sharing: OpenedSharing
   private let stripes: Range<Int>
   private let order: [ShadowPlacement]
@@ -22,7 +22,7 @@ struct ShadowCollection: Sendable {
 
   /// - Parameter order: The shadows that may be read, the best first.
   init(
-    _ image: StoredImage, _ sharing: OpenedSharing, stripes: Range<Int>, order: [ShadowPlacement]
+    _ image: StoredObject, _ sharing: OpenedSharing, stripes: Range<Int>, order: [ShadowPlacement]
   ) {
     (self.image, self.sharing, self.stripes, self.order) = (image, sharing, stripes, order)
     (remaining, due) = (order.indices, sharing.threshold)

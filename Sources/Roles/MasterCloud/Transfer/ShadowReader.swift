@@ -38,7 +38,7 @@ struct ShadowReader: Sendable {
   ///
   /// - Parameter excluded: Indices of shadows that must not be read.
   func collect(
-    _ stripes: Range<Int>, _ sharing: OpenedSharing, of image: StoredImage,
+    _ stripes: Range<Int>, _ sharing: OpenedSharing, of image: StoredObject,
     excluding excluded: Set<UInt32>,
     within context: CallContext
   ) async throws -> [Shadow] {

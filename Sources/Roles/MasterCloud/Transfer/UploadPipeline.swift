@@ -40,10 +40,10 @@ struct UploadPipeline: Sendable {
 
   /// Stores the sealed image and returns once its placement is committed.
   func store(
-    _ record: ImageRecord, id: ImageID, sealed: ArrivingImage, replacing replaced: [UInt8],
+    _ record: ObjectRecord, id: ObjectID, sealed: ArrivingObject, replacing replaced: [UInt8],
     lostEpoch: UInt32 = 0,
     within context: CallContext
-  ) async throws -> PutImageReply {
+  ) async throws -> PutObjectReply {
     let draft = CommitUpload(record: record, replaces: replaced, lostEpoch: lostEpoch)
     var failed: Set<String> = []
     var lastError = RPCError(.unavailable, "no attempt was made")
@@ -63,34 +63,34 @@ struct UploadPipeline: Sendable {
   }
 
   private func attempt(
-    _ record: ImageRecord, _ id: ImageID, _ sealed: ArrivingImage, _ draft: CommitUpload,
+    _ record: ObjectRecord, _ id: ObjectID, _ sealed: ArrivingObject, _ draft: CommitUpload,
     avoiding failed: Set<String>,
     within context: CallContext
-  ) async throws -> PutImageReply {
+  ) async throws -> PutObjectReply {
     let (sharing, nodes) = try placement.placesForNewImage(
       on: slaves.snapshots().filter { !failed.contains($0.node) }, entropy: entropy)
     let epoch = try await state.lastEpoch(of: id.bytes) + 1
     let placements = zip(nodes, UInt32(1)...).map { node, index in
-      let name = ShadowName(imageID: id.bytes, owner: record.owner, slave: node)
+      let name = ShadowName(objectID: id.bytes, owner: record.owner, slave: node)
       return ShadowPlacement(
         index: index, slave: node, name: name.make(storedAt: Runtime.clock.wallMilliseconds()))
     }
-    let upload = PendingUpload(imageID: id.bytes, epoch: epoch)
+    let upload = PendingUpload(objectID: id.bytes, epoch: epoch)
     active.insert(upload)
     defer { active.remove(upload) }
     // Commit the shadows' names before the first shadow is sent: after a crash, the sweep finds
     // what was written.
     let begin = BeginUpload(
-      imageID: id.bytes, epoch: epoch, placements: placements, owner: record.owner,
+      objectID: id.bytes, epoch: epoch, placements: placements, owner: record.owner,
       sealedBytes: record.sealedBytes, lostEpoch: draft.lostEpoch, fileCount: record.fileCount)
     let begun = try await log.propose(.beginUpload(begin))
     try begun.check()
-    if begun.existed { return PutImageReply(existed: true) }
+    if begun.existed { return PutObjectReply(existed: true) }
     do {
       let tagKey = SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: entropy)
       let layout = try StripeLayout(of: record, threshold: sharing.threshold)
       let missing = try await write(
-        sealed, of: record, ShadowCodec(layout, imageID: id, epoch: epoch, tagKey: tagKey),
+        sealed, of: record, ShadowCodec(layout, objectID: id, epoch: epoch, tagKey: tagKey),
         placements, sharing,
         avoiding: failed, within: context)
       let reply = try await commit(
@@ -126,7 +126,7 @@ struct UploadPipeline: Sendable {
   ///
   /// - Returns: Placements whose shadows are missing, for repair.
   private func write(
-    _ sealed: ArrivingImage, of record: ImageRecord, _ codec: ShadowCodec,
+    _ sealed: ArrivingObject, of record: ObjectRecord, _ codec: ShadowCodec,
     _ placements: [ShadowPlacement],
     _ sharing: Sharing, avoiding failed: Set<String>, within context: CallContext
   ) async throws -> [ShadowPlacement] {
@@ -230,7 +230,7 @@ struct UploadPipeline: Sendable {
   }
 
   private static func send(
-    _ offset: Int, of feed: ShadowFeed, _ record: ImageRecord, _ codec: ShadowCodec,
+    _ offset: Int, of feed: ShadowFeed, _ record: ObjectRecord, _ codec: ShadowCodec,
     _ placement: ShadowPlacement, _ writer: ShadowWriter, _ options: CallOptions
   ) async -> WriteEvent {
     let contents = codec.layout.contents(
@@ -268,13 +268,13 @@ struct UploadPipeline: Sendable {
     _ draft: CommitUpload, _ upload: PendingUpload,
     _ placements: [ShadowPlacement],
     _ sharing: Sharing, _ tagKey: SecretBytes, bytes: Int
-  ) async throws -> PutImageReply {
-    guard let (version, key) = keys.ring.current(.threshold), let id = ImageID(upload.imageID)
+  ) async throws -> PutObjectReply {
+    guard let (version, key) = keys.ring.current(.threshold), let id = ObjectID(upload.objectID)
     else {
       throw RPCError(.noKey, "this master has no threshold key")
     }
     let encrypted = EncryptedThreshold(
-      threshold: sharing.threshold, tagKey: tagKey, key: key, keyVersion: version, imageID: id,
+      threshold: sharing.threshold, tagKey: tagKey, key: key, keyVersion: version, objectID: id,
       epoch: upload.epoch, entropy: entropy)
     var commit = draft
     commit.epoch = upload.epoch
@@ -282,13 +282,13 @@ struct UploadPipeline: Sendable {
     (commit.encryptedThreshold, commit.thresholdKeyVersion) = (encrypted.bytes, version)
     let outcome = try await log.propose(.commitUpload(commit))
     try outcome.check()
-    if outcome.existed { return PutImageReply(existed: true) }
-    return PutImageReply(shadows: UInt32(sharing.shadowCount), shadowBytes: UInt64(bytes))
+    if outcome.existed { return PutObjectReply(existed: true) }
+    return PutObjectReply(shadows: UInt32(sharing.shadowCount), shadowBytes: UInt64(bytes))
   }
 
   /// Best effort: the sweep aborts the uploads for which this fails.
   private func abort(_ upload: PendingUpload) async {
-    let abort = AbortUpload(imageID: upload.imageID, epoch: upload.epoch)
+    let abort = AbortUpload(objectID: upload.objectID, epoch: upload.epoch)
     do {
       _ = try await log.propose(.abortUpload(abort))
     } catch {

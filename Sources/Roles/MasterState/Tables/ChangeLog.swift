@@ -31,8 +31,8 @@ package enum ChangeCursor: Equatable, Sendable {
 
 package struct ChangePage: Sendable {
   package struct Item: Sendable {
-    package var imageID: [UInt8]
-    /// An encoded `ImageRecord` without regions and remainder, or nil if the image was deleted.
+    package var objectID: [UInt8]
+    /// An encoded `ObjectRecord` without regions and remainder, or nil if the image was deleted.
     package var record: [UInt8]?
   }
 
@@ -64,17 +64,17 @@ package struct ChangeLog: StateTable {
     let index = DatabaseValue.integer(Int64(mark.index))
     try database.query(
       "INSERT INTO changes VALUES (?, ?, ?, ?)",
-      [index, .blob(change.imageID), .blob(mark.history), .blob(replaced)])
+      [index, .blob(change.objectID), .blob(mark.history), .blob(replaced)])
     try database.query(
-      "UPDATE epochs SET changed = ? WHERE image_id = ?", [index, .blob(change.imageID)])
+      "UPDATE epochs SET changed = ? WHERE object_id = ?", [index, .blob(change.objectID)])
     if try database.meta("changes") < keptChanges {
       try database.addToMeta("changes", 1)
     } else {
       // Part of the oldest entry may stay. Its readers need only later ones.
       try database.query(
         """
-        DELETE FROM changes WHERE (log_index, image_id) =
-          (SELECT log_index, image_id FROM changes ORDER BY log_index, image_id LIMIT 1)
+        DELETE FROM changes WHERE (log_index, object_id) =
+          (SELECT log_index, object_id FROM changes ORDER BY log_index, object_id LIMIT 1)
         """)
     }
   }
@@ -124,16 +124,16 @@ package struct ChangeLog: StateTable {
     var bytes = 0
     try database.scan(
       """
-      SELECT image_id, i.record, p.record FROM pictures p CROSS JOIN images i USING (image_id)
-      WHERE p.image_id > ? AND removed_at = 0 ORDER BY p.image_id
+      SELECT object_id, i.record, p.record FROM pictures p CROSS JOIN images i USING (object_id)
+      WHERE p.object_id > ? AND removed_at = 0 ORDER BY p.object_id
       """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
-      items.append(ChangePage.Item(imageID: row.blob(0), record: row.blob(1) + row.blob(2)))
+      items.append(ChangePage.Item(objectID: row.blob(0), record: row.blob(1) + row.blob(2)))
       bytes += row.byteCount(0) + row.byteCount(1) + row.byteCount(2)
       return bytes < Self.pageBytes
     }
     if bytes >= Self.pageBytes, let last = items.last {
-      return ChangePage(items: items, next: .images(after: last.imageID, since: mark))
+      return ChangePage(items: items, next: .images(after: last.objectID, since: mark))
     }
     // Send the changes that happened during the listing, but only up to here. Otherwise a fast
     // writer would keep the reader busy forever.
@@ -154,11 +154,11 @@ package struct ChangeLog: StateTable {
     // `epochs`.
     try database.scan(
       """
-      SELECT c.log_index, c.history, c.image_id, e.changed = c.log_index OR e.changed > ?2,
-        p.image_id IS NULL, p.record, c.replaced,
-        (SELECT record FROM images WHERE image_id = p.image_id)
-      FROM changes c CROSS JOIN epochs e ON e.image_id = c.image_id
-      LEFT JOIN pictures p ON p.image_id = c.image_id AND p.removed_at = 0
+      SELECT c.log_index, c.history, c.object_id, e.changed = c.log_index OR e.changed > ?2,
+        p.object_id IS NULL, p.record, c.replaced,
+        (SELECT record FROM images WHERE object_id = p.object_id)
+      FROM changes c CROSS JOIN epochs e ON e.object_id = c.object_id
+      LEFT JOIN pictures p ON p.object_id = c.object_id AND p.removed_at = 0
       WHERE c.log_index > ?1 AND c.log_index <= ?2 ORDER BY c.log_index
       """, [.integer(Int64(clamping: mark.index)), .integer(Int64(clamping: last))]
     ) { (row) throws(DatabaseError) in
@@ -169,13 +169,14 @@ package struct ChangeLog: StateTable {
       reached = ChangeMark(index: index, history: row.blob(1))
       rows += 1
       if row.byteCount(6) > 0 {
-        items.append(ChangePage.Item(imageID: row.blob(6), record: nil))
+        items.append(ChangePage.Item(objectID: row.blob(6), record: nil))
         bytes += row.byteCount(6)
       }
       if row.integer(3) != 0 {
         let isDeleted = row.integer(4) != 0
         items.append(
-          ChangePage.Item(imageID: row.blob(2), record: isDeleted ? nil : row.blob(7) + row.blob(5))
+          ChangePage.Item(
+            objectID: row.blob(2), record: isDeleted ? nil : row.blob(7) + row.blob(5))
         )
         bytes += row.byteCount(2) + row.byteCount(5) + row.byteCount(7)
       }

@@ -14,7 +14,7 @@ package struct ErasureTable: StateTable {
     .integer(Int64(bitPattern: order.number))
   }
 
-  func apply(_ erase: EraseImages) throws(DatabaseError) -> Applied {
+  func apply(_ erase: EraseFiles) throws(DatabaseError) -> Applied {
     var applied = Applied(outcome: LogOutcome())
     // A restored key store may have given the number to another order since.
     if let order = erase.order, let done = try self.order(order.number),
@@ -23,7 +23,7 @@ package struct ErasureTable: StateTable {
       return applied
     }
     var (erased, members): ([[UInt8]], [PackTable.Member]) = ([], [])
-    for id in erase.imageIDs {
+    for id in erase.objectIDs {
       let copies = try packTable.copies(of: id)
       for member in copies where try permits(erase, member) {
         members.append(member)
@@ -32,7 +32,7 @@ package struct ErasureTable: StateTable {
       // An order from a slave is about the copy in a pack, not about a later upload.
       if !copies.isEmpty, erase.order?.owner == "", !erase.completesOrder { continue }
       guard let row = try imageTable.row(id), try permits(erase, row.record) else { continue }
-      erased += try row.record.isPack ? packTable.members(of: id).map(\.file.imageID) : [id]
+      erased += try row.record.isPack ? packTable.members(of: id).map(\.file.objectID) : [id]
       try records.discard(row)
       applied.changes.append(.deleted(id))
     }
@@ -54,20 +54,20 @@ package struct ErasureTable: StateTable {
   }
 
   /// Whether the command may erase a whole image. Notes what an order erases.
-  private func permits(_ erase: EraseImages, _ record: ImageRecord) throws(DatabaseError) -> Bool {
+  private func permits(_ erase: EraseFiles, _ record: ObjectRecord) throws(DatabaseError) -> Bool {
     guard let order = erase.order else {
       return record.isRemoved && record.removedAtMilliseconds <= erase.removedUntilMilliseconds
     }
-    guard order.covers(record.imageID, of: record.owner) else { return false }
-    let alone = PackedFile(imageID: record.imageID, instanceToken: record.tokens?.instance ?? [])
+    guard order.covers(record.objectID, of: record.owner) else { return false }
+    let alone = ObjectFile(objectID: record.objectID, instanceToken: record.tokens?.instance ?? [])
     var isNew = false
-    for file in try record.isPack ? packTable.members(of: record.imageID).map(\.file) : [alone]
-    where try note(file, in: record.imageID, by: order) { isNew = true }
+    for file in try record.isPack ? packTable.members(of: record.objectID).map(\.file) : [alone]
+    where try note(file, in: record.objectID, by: order) { isNew = true }
     return isNew
   }
 
   /// The same for a file of a pack. An order also reaches one that has expired, whose bytes remain.
-  private func permits(_ erase: EraseImages, _ member: PackTable.Member) throws(DatabaseError)
+  private func permits(_ erase: EraseFiles, _ member: PackTable.Member) throws(DatabaseError)
     -> Bool
   {
     let file = member.file
@@ -88,14 +88,14 @@ package struct ErasureTable: StateTable {
     guard !member.file.erased, let pack = try imageTable.row(member.packID)?.record else {
       return false
     }
-    return order.covers(member.file.imageID, of: pack.owner)
+    return order.covers(member.file.objectID, of: pack.owner)
       && (!checksTime || pack.storedAtMilliseconds <= order.orderedAtMilliseconds)
   }
 
   /// The files of packs that the order covers, and has not erased in this state.
   package func packedFiles(awaiting order: ErasureOrder) throws(DatabaseError) -> [[UInt8]] {
     var ids: [[UInt8]] = []
-    for id in order.imageIDs {
+    for id in order.objectIDs {
       for member in try packTable.copies(of: id) where try isCovered(member, by: order) {
         ids.append(id)
       }
@@ -104,14 +104,14 @@ package struct ErasureTable: StateTable {
   }
 
   /// Returns false if the order has erased this file before.
-  private func note(_ file: PackedFile, in storedID: [UInt8], by order: ErasureOrder)
+  private func note(_ file: ObjectFile, in storedID: [UInt8], by order: ErasureOrder)
     throws(DatabaseError) -> Bool
   {
     try database.query(
       "INSERT OR IGNORE INTO erasures VALUES (?, ?, ?)",
-      [Self.value(order), .blob(storedID), .blob(file.imageID)])
+      [Self.value(order), .blob(storedID), .blob(file.objectID)])
     guard database.changes == 1 else { return false }
-    try tokenTable.keepTombstone(file.instanceToken, of: file.imageID)
+    try tokenTable.keepTombstone(file.instanceToken, of: file.objectID)
     return true
   }
 
@@ -133,7 +133,7 @@ package struct ErasureTable: StateTable {
   }
 
   /// The next images and packs of which an order has erased something.
-  package func imageIDs(of order: ErasureOrder, after id: [UInt8], limit: Int)
+  package func objectIDs(of order: ErasureOrder, after id: [UInt8], limit: Int)
     throws(DatabaseError) -> [[UInt8]]
   {
     try database.all(
@@ -147,25 +147,25 @@ package struct ErasureTable: StateTable {
   /// The packs in which an order has erased files.
   package func packs(of order: ErasureOrder) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
-      "SELECT DISTINCT stored_id FROM erasures WHERE number = ? AND stored_id != image_id",
+      "SELECT DISTINCT stored_id FROM erasures WHERE number = ? AND stored_id != object_id",
       [Self.value(order)]
     ) { $0.blob(0) }
   }
 
   /// What an order has erased.
   package func outcome(of order: ErasureOrder) throws(DatabaseError) -> ErasureOutcome {
-    var unknown = Set(order.imageIDs)
+    var unknown = Set(order.objectIDs)
     try database.scan(
-      "SELECT stored_id, image_id FROM erasures WHERE number = ?", [Self.value(order)]
+      "SELECT stored_id, object_id FROM erasures WHERE number = ?", [Self.value(order)]
     ) { row in
       unknown.subtract([row.blob(0), row.blob(1)])
       return !unknown.isEmpty
     }
     let count = try database.first(
-      "SELECT count(DISTINCT image_id) FROM erasures WHERE number = ?", [Self.value(order)]
+      "SELECT count(DISTINCT object_id) FROM erasures WHERE number = ?", [Self.value(order)]
     ) { UInt64($0.integer(0)) }
     return ErasureOutcome(
       number: order.number, erasedImages: count ?? 0,
-      unknownIDs: order.imageIDs.filter(unknown.contains))
+      unknownIDs: order.objectIDs.filter(unknown.contains))
   }
 }

@@ -7,7 +7,7 @@ import SQLite
 /// A stored image without its placements.
 package struct ImageRow: Sendable {
   /// With pictures, regions and remainder.
-  package var record: ImageRecord
+  package var record: ObjectRecord
   package var epoch: UInt32
   package var threshold: [UInt8]
 
@@ -15,7 +15,7 @@ package struct ImageRow: Sendable {
   package var keys: Set<KeyID> { record.keys.union([thresholdKey]) }
 }
 
-extension ImageRecord {
+extension ObjectRecord {
   package var isRemoved: Bool { removedAtMilliseconds > 0 }
 
   /// The keys with which its owner sealed it.
@@ -40,7 +40,7 @@ package struct ImageTable: StateTable {
     return counts
   }
 
-  /// Returns the regions of the first images that fit a page, encoded as `ImageRegions`, and how
+  /// Returns the regions of the first images that fit a page, encoded as `ObjectRegions`, and how
   /// many ids were looked up.
   package func regions(
     of ids: ArraySlice<[UInt8]>
@@ -50,15 +50,15 @@ package struct ImageTable: StateTable {
       let hidden = try packTable.hiddenNumbers(of: id)
       try database.query(
         """
-        SELECT regions FROM regions JOIN pictures USING (image_id)
-        WHERE image_id = ? AND removed_at = 0
+        SELECT regions FROM regions JOIN pictures USING (object_id)
+        WHERE object_id = ? AND removed_at = 0
         """, [.blob(id)]
       ) {
         (row) throws(DatabaseError) in
         var regions = row.blob(0)
         if !hidden.isEmpty {
-          let all = (try? ImageRegions(decoding: regions))?.regions ?? []
-          regions = ImageRegions(regions: all.filter { !hidden.contains($0.frame) }).encoded()
+          let all = (try? ObjectRegions(decoding: regions))?.regions ?? []
+          regions = ObjectRegions(regions: all.filter { !hidden.contains($0.frame) }).encoded()
         }
         found.append(regions)
         bytes += row.byteCount(0)
@@ -68,7 +68,7 @@ package struct ImageTable: StateTable {
     return (found, lookedUp)
   }
 
-  func countCoding(of record: ImageRecord, by step: Int64) throws(DatabaseError) {
+  func countCoding(of record: ObjectRecord, by step: Int64) throws(DatabaseError) {
     if record.pictures.first?.code == nil { return }
     let key: [DatabaseValue] = [.text(record.owner), .blob(record.coding.encoded())]
     try database.query(
@@ -87,11 +87,11 @@ package struct ImageTable: StateTable {
   }
 
   package func owner(of id: [UInt8]) throws(DatabaseError) -> String? {
-    try database.first("SELECT owner FROM images WHERE image_id = ?", [.blob(id)]) { $0.text(0) }
+    try database.first("SELECT owner FROM images WHERE object_id = ?", [.blob(id)]) { $0.text(0) }
   }
 
   func epochOfImage(_ id: [UInt8]) throws(DatabaseError) -> UInt32? {
-    try database.first("SELECT epoch FROM images WHERE image_id = ?", [.blob(id)]) {
+    try database.first("SELECT epoch FROM images WHERE object_id = ?", [.blob(id)]) {
       UInt32($0.integer(0))
     }
   }
@@ -104,12 +104,12 @@ package struct ImageTable: StateTable {
     return try !isRemoved(id)
   }
 
-  package func image(_ id: [UInt8]) throws -> StoredImage? {
+  package func image(_ id: [UInt8]) throws -> StoredObject? {
     var found: (record: [UInt8], epoch: UInt32, threshold: [UInt8])?
     try database.query(
       """
       SELECT i.record, p.record, i.epoch, i.encrypted_threshold
-      FROM images i JOIN pictures p ON p.image_id = i.image_id WHERE i.image_id = ?
+      FROM images i JOIN pictures p ON p.object_id = i.object_id WHERE i.object_id = ?
       """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
       found = (row.blob(0) + row.blob(1), UInt32(row.integer(2)), row.blob(3))
@@ -117,15 +117,15 @@ package struct ImageTable: StateTable {
     guard let found else { return nil }
     var placements: [ShadowPlacement] = []
     try database.query(
-      "SELECT shadow, slave, name FROM placements WHERE image_id = ? AND epoch = ?",
+      "SELECT shadow, slave, name FROM placements WHERE object_id = ? AND epoch = ?",
       [.blob(id), .integer(Int64(found.epoch))]
     ) { (row) throws(DatabaseError) in
       let placement = ShadowPlacement(
         index: UInt32(row.integer(0)), slave: row.text(1), name: row.blob(2))
       placements.append(placement)
     }
-    return StoredImage(
-      record: try ImageRecord(decoding: found.record), epoch: found.epoch,
+    return StoredObject(
+      record: try ObjectRecord(decoding: found.record), epoch: found.epoch,
       encryptedThreshold: found.threshold, placements: placements)
   }
 
@@ -139,28 +139,28 @@ package struct ImageTable: StateTable {
     var isPaused = false
     let rows =
       selection.token == nil
-      ? "images i WHERE image_id > ?1 ORDER BY image_id"
+      ? "images i WHERE object_id > ?1 ORDER BY object_id"
       : """
-      tokens t CROSS JOIN images i ON i.image_id = t.image_id
-      WHERE token = ?3 AND purpose = \(TokenPurpose.describes.rawValue) AND t.image_id > ?1
-      ORDER BY t.image_id
+      tokens t CROSS JOIN images i ON i.object_id = t.object_id
+      WHERE token = ?3 AND purpose = \(TokenPurpose.describes.rawValue) AND t.object_id > ?1
+      ORDER BY t.object_id
       """
     var values: [DatabaseValue] = [.blob(page.scannedThrough), .text(selection.owner ?? "")]
     if let token = selection.token { values.append(.blob(token)) }
     try database.scan(
       """
-      SELECT i.image_id, owner, record, CASE WHEN ?2 IN ('', owner)
-        THEN (SELECT record FROM pictures p WHERE p.image_id = i.image_id) END
+      SELECT i.object_id, owner, record, CASE WHEN ?2 IN ('', owner)
+        THEN (SELECT record FROM pictures p WHERE p.object_id = i.object_id) END
       FROM \(rows)
       """, values
     ) { (row) throws(DatabaseError) in
       if selection.owner == nil || selection.owner == row.text(1) {
         decoded += 1
-        guard var record = try? ImageRecord(decoding: row.blob(2) + row.blob(3)) else {
+        guard var record = try? ObjectRecord(decoding: row.blob(2) + row.blob(3)) else {
           throw DatabaseError(code: 0, description: "a stored record cannot be decoded")
         }
         if selection.includes(record) {
-          if selection.isWhole, let whole = try self.row(record.imageID) {
+          if selection.isWhole, let whole = try self.row(record.objectID) {
             record = whole.record
           }
           let regions = record.pictures.reduce(0) { $0 + $1.sealedRegions.count + 4 }
@@ -178,36 +178,36 @@ package struct ImageTable: StateTable {
   }
 
   /// Returns the ids and codes of the next images.
-  func recordsForIndex(after id: [UInt8], limit: Int) throws(DatabaseError) -> [ImageRecord] {
-    var records: [ImageRecord] = []
+  func recordsForIndex(after id: [UInt8], limit: Int) throws(DatabaseError) -> [ObjectRecord] {
+    var records: [ObjectRecord] = []
     try database.query(
       """
-      SELECT image_id, record FROM pictures WHERE image_id > ?1 AND removed_at = 0
-      ORDER BY image_id LIMIT ?2
+      SELECT object_id, record FROM pictures WHERE object_id > ?1 AND removed_at = 0
+      ORDER BY object_id LIMIT ?2
       """,
       [.blob(id), .integer(Int64(limit))]
     ) { (row) throws(DatabaseError) in
-      guard var record = try? ImageRecord(decoding: row.blob(1)) else {
+      guard var record = try? ObjectRecord(decoding: row.blob(1)) else {
         throw DatabaseError(
           code: 0, description: "the pictures of a stored image cannot be decoded")
       }
-      record.imageID = row.blob(0)
+      record.objectID = row.blob(0)
       records.append(record)
     }
     return records
   }
 
   /// Ids are keyed hashes, so honest owners never reach the limit.
-  package func imageIDs(startingWith prefix: ImageID.Prefix) throws(DatabaseError) -> [[UInt8]] {
+  package func objectIDs(startingWith prefix: IDPrefix) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
-      "SELECT image_id FROM images WHERE image_id BETWEEN ? AND ? LIMIT 100",
+      "SELECT object_id FROM images WHERE object_id BETWEEN ? AND ? LIMIT 100",
       [.blob(prefix.range.lowerBound.bytes), .blob(prefix.range.upperBound.bytes)]
-    ) { $0.blob(0) } + packTable.imageIDs(startingWith: prefix)
+    ) { $0.blob(0) } + packTable.objectIDs(startingWith: prefix)
   }
 
-  package func imageIDs(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
+  package func objectIDs(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
-      "SELECT image_id FROM images WHERE image_id > ? ORDER BY image_id LIMIT ?",
+      "SELECT object_id FROM images WHERE object_id > ? ORDER BY object_id LIMIT ?",
       [.blob(id), .integer(Int64(limit))]
     ) { $0.blob(0) }
   }
@@ -217,12 +217,12 @@ package struct ImageTable: StateTable {
     try database.query(
       """
       SELECT i.record, p.record, r.regions, i.epoch, i.encrypted_threshold
-      FROM images i JOIN pictures p USING (image_id) LEFT JOIN regions r USING (image_id)
-      WHERE i.image_id = ?
+      FROM images i JOIN pictures p USING (object_id) LEFT JOIN regions r USING (object_id)
+      WHERE i.object_id = ?
       """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
-      guard var record = try? ImageRecord(decoding: row.blob(0) + row.blob(1)),
-        let regions = try? ImageRegions(decoding: row.blob(2)).regions
+      guard var record = try? ObjectRecord(decoding: row.blob(0) + row.blob(1)),
+        let regions = try? ObjectRegions(decoding: row.blob(2)).regions
       else { throw DatabaseError(code: 0, description: "a stored record cannot be decoded") }
       for (place, picture) in record.pictures.enumerated() {
         record.pictures[place].sealedRegions =
@@ -237,14 +237,14 @@ package struct ImageTable: StateTable {
   }
 
   package func remainder(of id: [UInt8]) throws(DatabaseError) -> [UInt8] {
-    try database.first("SELECT remainder FROM remainders WHERE image_id = ?", [.blob(id)]) {
+    try database.first("SELECT remainder FROM remainders WHERE object_id = ?", [.blob(id)]) {
       $0.blob(0)
     } ?? []
   }
 
   func insert(_ row: ImageRow) throws(DatabaseError) {
     let (record, parts) = (row.record, RecordParts(row.record))
-    let id = DatabaseValue.blob(record.imageID)
+    let id = DatabaseValue.blob(record.objectID)
     try database.query(
       "INSERT INTO images VALUES (?, ?, ?, ?, ?, ?)",
       [
@@ -267,7 +267,7 @@ package struct ImageTable: StateTable {
 
   func delete(_ row: ImageRow) throws(DatabaseError) {
     for table in ["images", "pictures", "regions", "remainders"] {
-      try database.query("DELETE FROM \(table) WHERE image_id = ?", [.blob(row.record.imageID)])
+      try database.query("DELETE FROM \(table) WHERE object_id = ?", [.blob(row.record.objectID)])
     }
     try tokenTable.deleteTokens(of: row.record)
     try count(row, by: -1)
@@ -295,12 +295,12 @@ package struct ImageTable: StateTable {
   }
 
   package func isRemoved(_ id: [UInt8]) throws(DatabaseError) -> Bool {
-    try database.hasRow("pictures WHERE image_id = ? AND removed_at > 0", [.blob(id)])
+    try database.hasRow("pictures WHERE object_id = ? AND removed_at > 0", [.blob(id)])
   }
 
   package func removedImages(until time: UInt64, limit: Int) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
-      "SELECT image_id FROM pictures WHERE removed_at > 0 AND removed_at <= ? LIMIT ?",
+      "SELECT object_id FROM pictures WHERE removed_at > 0 AND removed_at <= ? LIMIT ?",
       [.integer(Int64(clamping: time)), .integer(Int64(limit))]
     ) { $0.blob(0) } + packTable.removedFiles(until: time, limit: limit)
   }

@@ -7,10 +7,10 @@ struct MoveTable: StateTable {
   let database: Database
 
   func apply(_ begin: BeginMove) throws(DatabaseError) -> LogOutcome {
-    guard try imageTable.epochOfImage(begin.imageID) == begin.epoch else {
-      return LogOutcome(.aborted, "the image was deleted", reason: .noSuchImage)
+    guard try imageTable.epochOfImage(begin.objectID) == begin.epoch else {
+      return LogOutcome(.aborted, "the image was deleted", reason: .notStored)
     }
-    let present = try placementTable.place(begin.imageID, begin.epoch, begin.index)
+    let present = try placementTable.place(begin.objectID, begin.epoch, begin.index)
     if begin.adopted, let present, present.slave == begin.slave, present.name == begin.name {
       return LogOutcome()
     }
@@ -28,11 +28,11 @@ struct MoveTable: StateTable {
     }
     // A command may be applied again after its first move was aborted. The name is then garbage, so
     // a move must not use it: the sweep deletes it.
-    guard try !isGarbage(begin.name, of: begin.imageID, epoch: begin.epoch) else {
+    guard try !isGarbage(begin.name, of: begin.objectID, epoch: begin.epoch) else {
       return LogOutcome(.moveSwept, "a move with this name was aborted")
     }
     let move =
-      Self.key(begin.imageID, begin.epoch, begin.index) + [
+      Self.key(begin.objectID, begin.epoch, begin.index) + [
         .text(begin.slave), .blob(begin.name),
       ]
     // A repeated command continues its move. Discarding the move would make the sweep delete the
@@ -41,14 +41,14 @@ struct MoveTable: StateTable {
     try database.query(
       """
       SELECT 1 FROM moves
-      WHERE image_id = ? AND epoch = ? AND shadow = ? AND slave = ? AND name = ?
+      WHERE object_id = ? AND epoch = ? AND shadow = ? AND slave = ? AND name = ?
       """, move
     ) { (_) throws(DatabaseError) in isRunning = true }
     if isRunning { return LogOutcome() }
-    try discardMove(begin.imageID, begin.epoch, begin.index, named: nil)
+    try discardMove(begin.objectID, begin.epoch, begin.index, named: nil)
     if begin.adopted {
       try replacePlace(
-        Self.key(begin.imageID, begin.epoch, begin.index), by: begin.slave, begin.name)
+        Self.key(begin.objectID, begin.epoch, begin.index), by: begin.slave, begin.name)
     } else {
       try database.query("INSERT INTO moves VALUES (?, ?, ?, ?, ?)", move)
     }
@@ -60,7 +60,7 @@ struct MoveTable: StateTable {
   ) throws(DatabaseError) -> Bool {
     var found = false
     try database.query(
-      "SELECT 1 FROM garbage WHERE image_id = ? AND epoch = ? AND name = ?",
+      "SELECT 1 FROM garbage WHERE object_id = ? AND epoch = ? AND name = ?",
       [.blob(id), .integer(Int64(epoch)), .blob(name)]
     ) { (_) throws(DatabaseError) in found = true }
     return found
@@ -72,9 +72,9 @@ struct MoveTable: StateTable {
     var found = false
     for table in ["placements", "moves", "garbage"] {
       try database.query(
-        "SELECT 1 FROM \(table) WHERE image_id = ? AND epoch = ? AND shadow <> ? AND slave = ?",
+        "SELECT 1 FROM \(table) WHERE object_id = ? AND epoch = ? AND shadow <> ? AND slave = ?",
         [
-          .blob(begin.imageID), .integer(Int64(begin.epoch)), .integer(Int64(begin.index)),
+          .blob(begin.objectID), .integer(Int64(begin.epoch)), .integer(Int64(begin.index)),
           .text(begin.slave),
         ]
       ) { (_) throws(DatabaseError) in found = true }
@@ -83,17 +83,17 @@ struct MoveTable: StateTable {
   }
 
   func apply(_ commit: CommitMove) throws(DatabaseError) -> LogOutcome {
-    let key = Self.key(commit.imageID, commit.epoch, commit.index)
+    let key = Self.key(commit.objectID, commit.epoch, commit.index)
     var slave: String?
     try database.query(
-      "SELECT slave FROM moves WHERE image_id = ? AND epoch = ? AND shadow = ? AND name = ?",
+      "SELECT slave FROM moves WHERE object_id = ? AND epoch = ? AND shadow = ? AND name = ?",
       key + [.blob(commit.name)]
     ) { (row) throws(DatabaseError) in slave = row.text(0) }
     guard let slave else {
       return LogOutcome(.moveSwept, "the move was aborted")
     }
     try database.query(
-      "DELETE FROM moves WHERE image_id = ? AND epoch = ? AND shadow = ?", key)
+      "DELETE FROM moves WHERE object_id = ? AND epoch = ? AND shadow = ?", key)
     try replacePlace(key, by: slave, commit.name)
     return LogOutcome()
   }
@@ -104,11 +104,11 @@ struct MoveTable: StateTable {
   ) throws(DatabaseError) {
     try database.query(
       """
-      INSERT OR IGNORE INTO garbage SELECT slave, name, image_id, epoch, shadow FROM placements
-      WHERE image_id = ? AND epoch = ? AND shadow = ?
+      INSERT OR IGNORE INTO garbage SELECT slave, name, object_id, epoch, shadow FROM placements
+      WHERE object_id = ? AND epoch = ? AND shadow = ?
       """, key)
     try database.query(
-      "UPDATE placements SET slave = ?, name = ? WHERE image_id = ? AND epoch = ? AND shadow = ?",
+      "UPDATE placements SET slave = ?, name = ? WHERE object_id = ? AND epoch = ? AND shadow = ?",
       [.text(slave), .blob(name)] + key)
     precondition(
       database.changes == 1, "a move changed \(database.changes) placements instead of one")
@@ -121,12 +121,12 @@ struct MoveTable: StateTable {
     _ id: [UInt8], _ epoch: UInt32, _ index: UInt32, named name: [UInt8]?
   ) throws(DatabaseError) {
     let condition =
-      "WHERE image_id = ? AND epoch = ? AND shadow = ?" + (name == nil ? "" : " AND name = ?")
+      "WHERE object_id = ? AND epoch = ? AND shadow = ?" + (name == nil ? "" : " AND name = ?")
     let values = Self.key(id, epoch, index) + (name.map { [.blob($0)] } ?? [])
     try database.query(
       """
       INSERT OR IGNORE INTO garbage
-      SELECT slave, name, image_id, epoch, shadow FROM moves \(condition)
+      SELECT slave, name, object_id, epoch, shadow FROM moves \(condition)
       """, values)
     try database.query("DELETE FROM moves \(condition)", values)
   }
@@ -135,10 +135,10 @@ struct MoveTable: StateTable {
     let key: [DatabaseValue] = [.blob(id), .integer(Int64(epoch))]
     try database.query(
       """
-      INSERT OR IGNORE INTO garbage SELECT slave, name, image_id, epoch, shadow FROM moves
-      WHERE image_id = ? AND epoch = ?
+      INSERT OR IGNORE INTO garbage SELECT slave, name, object_id, epoch, shadow FROM moves
+      WHERE object_id = ? AND epoch = ?
       """, key)
-    try database.query("DELETE FROM moves WHERE image_id = ? AND epoch = ?", key)
+    try database.query("DELETE FROM moves WHERE object_id = ? AND epoch = ?", key)
   }
 
   static func key(_ id: [UInt8], _ epoch: UInt32, _ index: UInt32) -> [DatabaseValue] {
@@ -146,9 +146,9 @@ struct MoveTable: StateTable {
   }
 
   func pendingMoves() throws(DatabaseError) -> [PendingMove] {
-    try database.all("SELECT image_id, epoch, shadow, slave, name FROM moves", []) { row in
+    try database.all("SELECT object_id, epoch, shadow, slave, name FROM moves", []) { row in
       PendingMove(
-        imageID: row.blob(0), epoch: UInt32(row.integer(1)), index: UInt32(row.integer(2)),
+        objectID: row.blob(0), epoch: UInt32(row.integer(1)), index: UInt32(row.integer(2)),
         slave: row.text(3), name: row.blob(4))
     }
   }

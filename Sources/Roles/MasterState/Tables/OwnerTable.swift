@@ -46,8 +46,8 @@ package struct OwnerTable: StateTable {
   }
 
   /// Returns all owners that have images or quotas, or only the named one.
-  package func owners(named owner: String? = nil) throws(DatabaseError) -> [OwnerUsage] {
-    var owners: [OwnerUsage] = []
+  package func owners(named owner: String? = nil) throws(DatabaseError) -> [SiteUsage] {
+    var owners: [SiteUsage] = []
     try database.query(
       """
       SELECT owner, images, bytes, maximum,
@@ -56,7 +56,7 @@ package struct OwnerTable: StateTable {
       FROM owners o \(owner == nil ? "" : "WHERE owner = ?") ORDER BY owner
       """, owner.map { [.text($0)] } ?? []
     ) { (row) throws(DatabaseError) in
-      let usage = OwnerUsage(
+      let usage = SiteUsage(
         owner: row.text(0), images: UInt64(row.integer(1)), bytes: UInt64(row.integer(2)),
         pendingBytes: UInt64(row.integer(4)), maximumBytes: UInt64(row.integer(3)),
         maximumImages: UInt64(row.integer(5)), pendingImages: UInt64(row.integer(6)))

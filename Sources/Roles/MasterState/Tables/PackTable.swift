@@ -5,9 +5,9 @@ import SQLite
 
 /// A file with the image that has it: itself, or its pack.
 package struct StoredFile: Sendable {
-  package var image: StoredImage
+  package var image: StoredObject
   /// That of the file.
-  package var record: ImageRecord
+  package var record: ObjectRecord
 }
 
 /// The files of packs (docs/formats/pack.md).
@@ -19,7 +19,7 @@ package struct PackTable: StateTable {
   package struct Member: Sendable {
     package let packID: [UInt8]
     /// It has its id, also if it is gone.
-    package var file: PackedFile
+    package var file: ObjectFile
 
     package var isGone: Bool { file.salt.isEmpty }
   }
@@ -36,14 +36,14 @@ package struct PackTable: StateTable {
   {
     try database.all(
       """
-      SELECT p.image_id, f.number, f.image_id, removed_at, erased, instance, salt
+      SELECT p.object_id, f.number, f.object_id, removed_at, erased, instance, salt
       FROM files f JOIN packs p ON p.number = f.pack WHERE \(condition) ORDER BY f.pack, f.number
       """, values
     ) {
       Member(
         packID: $0.blob(0),
-        file: PackedFile(
-          number: UInt32($0.integer(1)), imageID: $0.blob(2),
+        file: ObjectFile(
+          number: UInt32($0.integer(1)), objectID: $0.blob(2),
           removedAtMilliseconds: UInt64($0.integer(3)), erased: $0.integer(4) != 0,
           instanceToken: $0.blob(5), salt: $0.blob(6)))
     }
@@ -60,12 +60,12 @@ package struct PackTable: StateTable {
 
   /// In the order of their numbers, also those that are gone.
   package func members(of packID: [UInt8]) throws(DatabaseError) -> [Member] {
-    try members(where: "p.image_id = ?", [.blob(packID)])
+    try members(where: "p.object_id = ?", [.blob(packID)])
   }
 
   /// The files with this id, also those that are gone.
   func copies(of id: [UInt8]) throws(DatabaseError) -> [Member] {
-    try members("image_id", startingLike: id).filter { $0.file.imageID == id }
+    try members("object_id", startingLike: id).filter { $0.file.objectID == id }
   }
 
   package func member(_ id: [UInt8]) throws(DatabaseError) -> Member? {
@@ -77,28 +77,29 @@ package struct PackTable: StateTable {
     try member(id)?.packID ?? id
   }
 
-  func imageIDs(startingWith prefix: ImageID.Prefix) throws(DatabaseError) -> [[UInt8]] {
-    try members("image_id", startingLike: prefix.range.lowerBound.bytes).filter {
-      !$0.isGone && ImageID($0.file.imageID).map(prefix.range.contains) == true
-    }.map(\.file.imageID)
+  func objectIDs(startingWith prefix: IDPrefix) throws(DatabaseError) -> [[UInt8]] {
+    try members("object_id", startingLike: prefix.range.lowerBound.bytes).filter {
+      !$0.isGone && ObjectID($0.file.objectID).map(prefix.range.contains) == true
+    }.map(\.file.objectID)
   }
 
   /// The id of the owner's file that has this token and is not removed.
   package func instance(_ token: [UInt8], owner: String) throws(DatabaseError) -> [UInt8]? {
     for member in try members("instance", startingLike: token)
     where member.file.instanceToken == token && member.file.isVisible {
-      if try imageTable.owner(of: member.packID) == owner { return member.file.imageID }
+      if try imageTable.owner(of: member.packID) == owner { return member.file.objectID }
     }
     return nil
   }
 
   func hiddenNumbers(of packID: [UInt8]) throws(DatabaseError) -> Set<UInt32> {
-    Set(try members(where: "p.image_id = ? AND removed_at > 0", [.blob(packID)]).map(\.file.number))
+    Set(
+      try members(where: "p.object_id = ? AND removed_at > 0", [.blob(packID)]).map(\.file.number))
   }
 
   func removedFiles(until time: UInt64, limit: Int) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
-      "SELECT image_id FROM files WHERE removed_at > 0 AND salt != x'' AND removed_at <= ? LIMIT ?",
+      "SELECT object_id FROM files WHERE removed_at > 0 AND salt != x'' AND removed_at <= ? LIMIT ?",
       [.integer(Int64(clamping: time)), .integer(Int64(limit))]
     ) { $0.blob(0) }
   }
@@ -106,36 +107,37 @@ package struct PackTable: StateTable {
   /// A file by its id, also a removed one. Nil for the id of a pack.
   ///
   /// - Parameter known: is not read again.
-  package func file(_ id: [UInt8], near known: StoredImage? = nil) throws -> StoredFile? {
+  package func file(_ id: [UInt8], near known: StoredObject? = nil) throws -> StoredFile? {
     guard let member = try member(id) else {
       guard let image = try imageTable.image(id), !image.record.isPack else { return nil }
       return StoredFile(image: image, record: image.record)
     }
-    let image = known?.record.imageID == member.packID ? known : try imageTable.image(member.packID)
+    let image =
+      known?.record.objectID == member.packID ? known : try imageTable.image(member.packID)
     return image.map { StoredFile(image: $0, record: $0.record.record(of: $0.sized(member.file))) }
   }
 
   /// Whether a file cannot join a new pack. Only the upload of one file replaces or restores
   /// another.
-  package func isTaken(_ file: PackedFile, owner: String, study: [UInt8]) throws(DatabaseError)
+  package func isTaken(_ file: ObjectFile, owner: String, study: [UInt8]) throws(DatabaseError)
     -> Bool
   {
-    let alike = try members("image_id", startingLike: file.imageID)
+    let alike = try members("object_id", startingLike: file.objectID)
     let instances = try members("instance", startingLike: file.instanceToken)
     guard max(alike.count, instances.count) < Self.maximumAlike,
-      !alike.contains(where: { $0.file.imageID == file.imageID && !$0.isGone }),
-      try imageTable.owner(of: file.imageID) == nil
+      !alike.contains(where: { $0.file.objectID == file.objectID && !$0.isGone }),
+      try imageTable.owner(of: file.objectID) == nil
     else { return true }
     let isKnown = try database.hasRow("tokens WHERE token = ?", [.blob(file.instanceToken)])
     guard isKnown || !instances.isEmpty else { return false }
-    let record = ImageRecord(
-      imageID: file.imageID, owner: owner,
+    let record = ObjectRecord(
+      objectID: file.objectID, owner: owner,
       tokens: StudyTokens(study: study, instance: file.instanceToken))
     return try tokenTable.instanceRefusal(of: record, replacing: []) != nil
   }
 
   /// Why a new pack cannot be stored; nil if it can.
-  func refusal(of pack: ImageRecord) throws(DatabaseError) -> LogOutcome? {
+  func refusal(of pack: ObjectRecord) throws(DatabaseError) -> LogOutcome? {
     for file in pack.files
     where try isTaken(file, owner: pack.owner, study: pack.tokens?.study ?? []) {
       return LogOutcome(.instanceExists, "file \(file.number) of the pack is stored or refused")
@@ -146,15 +148,15 @@ package struct PackTable: StateTable {
   // MARK: Changes
 
   /// Takes the files of a new pack, and leaves those that a stored record names.
-  func insertFiles(of pack: inout ImageRecord) throws(DatabaseError) {
+  func insertFiles(of pack: inout ObjectRecord) throws(DatabaseError) {
     guard pack.isPack else { return }
-    try database.query("INSERT INTO packs (image_id) VALUES (?)", [.blob(pack.imageID)])
-    let number = try number(of: pack.imageID)
+    try database.query("INSERT INTO packs (object_id) VALUES (?)", [.blob(pack.objectID)])
+    let number = try number(of: pack.objectID)
     for file in pack.files {
       try database.query(
         "INSERT INTO files VALUES (?, ?, ?, ?, ?, 0, 0)",
         [
-          number, .integer(Int64(file.number)), .blob(file.imageID), .blob(file.instanceToken),
+          number, .integer(Int64(file.number)), .blob(file.objectID), .blob(file.instanceToken),
           .blob(file.salt),
         ])
     }
@@ -169,23 +171,23 @@ package struct PackTable: StateTable {
 
   private func number(of packID: [UInt8]) throws(DatabaseError) -> DatabaseValue {
     .integer(
-      try database.first("SELECT number FROM packs WHERE image_id = ?", [.blob(packID)]) {
+      try database.first("SELECT number FROM packs WHERE object_id = ?", [.blob(packID)]) {
         $0.integer(0)
       } ?? 0)
   }
 
   /// Makes the record of a pack agree with its files.
-  func summarise(_ pack: inout ImageRecord) throws(DatabaseError) {
+  func summarise(_ pack: inout ObjectRecord) throws(DatabaseError) {
     guard pack.isPack else { return }
-    let all = try members(of: pack.imageID)
+    let all = try members(of: pack.objectID)
     let kept = Set(all.filter { !$0.isGone }.map(\.file.number))
     pack.pictures.removeAll { !kept.contains($0.frame) }
     let visible = all.map(\.file).filter(\.isVisible)
     let named = Set(
       pack.pictures.map(\.frame) + visible.dropFirst(visible.count / 2).prefix(1).map(\.number))
     pack.files = all.filter { !$0.file.isVisible || named.contains($0.file.number) }.map {
-      PackedFile(
-        number: $0.file.number, imageID: $0.isGone ? [] : $0.file.imageID,
+      ObjectFile(
+        number: $0.file.number, objectID: $0.isGone ? [] : $0.file.objectID,
         removedAtMilliseconds: $0.file.removedAtMilliseconds, erased: $0.file.erased)
     }
     pack.removedAtMilliseconds =
@@ -214,7 +216,7 @@ package struct PackTable: StateTable {
   }
 
   /// The pack goes with its last file.
-  private func change(_ members: [Member], _ edit: (inout PackedFile) -> Void)
+  private func change(_ members: [Member], _ edit: (inout ObjectFile) -> Void)
     throws(DatabaseError) -> [ImageEvent]
   {
     guard let packID = members.first?.packID, var row = try imageTable.row(packID) else {
@@ -243,14 +245,14 @@ package struct PackTable: StateTable {
   }
 }
 
-extension StoredImage {
+extension StoredObject {
   /// The parts of a pack that have a file's description and its content.
   package func parts(ofFile number: UInt32) -> (description: Int, content: Int) {
     (Int(number), Int(record.fileCount + number))
   }
 
   /// A file of this pack, with its length.
-  package func sized(_ file: PackedFile) -> PackedFile {
+  package func sized(_ file: ObjectFile) -> ObjectFile {
     var file = file
     file.sealedBytes = UInt64(record.partBytes[parts(ofFile: file.number).content])
     return file

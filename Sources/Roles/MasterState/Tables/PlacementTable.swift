@@ -6,12 +6,12 @@ struct PlacementTable: StateTable {
   let database: Database
 
   /// Returns the places where slaves may still have shadows of the image that it no longer uses.
-  func garbage(of id: [UInt8], epoch: UInt32) throws(DatabaseError) -> [ImageSharing.Place] {
+  func garbage(of id: [UInt8], epoch: UInt32) throws(DatabaseError) -> [ObjectSharing.Place] {
     try database.all(
-      "SELECT shadow, slave, name FROM garbage WHERE image_id = ? AND epoch = ?",
+      "SELECT shadow, slave, name FROM garbage WHERE object_id = ? AND epoch = ?",
       [.blob(id), .integer(Int64(epoch))]
     ) { row in
-      ImageSharing.Place(
+      ObjectSharing.Place(
         index: UInt32(row.integer(0)), slave: row.text(1), name: row.blob(2))
     }
   }
@@ -24,11 +24,11 @@ struct PlacementTable: StateTable {
 
   func place(
     _ id: [UInt8], _ epoch: UInt32, _ index: UInt32
-  ) throws(DatabaseError) -> ImageSharing.Place? {
+  ) throws(DatabaseError) -> ObjectSharing.Place? {
     try database.first(
-      "SELECT slave, name FROM placements WHERE image_id = ? AND epoch = ? AND shadow = ?",
+      "SELECT slave, name FROM placements WHERE object_id = ? AND epoch = ? AND shadow = ?",
       MoveTable.key(id, epoch, index)
-    ) { ImageSharing.Place(index: index, slave: $0.text(0), name: $0.blob(1)) }
+    ) { ObjectSharing.Place(index: index, slave: $0.text(0), name: $0.blob(1)) }
   }
 
   /// Returns the shadows of stored images on a slave, ordered by name. Shadows of pending uploads
@@ -38,23 +38,23 @@ struct PlacementTable: StateTable {
   ) throws(DatabaseError) -> [PlacedShadow] {
     try database.all(
       """
-      SELECT p.image_id, p.shadow, p.name
+      SELECT p.object_id, p.shadow, p.name
       FROM placements p INDEXED BY placements_by_slave
-      JOIN images i ON i.image_id = p.image_id AND i.epoch = p.epoch
+      JOIN images i ON i.object_id = p.object_id AND i.epoch = p.epoch
       WHERE p.slave = ? AND p.name > ? ORDER BY p.name LIMIT ?
       """, [.text(slave), .blob(name), .integer(Int64(limit))]
-    ) { PlacedShadow(imageID: $0.blob(0), index: UInt32($0.integer(1)), name: $0.blob(2)) }
+    ) { PlacedShadow(objectID: $0.blob(0), index: UInt32($0.integer(1)), name: $0.blob(2)) }
   }
 
   /// Returns the shadow of a stored image that has this name on this slave.
   func shadow(named name: [UInt8], on slave: String) throws(DatabaseError) -> PlacedShadow? {
     try database.first(
       """
-      SELECT p.image_id, p.shadow FROM placements p
-      JOIN images i ON i.image_id = p.image_id AND i.epoch = p.epoch
+      SELECT p.object_id, p.shadow FROM placements p
+      JOIN images i ON i.object_id = p.object_id AND i.epoch = p.epoch
       WHERE p.slave = ? AND p.name = ?
       """, [.text(slave), .blob(name)]
-    ) { PlacedShadow(imageID: $0.blob(0), index: UInt32($0.integer(1)), name: name) }
+    ) { PlacedShadow(objectID: $0.blob(0), index: UInt32($0.integer(1)), name: name) }
   }
 
   /// Whether the state has this name on this slave: as a placement, as a pending move or as
@@ -92,26 +92,26 @@ struct PlacementTable: StateTable {
     } ?? 0
   }
 
-  func sharing(of id: [UInt8]) throws(DatabaseError) -> ImageSharing? {
-    var found: ImageSharing?
+  func sharing(of id: [UInt8]) throws(DatabaseError) -> ObjectSharing? {
+    var found: ObjectSharing?
     try database.query(
       """
       SELECT epoch, owner, encrypted_threshold, sealed_bytes
-      FROM images WHERE image_id = ?
+      FROM images WHERE object_id = ?
       """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
-      found = ImageSharing(
-        imageID: id, epoch: UInt32(row.integer(0)), owner: row.text(1),
+      found = ObjectSharing(
+        objectID: id, epoch: UInt32(row.integer(0)), owner: row.text(1),
         encryptedThreshold: row.blob(2), sealedBytes: UInt64(row.integer(3)),
         places: [])
     }
     guard var sharing = found else { return nil }
     try database.query(
-      "SELECT shadow, slave, name FROM placements WHERE image_id = ? AND epoch = ? ORDER BY shadow",
+      "SELECT shadow, slave, name FROM placements WHERE object_id = ? AND epoch = ? ORDER BY shadow",
       [.blob(id), .integer(Int64(sharing.epoch))]
     ) { (row) throws(DatabaseError) in
       sharing.places.append(
-        ImageSharing.Place(
+        ObjectSharing.Place(
           index: UInt32(row.integer(0)), slave: row.text(1), name: row.blob(2)))
     }
     return sharing
@@ -145,7 +145,7 @@ struct PlacementTable: StateTable {
 
   func removePlacements(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
     try database.query(
-      "DELETE FROM placements WHERE image_id = ? AND epoch = ?",
+      "DELETE FROM placements WHERE object_id = ? AND epoch = ?",
       [.blob(id), .integer(Int64(epoch))])
     try database.addToMeta("shadows", -Int64(database.changes))
   }
@@ -154,8 +154,8 @@ struct PlacementTable: StateTable {
     let key: [DatabaseValue] = [.blob(id), .integer(Int64(epoch))]
     try database.query(
       """
-      INSERT OR IGNORE INTO garbage SELECT slave, name, image_id, epoch, shadow FROM placements
-      WHERE image_id = ? AND epoch = ?
+      INSERT OR IGNORE INTO garbage SELECT slave, name, object_id, epoch, shadow FROM placements
+      WHERE object_id = ? AND epoch = ?
       """, key)
     try removePlacements(of: id, epoch: epoch)
     try moveTable.discardMoves(of: id, epoch: epoch)

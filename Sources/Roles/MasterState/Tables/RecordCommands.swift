@@ -17,13 +17,13 @@ package struct RecordCommands: StateTable {
 
   func apply(_ set: SetCodes, at time: UInt64) throws(DatabaseError) -> Applied {
     for image in set.images {
-      if let owner = try imageTable.owner(of: image.imageID), owner != set.owner {
+      if let owner = try imageTable.owner(of: image.objectID), owner != set.owner {
         return Applied(outcome: .notOwner)
       }
     }
     var (outcome, changes): (LogOutcome, [ImageEvent]) = (LogOutcome(), [])
     for image in set.images {
-      guard let old = try imageTable.row(image.imageID), !old.record.isRemoved else {
+      guard let old = try imageTable.row(image.objectID), !old.record.isRemoved else {
         outcome.skipped += 1
         continue
       }
@@ -49,7 +49,7 @@ package struct RecordCommands: StateTable {
     return Applied(outcome: outcome, changes: changes)
   }
 
-  private func mayReplace(_ old: ImageRecord, by new: ImageRecord) throws(DatabaseError) -> Bool {
+  private func mayReplace(_ old: ObjectRecord, by new: ObjectRecord) throws(DatabaseError) -> Bool {
     for key in new.keys where try keyTable.isClosed(key) { return false }
     // The usage of keys counts the record's version only, so another one could be destroyed.
     return new.pictures.flatMap(\.keyVersions).allSatisfy { $0 == old.imageKeyVersion }
@@ -96,20 +96,20 @@ package struct RecordCommands: StateTable {
   /// Deletes a record for good. Its shadows become garbage.
   func discard(_ row: ImageRow) throws(DatabaseError) {
     let record = row.record
-    try supersededTable.forgetSuperseded([record.imageID])
-    try placementTable.discardPlacements(of: record.imageID, epoch: row.epoch)
+    try supersededTable.forgetSuperseded([record.objectID])
+    try placementTable.discardPlacements(of: record.objectID, epoch: row.epoch)
     try ownerTable.count(
       images: -Int64(record.keptFiles), bytes: -Int64(record.sealedBytes), of: record.owner)
-    if record.isPack { try packTable.deleteFiles(of: record.imageID) }
+    if record.isPack { try packTable.deleteFiles(of: record.objectID) }
     try imageTable.delete(row)
   }
 
   func apply(_ reseal: ResealImage, at time: UInt64) throws(DatabaseError) -> Applied {
-    guard var new = reseal.record, var row = try imageTable.row(new.imageID),
+    guard var new = reseal.record, var row = try imageTable.row(new.objectID),
       row.record.owner == new.owner
     else {
       return Applied(
-        outcome: LogOutcome(.noSuchImage, "this owner has no such image"))
+        outcome: LogOutcome(.notStored, "this owner has no such image"))
     }
     let old = row.record
     // A retry finds its own record.
@@ -133,7 +133,7 @@ package struct RecordCommands: StateTable {
   }
 
   func apply(_ reseal: ResealThreshold) throws(DatabaseError) {
-    guard let old = try imageTable.row(reseal.imageID), old.epoch == reseal.epoch else { return }
+    guard let old = try imageTable.row(reseal.objectID), old.epoch == reseal.epoch else { return }
     var new = old
     new.threshold = reseal.encryptedThreshold
     if try keyTable.isClosed(new.thresholdKey) { return }
@@ -150,7 +150,7 @@ package struct RecordCommands: StateTable {
   }
 
   /// Why the owner must seal a new record differently; nil if it can be stored.
-  package func refusal(of record: ImageRecord, under keys: Set<KeyID>) throws(DatabaseError)
+  package func refusal(of record: ObjectRecord, under keys: Set<KeyID>) throws(DatabaseError)
     -> LogOutcome?
   {
     for key in keys where try keyTable.isClosed(key) {
@@ -165,7 +165,7 @@ package struct RecordCommands: StateTable {
   }
 
   /// Makes room for a record that is about to become visible.
-  func removeOtherCopy(of record: ImageRecord, at time: UInt64) throws(DatabaseError) -> Applied {
+  func removeOtherCopy(of record: ObjectRecord, at time: UInt64) throws(DatabaseError) -> Applied {
     guard let token = record.tokens?.instance,
       let id = try tokenTable.image(that: .describes, token, owner: record.owner)
     else { return Applied() }
@@ -176,8 +176,8 @@ package struct RecordCommands: StateTable {
 
   func apply(_ restore: RestoreImage, at time: UInt64) throws(DatabaseError) -> Applied {
     var other = Applied()
-    let member = try packTable.member(restore.imageID)
-    if let stored = try imageTable.row(member?.packID ?? restore.imageID)?.record,
+    let member = try packTable.member(restore.objectID)
+    if let stored = try imageTable.row(member?.packID ?? restore.objectID)?.record,
       case let record = member.map({ stored.record(of: $0.file) }) ?? stored,
       record.owner == restore.owner, record.isRemoved, !record.isPack
     {
@@ -188,7 +188,7 @@ package struct RecordCommands: StateTable {
       }
       other = try removeOtherCopy(of: record, at: time)
     }
-    var applied = try setRemoval(of: restore.imageID, owner: restore.owner, to: 0)
+    var applied = try setRemoval(of: restore.objectID, owner: restore.owner, to: 0)
     (applied.changes, applied.replaced) = (other.changes + applied.changes, other.replaced)
     return applied
   }
@@ -210,7 +210,7 @@ package struct RecordCommands: StateTable {
       version.append(bigEndian: row.integer(0))
     }
     if !asked.isEmpty {
-      try database.query("SELECT image_id FROM erasures", []) { (row) throws(DatabaseError) in
+      try database.query("SELECT object_id FROM erasures", []) { (row) throws(DatabaseError) in
         if asked.contains(row.blob(0)) { found.insert(row.blob(0)) }
       }
     }

@@ -41,13 +41,13 @@ struct Applied {
 
 /// A change of the stored images.
 enum ImageEvent {
-  case stored(ImageRecord)
-  case resealed(ImageRecord)
+  case stored(ObjectRecord)
+  case resealed(ObjectRecord)
   case deleted([UInt8])
 
-  var imageID: [UInt8] {
+  var objectID: [UInt8] {
     switch self {
-    case .stored(let record), .resealed(let record): record.imageID
+    case .stored(let record), .resealed(let record): record.objectID
     case .deleted(let id): id
     }
   }

@@ -9,7 +9,7 @@ package struct SupersededTable: StateTable {
   package let database: Database
 
   /// Further changes only extend the time. They must not displace the good record.
-  func keepSuperseded(_ record: ImageRecord, at time: UInt64) throws(DatabaseError) {
+  func keepSuperseded(_ record: ObjectRecord, at time: UInt64) throws(DatabaseError) {
     let indexVersion = record.pictures.compactMap(\.code).map(\.indexKeyVersion).min() ?? 0
     try database.query(
       """
@@ -17,7 +17,7 @@ package struct SupersededTable: StateTable {
       ON CONFLICT DO UPDATE SET resealed_at = excluded.resealed_at
       """,
       [
-        .blob(record.imageID), .integer(Int64(time)), .text("\(record.collectionName)"),
+        .blob(record.objectID), .integer(Int64(time)), .text("\(record.collectionName)"),
         .integer(Int64(record.imageKeyVersion)), .integer(Int64(indexVersion)),
         .text(record.siteKey?.name.scope ?? ""), .integer(Int64(record.siteKey?.version ?? 0)),
         .blob(record.encoded()),
@@ -28,17 +28,17 @@ package struct SupersededTable: StateTable {
     guard var record = try superseded(packID) else { return }
     record.pictures.removeAll { numbers.contains($0.frame) }
     try database.query(
-      "UPDATE superseded SET record = ? WHERE image_id = ?",
+      "UPDATE superseded SET record = ? WHERE object_id = ?",
       [.blob(record.encoded()), .blob(packID)])
   }
 
   package func forgetSuperseded(_ ids: [[UInt8]]) throws(DatabaseError) {
-    for id in ids { try database.query("DELETE FROM superseded WHERE image_id = ?", [.blob(id)]) }
+    for id in ids { try database.query("DELETE FROM superseded WHERE object_id = ?", [.blob(id)]) }
   }
 
-  package func superseded(_ id: [UInt8]) throws(DatabaseError) -> ImageRecord? {
-    try database.first("SELECT record FROM superseded WHERE image_id = ?", [.blob(id)]) {
-      try? ImageRecord(decoding: $0.blob(0))
+  package func superseded(_ id: [UInt8]) throws(DatabaseError) -> ObjectRecord? {
+    try database.first("SELECT record FROM superseded WHERE object_id = ?", [.blob(id)]) {
+      try? ObjectRecord(decoding: $0.blob(0))
     } ?? nil
   }
 
@@ -61,7 +61,7 @@ package struct SupersededTable: StateTable {
     }
     var ids: [[UInt8]] = []
     for (condition, values) in conditions where ids.isEmpty {
-      try database.query("SELECT image_id FROM superseded WHERE \(condition) LIMIT 500", values) {
+      try database.query("SELECT object_id FROM superseded WHERE \(condition) LIMIT 500", values) {
         (row) throws(DatabaseError) in ids.append(row.blob(0))
       }
     }

@@ -18,10 +18,10 @@ package enum TokenPurpose: Int64 {
 package struct TokenTable: StateTable {
   package let database: Database
 
-  private func tokenRows(of record: ImageRecord) -> [[DatabaseValue]] {
+  private func tokenRows(of record: ObjectRecord) -> [[DatabaseValue]] {
     func rows(_ tokens: [[UInt8]], _ purpose: TokenPurpose) -> [[DatabaseValue]] {
       tokens.filter { !$0.isEmpty }.map {
-        [.blob($0), .integer(purpose.rawValue), .blob(record.imageID)]
+        [.blob($0), .integer(purpose.rawValue), .blob(record.objectID)]
       }
     }
     let tokens = record.tokens ?? StudyTokens()
@@ -32,15 +32,16 @@ package struct TokenTable: StateTable {
     return rows(own, .describes) + rows(tokens.rejected, .rejects)
   }
 
-  func insertTokens(of record: ImageRecord) throws(DatabaseError) {
+  func insertTokens(of record: ObjectRecord) throws(DatabaseError) {
     for row in tokenRows(of: record) {
       try database.query("INSERT OR IGNORE INTO tokens VALUES (?, ?, ?)", row)
     }
   }
 
-  func deleteTokens(of record: ImageRecord) throws(DatabaseError) {
+  func deleteTokens(of record: ObjectRecord) throws(DatabaseError) {
     for row in tokenRows(of: record) {
-      try database.query("DELETE FROM tokens WHERE token = ? AND purpose = ? AND image_id = ?", row)
+      try database.query(
+        "DELETE FROM tokens WHERE token = ? AND purpose = ? AND object_id = ?", row)
     }
   }
 
@@ -58,12 +59,12 @@ package struct TokenTable: StateTable {
     if purpose == .describes, let id = try packTable.instance(token, owner: owner) { return id }
     return try database.first(
       """
-      SELECT t.image_id FROM tokens t CROSS JOIN pictures p ON p.image_id = t.image_id
-      CROSS JOIN images i ON i.image_id = t.image_id
+      SELECT t.object_id FROM tokens t CROSS JOIN pictures p ON p.object_id = t.object_id
+      CROSS JOIN images i ON i.object_id = t.object_id
       WHERE token = ? AND purpose = ? AND removed_at = 0 AND owner = ? AND (? OR EXISTS (
-        SELECT 1 FROM tokens s WHERE s.token = ? AND s.image_id = t.image_id
+        SELECT 1 FROM tokens s WHERE s.token = ? AND s.object_id = t.object_id
         AND s.purpose = \(TokenPurpose.describes.rawValue)))
-      ORDER BY t.image_id LIMIT 1
+      ORDER BY t.object_id LIMIT 1
       """,
       [
         .blob(token), .integer(purpose.rawValue), .text(owner), .integer(study == nil ? 1 : 0),
@@ -75,7 +76,7 @@ package struct TokenTable: StateTable {
   /// Why an upload of this instance must not take effect; nil if it may.
   ///
   /// Only the owner can compare two copies. It names the one that it has compared.
-  package func instanceRefusal(of record: ImageRecord, replacing expected: [UInt8])
+  package func instanceRefusal(of record: ObjectRecord, replacing expected: [UInt8])
     throws(DatabaseError)
     -> LogOutcome?
   {
@@ -86,7 +87,7 @@ package struct TokenTable: StateTable {
     }
     let present = try image(that: .describes, token, owner: record.owner)
     // For a person, the owner overrides an erasure by naming the new image itself.
-    if expected != record.imageID, expected != present,
+    if expected != record.objectID, expected != present,
       try database.hasRow(
         "tokens WHERE token = ? AND purpose = ?",
         [.blob(token), .integer(TokenPurpose.erased.rawValue)])

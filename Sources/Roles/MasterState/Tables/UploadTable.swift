@@ -8,14 +8,14 @@ struct UploadTable: StateTable {
   let database: Database
 
   func lastEpoch(of id: [UInt8]) throws(DatabaseError) -> UInt32 {
-    try database.first("SELECT epoch FROM epochs WHERE image_id = ?", [.blob(id)]) {
+    try database.first("SELECT epoch FROM epochs WHERE object_id = ?", [.blob(id)]) {
       UInt32($0.integer(0))
     } ?? 0
   }
 
   func pendingUploads() throws(DatabaseError) -> [PendingUpload] {
-    try database.all("SELECT image_id, epoch FROM uploads", []) {
-      PendingUpload(imageID: $0.blob(0), epoch: UInt32($0.integer(1)))
+    try database.all("SELECT object_id, epoch FROM uploads", []) {
+      PendingUpload(objectID: $0.blob(0), epoch: UInt32($0.integer(1)))
     }
   }
 
@@ -35,10 +35,10 @@ struct UploadTable: StateTable {
   func apply(
     _ begin: BeginUpload, at time: UInt64
   ) throws(DatabaseError) -> LogOutcome {
-    if let outcome = try conflict(begin.imageID, owner: begin.owner, lostEpoch: begin.lostEpoch) {
+    if let outcome = try conflict(begin.objectID, owner: begin.owner, lostEpoch: begin.lostEpoch) {
       return outcome
     }
-    let last = try lastEpoch(of: begin.imageID)
+    let last = try lastEpoch(of: begin.objectID)
     guard begin.epoch > last else {
       var outcome = LogOutcome(.staleEpoch, "epoch \(begin.epoch) was used already")
       outcome.epoch = last
@@ -48,18 +48,18 @@ struct UploadTable: StateTable {
     try database.query(
       """
       INSERT INTO epochs VALUES (?, ?, 0)
-      ON CONFLICT (image_id) DO UPDATE SET epoch = excluded.epoch
+      ON CONFLICT (object_id) DO UPDATE SET epoch = excluded.epoch
       """,
-      [.blob(begin.imageID), .integer(Int64(begin.epoch))])
+      [.blob(begin.objectID), .integer(Int64(begin.epoch))])
     try database.query(
       "INSERT INTO uploads VALUES (?, ?, ?, ?, ?, ?)",
       [
-        .blob(begin.imageID), .integer(Int64(begin.epoch)), .integer(Int64(time)),
+        .blob(begin.objectID), .integer(Int64(begin.epoch)), .integer(Int64(time)),
         .text(begin.owner), .integer(Int64(clamping: begin.sealedBytes)),
         .integer(Int64(max(1, begin.fileCount))),
       ])
     for placement in begin.placements {
-      try placementTable.insert(placement, of: begin.imageID, epoch: begin.epoch)
+      try placementTable.insert(placement, of: begin.objectID, epoch: begin.epoch)
     }
     return LogOutcome()
   }
@@ -70,9 +70,9 @@ struct UploadTable: StateTable {
     guard var record = commit.record else {
       return Applied(outcome: LogOutcome(.invalidArgument, "the commit has no record"))
     }
-    let id = record.imageID
+    let id = record.objectID
     try database.query(
-      "DELETE FROM uploads WHERE image_id = ? AND epoch = ?",
+      "DELETE FROM uploads WHERE object_id = ? AND epoch = ?",
       [.blob(id), .integer(Int64(commit.epoch))])
     guard database.changes == 1 else {
       return Applied(
@@ -100,7 +100,7 @@ struct UploadTable: StateTable {
         action: "erased", images: [id], detail: "an upload replaced a lost image", isAlarm: true)
     }
     let other = try records.removeOtherCopy(of: record, at: time)
-    changes = changes.filter { $0.imageID != other.changes.first?.imageID } + other.changes
+    changes = changes.filter { $0.objectID != other.changes.first?.objectID } + other.changes
     try packTable.insertFiles(of: &row.record)
     try imageTable.insert(row)
     try ownerTable.count(
@@ -119,7 +119,7 @@ struct UploadTable: StateTable {
   /// Discards an upload that will not be finished.
   func discard(_ id: [UInt8], epoch: UInt32) throws(DatabaseError) {
     try database.query(
-      "DELETE FROM uploads WHERE image_id = ? AND epoch = ?", [.blob(id), .integer(Int64(epoch))])
+      "DELETE FROM uploads WHERE object_id = ? AND epoch = ?", [.blob(id), .integer(Int64(epoch))])
     // If the upload committed or was aborted before, its placements must stay.
     if database.changes == 1 { try placementTable.discardPlacements(of: id, epoch: epoch) }
   }

@@ -35,8 +35,8 @@ struct CaseRoutes {
 
   func describe() async throws -> HTTPResponse {
     let reply = try await visit.site.list(
-      ListSeriesRequest(withFiles: true, imageIDs: [try visit.id()]))
-    guard let series = reply.series.first else { throw RPCError(.noSuchImage, "") }
+      ListSeriesRequest(withFiles: true, fileIDs: [try visit.id()]))
+    guard let series = reply.series.first else { throw RPCError(.notStored, "") }
     let row = CaseSummary(series)
     var study = [series]
     if !row.dicom.studyUid.isEmpty {
@@ -51,9 +51,9 @@ struct CaseRoutes {
       "case": .object(row.json(at: visit.web)),
       "files": .list(
         reply.files.map {
-          let tags = $0.tags ?? ImageTags()
+          let tags = $0.tags ?? FileMetadata()
           var file: JSONObject = [
-            "id": .string($0.imageID.hex),
+            "id": .string($0.fileID.hex),
             "frames": JSONValue(tags.width == 0 ? 0 : max(1, tags.frames)),
           ]
           if let geometry = tags.frameGeometry {
@@ -73,7 +73,7 @@ extension CaseSummary {
     let (tags, dicom) = (tags, dicom)
     var json = JSONObject()
     let texts: KeyValuePairs<String, String> = [
-      "id": file.imageID.hex, "site": site, "patient": patient, "age": dicom.age, "sex": dicom.sex,
+      "id": file.fileID.hex, "site": site, "patient": patient, "age": dicom.age, "sex": dicom.sex,
       "date": date, "modality": dicom.modality, "plane": dicom.plane, "body_part": dicom.bodyPart,
       "study_description": dicom.studyDescription, "series_description": dicom.seriesDescription,
       "accession": site == ownSite ? dicom.accession : "", "study_uid": dicom.studyUid,

@@ -53,10 +53,10 @@ struct FileRoutes {
       let list = try? JSONValue(parsing: Array(start[..<end]))
     else { throw Problem(400, "The body must begin with a line of JSON that lists the files.") }
     let files = try JSONFields(list, keys: ["files"])
-      .objects("files", count: 1...PackLimits.files, keys: ["name", "bytes"]).map {
+      .objects("files", count: 1...ObjectLimits.files, keys: ["name", "bytes"]).map {
         SeriesFile(
           fileName: try $0.text("name", bytes: 1...255),
-          fileBytes: try $0.number("bytes", in: 1...UInt64(PackLimits.fileBytes)))
+          fileBytes: try $0.number("bytes", in: 1...UInt64(ObjectLimits.fileBytes)))
       }
     guard files.reduce(UInt64(end + 1), { $0 + $1.fileBytes }) == sizeBytes else {
       throw Problem(400, "The sizes of the files do not add up to the length of the body.")
@@ -90,16 +90,16 @@ struct FileRoutes {
         ? "" : "\(noCase), so library and searches leave it out",
     ].filter { !$0.isEmpty }
     return [
-      "id": .string(reply.imageID.hex), "outcome": .string(outcome), "remarks": JSONValue(remarks),
+      "id": .string(reply.fileID.hex), "outcome": .string(outcome), "remarks": JSONValue(remarks),
     ]
   }
 
   func check() async throws -> HTTPResponse {
     let digests = try await visit.body(keys: ["digests"]).ids("digests", count: 1...1000, bytes: 32)
     let reply = try await visit.site.call(
-      ImageOwnerMethods.checkImages, CheckImagesRequest(fileDigests: digests))
+      ImageOwnerMethods.checkFiles, CheckFilesRequest(fileDigests: digests))
     return HTTPResponse(json: [
-      "ids": .array(zip(reply.stored, reply.imageIDs).map { $0 ? .string($1.hex) : .null })
+      "ids": .array(zip(reply.stored, reply.fileIDs).map { $0 ? .string($1.hex) : .null })
     ])
   }
 
@@ -129,7 +129,7 @@ struct FileRoutes {
     let target: LabelImagesRequest.Target =
       switch key {
       case "case": .seriesOf(try change.id(key))
-      case "image": .imageID(try change.id(key))
+      case "image": .fileID(try change.id(key))
       case "digest": .fileDigest(try change.id(key, bytes: 32))
       case "uid": .uid(try change.text(key, bytes: 1...64))
       default: .accession(try change.text(key, bytes: 1...64))

@@ -35,11 +35,11 @@ struct JSONFields {
     try values(key, count).map { value throws(Problem) in try Self.text(value, key, 1...1024) }
   }
 
-  func id(_ key: String, bytes count: Int = ImageID.byteCount) throws(Problem) -> [UInt8] {
+  func id(_ key: String, bytes count: Int = FileID.byteCount) throws(Problem) -> [UInt8] {
     try Self.id(text(key, bytes: 1...1024), key, count)
   }
 
-  func ids(_ key: String, count: ClosedRange<Int>, bytes: Int = ImageID.byteCount) throws(Problem)
+  func ids(_ key: String, count: ClosedRange<Int>, bytes: Int = FileID.byteCount) throws(Problem)
     -> [[UInt8]]
   {
     try texts(key, count: count).map { text throws(Problem) in try Self.id(text, key, bytes) }

@@ -21,12 +21,12 @@ struct ListRoutes {
 
   func describe() async throws -> HTTPResponse {
     let list = try await visit.site.lists(visit.id()).first ?? CaseList()
-    let series = try await visit.site.series(of: list.entries.map(\.imageID))
-    let known = Dictionary(series.map { ($0.central?.imageID, $0) }) { $1 }
+    let series = try await visit.site.series(of: list.entries.map(\.fileID))
+    let known = Dictionary(series.map { ($0.central?.fileID, $0) }) { $1 }
     var json = summary(list)
     json["entries"] = .list(
       list.entries.compactMap { entry in
-        known[entry.imageID].map {
+        known[entry.fileID].map {
           [
             "case": .object(CaseSummary($0).json(at: visit.web, withReport: false)),
             "frame": JSONValue(entry.frameNumber), "label": .string(entry.label),
@@ -45,7 +45,7 @@ struct ListRoutes {
     let put = try body.objects("put", count: 0...1000, keys: ["image", "frame", "label", "note"])
       .map {
         CaseListEntry(
-          imageID: try $0.id("image"),
+          fileID: try $0.id("image"),
           frameNumber: UInt32(try $0.number("frame", in: 0...1_000_000)),
           label: try $0.text("label", bytes: 0...200), note: try $0.text("note", bytes: 0...4000))
       }

@@ -123,7 +123,7 @@ enum SearchParameters {
     let filter = header.filter ?? SeriesFilter()
     let source =
       switch header.stored {
-      case .imageID(let id): ("image", id.hex)
+      case .fileID(let id): ("image", id.hex)
       case .seriesUid(let uid): ("series", uid)
       case .queryID(let id): ("query", id.hex)
       case nil: ("query", "")

@@ -14,7 +14,7 @@ struct PictureRoutes {
   func frame(kept: Bool, values: Bool) async throws -> HTTPResponse {
     let parameters = try visit.parameters(["frame", "size"])
     let request = GetFrameRequest(
-      picture: kept ? .queryID(try visit.id(bytes: 8)) : .imageID(try visit.id()),
+      picture: kept ? .queryID(try visit.id(bytes: 8)) : .fileID(try visit.id()),
       frameNumber: UInt32(try parameters.number("frame", in: 1...1_000_000) ?? 0),
       side: UInt32(try parameters.number("size", in: 16...4096) ?? (values ? 4096 : 256)),
       withValues: values)
@@ -34,7 +34,7 @@ struct PictureRoutes {
   func original() async throws -> HTTPResponse {
     _ = try visit.parameters([])
     let id = try visit.id()
-    guard try await !visit.site.series(of: [id]).isEmpty else { throw RPCError(.noSuchImage, "") }
+    guard try await !visit.site.series(of: [id]).isEmpty else { throw RPCError(.notStored, "") }
     let (call, header) = try await visit.site.original(id)
     var response = HTTPResponse(
       type: "application/octet-stream",
@@ -70,9 +70,9 @@ struct PictureRoutes {
 extension SiteClient {
   /// The file follows on the call.
   func original(_ id: [UInt8]) async throws -> (
-    ClientCall<GetImageRequest, GetImageHeader>, GetImageHeader
+    ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader
   ) {
-    try await stream(ImageUserMethods.getImage, GetImageRequest(imageID: id), seconds: 3600) {
+    try await stream(ImageUserMethods.getFile, GetFileRequest(fileID: id), seconds: 3600) {
       ($0, try await $0.header())
     }
   }

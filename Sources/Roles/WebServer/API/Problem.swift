@@ -39,14 +39,14 @@ struct Problem: Error, Equatable {
   private init(_ error: RPCError) {
     let text = error.message.prefix(1).uppercased() + error.message.dropFirst() + "."
     switch error.code {
-    case _ where error.reason == .imageTooLarge: self.init(413, text)
+    case _ where error.reason == .fileTooLarge: self.init(413, text)
     case _ where error.reason == .cannotConvert:
       self.init(406, text, advice: "Accept transfer-syntax=*.")
     case _ where error.reason == .quotaExceeded:
       self.init(409, text, advice: "Tell your administrator.")
     case .notFound where error.reason == .noSuchQuery:
       self.init(404, text, advice: "Drop the file on the page again.")
-    case .notFound where error.reason == .noSuchImage:
+    case .notFound where error.reason == .notStored:
       self.init(
         404, "This case is not available.", advice: "It was removed, or your site may not open it.")
     case .notFound: self.init(404, text)

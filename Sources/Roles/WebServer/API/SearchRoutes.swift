@@ -63,7 +63,7 @@ struct SearchRoutes: Sendable {
   {
     var header = options
     switch choice {
-    case "image": header.stored = .imageID(try query.id(choice))
+    case "image": header.stored = .fileID(try query.id(choice))
     case "query": header.stored = .queryID(try query.id(choice, bytes: 8))
     case "series": header.stored = .seriesUid(try query.text(choice, bytes: 1...64))
     default:
@@ -116,7 +116,7 @@ struct SearchRoutes: Sendable {
       case nil: break
       }
     }
-    let (tags, kind) = (summary.query ?? ImageTags(), summary.ownKind ?? SeriesFilter())
+    let (tags, kind) = (summary.query ?? FileMetadata(), summary.ownKind ?? SeriesFilter())
     var remarks = summary.remarks.compactMap { Self.remarks[$0] }
     if summary.imagesToEmbed > 0 { remarks.append("roughly_compared") }
     if !summary.problem.isEmpty || summary.unreadablePictures > 0 || summary.imagesToRecode > 0
@@ -125,7 +125,7 @@ struct SearchRoutes: Sendable {
       remarks.append("incomplete")
     }
     let query: JSONObject = [
-      "image": .string(summary.imageID.hex), "modality": .string(tags.dicom?.modality ?? ""),
+      "image": .string(summary.fileID.hex), "modality": .string(tags.dicom?.modality ?? ""),
       "plane": .string(tags.dicom?.plane ?? ""), "age": .string(tags.dicom?.age ?? ""),
       "sex": .string(tags.dicom?.sex ?? ""), "width": JSONValue(tags.width),
       "height": JSONValue(tags.height),
@@ -139,7 +139,7 @@ struct SearchRoutes: Sendable {
 
   private func json(of result: QueryResult) -> JSONObject {
     var series = result.series ?? SeriesEntry()
-    series.central = OwnImage(imageID: result.imageID, owner: result.owner, tags: result.tags)
+    series.central = FileEntry(fileID: result.fileID, owner: result.owner, tags: result.tags)
     var json = CaseSummary(series).json(at: visit.web, withReport: false)
     json.append(new: "rank", JSONValue(result.rank))
     json.append(new: "likeness", .string(result.likeness.term))

@@ -25,7 +25,7 @@ final class Visit: Sendable {
   }
 
   /// The id in the path.
-  func id(bytes count: Int = ImageID.byteCount) throws(Problem) -> [UInt8] {
+  func id(bytes count: Int = FileID.byteCount) throws(Problem) -> [UInt8] {
     guard let id = [UInt8](hex: names[0]), id.count == count else {
       throw Problem(404, "An id has \(2 * count) hexadecimal digits.")
     }

@@ -8,8 +8,8 @@ struct Heads: Sendable {
   private let visit: Visit
   private let wholeSeries: Bool
   private var ids: ArraySlice<[UInt8]>
-  private var call: ClientCall<GetHeadsRequest, GetImageHeader>?
-  private var next: GetImageHeader?
+  private var call: ClientCall<GetHeadersRequest, GetFileHeader>?
+  private var next: GetFileHeader?
 
   private static let idsPerCall = 1000
   /// More unreadable files are an outage, which must not look like an answer.
@@ -35,7 +35,7 @@ struct Heads: Sendable {
       defer { memory.leave() }
       let bytes = try await call.receiveBulk(
         count: header.fileBytes, maximum: ImageOpener.maximumHeadBytes)
-      if let head = try? DicomObject(prefix: bytes) { try await take(header.imageID, head) }
+      if let head = try? DicomObject(prefix: bytes) { try await take(header.fileID, head) }
       try await rest.advance()
     }
   }
@@ -69,10 +69,11 @@ struct Heads: Sendable {
   private mutating func advance() async throws {
     next = try await call?.receiveMessage()
     while next == nil, !ids.isEmpty {
-      let request = GetHeadsRequest(
-        imageIDs: Array(ids.prefix(Self.idsPerCall)), wholeSeries: wholeSeries)
+      let request = GetHeadersRequest(
+        fileIDs: Array(ids.prefix(Self.idsPerCall)), wholeSeries: wholeSeries)
       ids = ids.dropFirst(Self.idsPerCall)
-      (call, next) = try await visit.site.stream(ImageUserMethods.getHeads, request, seconds: 600) {
+      (call, next) = try await visit.site.stream(ImageUserMethods.getHeaders, request, seconds: 600)
+      {
         ($0, try await $0.receiveMessage())
       }
     }

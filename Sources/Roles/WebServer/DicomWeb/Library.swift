@@ -7,16 +7,16 @@ import RPC
 /// A stored DICOM object that has all three UIDs.
 struct Instance: Sendable {
   let id: [UInt8]
-  let tags: ImageTags
+  let tags: FileMetadata
 
-  init?(_ file: OwnImage?) {
+  init?(_ file: FileEntry?) {
     guard let file, let tags = file.tags, let dicom = tags.dicom,
       ![dicom.studyUid, dicom.seriesUid].contains("")
     else { return nil }
-    (id, self.tags) = (file.imageID, tags)
+    (id, self.tags) = (file.fileID, tags)
   }
 
-  var dicom: DicomTags { tags.dicom ?? DicomTags() }
+  var dicom: DicomAttributes { tags.dicom ?? DicomAttributes() }
   var uids: [String] { [dicom.studyUid, dicom.seriesUid, dicom.instanceUid] }
 }
 
@@ -74,7 +74,7 @@ struct Library: Sendable {
 
   /// In the order of their instance numbers. Throws 503 if a pack cannot be read.
   func instances(of series: SeriesEntry) async throws -> [Instance] {
-    let request = ListSeriesRequest(withFiles: true, imageIDs: [series.central?.imageID ?? []])
+    let request = ListSeriesRequest(withFiles: true, fileIDs: [series.central?.fileID ?? []])
     let files = try await visit.site.list(request).files
     guard !files.contains(where: \.packIsUnreadable) else { throw RPCError(.notEnoughShadows, "") }
     let instances = files.compactMap(Instance.init).filter { !$0.dicom.instanceUid.isEmpty }

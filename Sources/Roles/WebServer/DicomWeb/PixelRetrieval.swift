@@ -42,7 +42,7 @@ struct PixelRetrieval {
   private func frames(_ numbers: [UInt32], of instance: Instance) async throws -> HTTPResponse {
     let (type, uncompressed) = try choice(for: instance.dicom.transferSyntax)
     let request = GetPixelsRequest(
-      imageID: instance.id, frameNumbers: numbers, uncompressed: uncompressed)
+      fileID: instance.id, frameNumbers: numbers, uncompressed: uncompressed)
     let (call, first) = try await visit.site.stream(
       ImageUserMethods.getPixels, request, seconds: 600
     ) {
@@ -112,8 +112,8 @@ struct PixelRetrieval {
     }
     let isMultipart = visit.accepted.contains { $0.name == "multipart/related" || $0.name == "*/*" }
     let isPixels = path == DicomTag.pixelData.hex && FrameCodec(stored) != nil
-    let request = GetImageRequest(imageID: instance.id, uncompressed: isPixels)
-    let (memory, file) = try await visit.site.stream(ImageUserMethods.getImage, request) { call in
+    let request = GetFileRequest(fileID: instance.id, uncompressed: isPixels)
+    let (memory, file) = try await visit.site.stream(ImageUserMethods.getFile, request) { call in
       let count = try await call.header().fileBytes
       guard count <= Self.largestFileBytes else { throw Problem(413, "The pixels are too large.") }
       let memory = try await visit.web.files.enter(

@@ -21,7 +21,7 @@ struct Rendering {
     }
     let instance = try await instance()
     var request = GetFrameRequest(
-      picture: .imageID(instance.id), side: try self.side(parameters, instance.tags) ?? side,
+      picture: .fileID(instance.id), side: try self.side(parameters, instance.tags) ?? side,
       asPng: type == "image/png",
       quality: UInt32(try parameters.number("quality", in: 1...100) ?? 0))
     if visit.names.count > 3 {
@@ -65,7 +65,7 @@ struct Rendering {
   }
 
   /// The longer side of the picture in the viewport.
-  private func side(_ parameters: Parameters, _ tags: ImageTags) throws(Problem) -> UInt32? {
+  private func side(_ parameters: Parameters, _ tags: FileMetadata) throws(Problem) -> UInt32? {
     guard let parts = try parameters.text("viewport")?.split(separator: ",") else { return nil }
     guard case let box = parts.compactMap({ UInt16($0).map(Double.init) }), parts.count == 2,
       box.count == 2, !box.contains(0)

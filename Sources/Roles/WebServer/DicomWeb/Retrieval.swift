@@ -43,7 +43,7 @@ struct Retrieval {
 
   private typealias File = (instance: Instance, converts: Bool)
   private typealias Opened = (
-    call: ClientCall<GetImageRequest, GetImageHeader>, header: GetImageHeader
+    call: ClientCall<GetFileRequest, GetFileHeader>, header: GetFileHeader
   )
 
   /// - Parameter wanted: transfer syntaxes, the best first. Nil stands for the default.
@@ -76,9 +76,9 @@ struct Retrieval {
     guard visit.web.logins.lasts(visit.login) else { throw Problem(401, "The login has ended.") }
     let converts = files.first?.converts == true
     let ids = files.prefix(500).prefix { $0.converts == converts }.map(\.instance.id)
-    let request = GetImageRequest(
-      imageID: ids[0], furtherIDs: Array(ids.dropFirst()), uncompressed: converts)
-    return try await visit.site.stream(ImageUserMethods.getImage, request, seconds: 3600) {
+    let request = GetFileRequest(
+      fileID: ids[0], furtherIDs: Array(ids.dropFirst()), uncompressed: converts)
+    return try await visit.site.stream(ImageUserMethods.getFile, request, seconds: 3600) {
       ($0, try await $0.header())
     }
   }
@@ -113,7 +113,7 @@ struct Retrieval {
     let (library, isWhole) = (Library(visit: visit), visit.names.count < 3)
     let ids =
       isWhole
-      ? try await library.series().compactMap(\.central?.imageID)
+      ? try await library.series().compactMap(\.central?.fileID)
       : [try await library.instance().id]
     // An error of the first file still gets its status.
     let heads = try await Heads(of: ids, wholeSeries: isWhole, visit)

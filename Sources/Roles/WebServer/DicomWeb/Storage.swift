@@ -32,10 +32,10 @@ struct Storage {
       throw Problem(400, "The field Content-Type has no boundary.")
     }
     // The owner refuses a person without the role before the body arrives.
-    _ = try await visit.site.call(ImageOwnerMethods.checkImages, CheckImagesRequest())
+    _ = try await visit.site.call(ImageOwnerMethods.checkFiles, CheckFilesRequest())
     let size = visit.request.body.sizeBytes ?? .max
     let memory = try await visit.web.files.enter(
-      sizeBytes: Int(min(size, UInt64(batchBytes + 2 * PackLimits.fileBytes))),
+      sizeBytes: Int(min(size, UInt64(batchBytes + 2 * ObjectLimits.fileBytes))),
       for: visit.site.person)
     defer { memory.leave() }
     var storage = Storage(visit: visit)
@@ -82,7 +82,7 @@ struct Storage {
     }
     guard part.spool == nil else { return try await store(part) }
     batch.append(part)
-    if batch.count == PackLimits.files
+    if batch.count == ObjectLimits.files
       || batch.reduce(0, { $0 + $1.bytes.count }) >= Self.batchBytes
     {
       try await flush()
@@ -210,7 +210,7 @@ private struct Part {
 
   mutating func append(_ piece: ArraySlice<UInt8>, spoolingIn folder: String) async throws {
     defer { sizeBytes += UInt64(piece.count) }
-    guard spool != nil || bytes.count + piece.count > PackLimits.fileBytes else {
+    guard spool != nil || bytes.count + piece.count > ObjectLimits.fileBytes else {
       bytes += piece
       return
     }

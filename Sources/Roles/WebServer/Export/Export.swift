@@ -26,13 +26,13 @@ struct Export: Sendable {
     if let id = try parameters.text("list") {
       _ = try visit.parameters(["list"])
       let list = try await visit.site.lists(JSONFields.id(id, "list", 16)).first ?? CaseList()
-      (named, name) = (list.entries.map(\.imageID), ExportManifest.safe(list.name, or: name))
+      (named, name) = (list.entries.map(\.fileID), ExportManifest.safe(list.name, or: name))
       entries = list.entries
     }
     if let named {
       for page in Self.pages(of: named) {
         let found = try await visit.site.series(of: page)
-        guard found.count == page.count else { throw RPCError(.noSuchImage, "") }
+        guard found.count == page.count else { throw RPCError(.notStored, "") }
         try add(found)
       }
       return
@@ -53,7 +53,7 @@ struct Export: Sendable {
   }
 
   private mutating func add(_ series: [SeriesEntry]) throws {
-    cases += series.compactMap(\.central?.imageID)
+    cases += series.compactMap(\.central?.fileID)
     files = series.reduce(files) { $0.addingClamped($1.files) }
     guard files <= Self.maximumFiles else {
       throw Problem(
@@ -70,15 +70,15 @@ struct Export: Sendable {
     var manifest = ExportManifest(entries: entries)
     for page in Self.pages(of: cases) {
       let rows = try await visit.site.series(of: page).map(CaseSummary.init)
-      for id in Set(page).subtracting(rows.map(\.file.imageID)) {
-        let gone = CaseSummary(SeriesEntry(central: OwnImage(imageID: id)))
+      for id in Set(page).subtracting(rows.map(\.file.fileID)) {
+        let gone = CaseSummary(SeriesEntry(central: FileEntry(fileID: id)))
         manifest.add(gone.file, in: gone, path: "", problem: "This case is no longer available.")
       }
       for row in rows where !manifest.contains(row.file) {
         guard manifest.bytes.count <= Self.maximumManifestBytes else {
           throw Problem(413, "The labels are too long for one export.")
         }
-        let request = ListSeriesRequest(withFiles: true, imageIDs: [row.file.imageID])
+        let request = ListSeriesRequest(withFiles: true, fileIDs: [row.file.fileID])
         for file in row.series.files == 1 ? [row.file] : try await visit.site.list(request).files {
           let path = manifest.path(of: file, in: row)
           manifest.add(
@@ -95,13 +95,13 @@ struct Export: Sendable {
 
   /// Returns why the file is missing, or an empty text.
   private func copy(
-    _ file: OwnImage, as path: String, _ zip: ZipWriter, _ write: HTTPResponse.Write
+    _ file: FileEntry, as path: String, _ zip: ZipWriter, _ write: HTTPResponse.Write
   )
     async throws -> String
   {
     guard visit.web.logins.lasts(visit.login) else { throw Problem(401, "The login has ended.") }
-    let (call, header): (ClientCall<GetImageRequest, GetImageHeader>, GetImageHeader)
-    do { (call, header) = try await visit.site.original(file.imageID) } catch {
+    let (call, header): (ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader)
+    do { (call, header) = try await visit.site.original(file.fileID) } catch {
       let problem = Problem(error)
       if problem.endsRequest { throw problem }
       return problem.detail

@@ -1,0 +1,137 @@
+import Base
+import Keys
+import Messages
+import RPC
+
+/// Lists stored files in pages and decrypts their metadata, for owners and users.
+public struct FileListing: Sendable {
+  private let masters: MasterReads
+  private let keys: KeySource
+
+  public static let maximumLimit: UInt32 = 1000
+  /// Keeps a reply well below the maximum frame size, even with many labels.
+  private static let maximumReplyBytes = 512 << 10
+
+  public init(masters: MasterReads, keys: KeySource) {
+    self.masters = masters
+    self.keys = keys
+  }
+
+  /// Lists files of an owner's site.
+  ///
+  /// - Parameter names: the ids of subjects or objects that the request's target stands for. Empty
+  ///   lists all files.
+  public func page(
+    _ request: ListEntriesRequest, of names: [[UInt8]], at site: String, _ context: CallContext
+  ) async throws -> ListEntriesReply {
+    guard [0, ObjectID.byteCount + 2].contains(request.after.count) else {
+      throw RPCError(.invalidArgument, "a position has 18 bytes, not \(request.after.count)")
+    }
+    let limit = request.limit == 0 ? Self.maximumLimit : min(request.limit, Self.maximumLimit)
+    let page = try await ask(
+      ListFilesRequest(
+        after: request.after, limit: limit, maximumAgeMilliseconds: request.maximumAgeMilliseconds,
+        removed: request.removed, names: names), context)
+    var reply = ListEntriesReply(more: page.more)
+    var room = Self.maximumReplyBytes
+    for record in page.records {
+      let entries = try await entries(of: record, withStoredLabels: request.withStoredLabels)
+      for (file, var entry) in zip(record.files, entries) {
+        entry.position = record.listPosition(ofFile: file.number)
+        let ids = [record.objectID, entry.fileID, entry.seriesID, entry.studyID, entry.patientID]
+        let isNamed = names.isEmpty || entry.seriesID.isEmpty || ids.contains(where: names.contains)
+        guard record.site == site, isNamed,
+          (reply.files.last?.position ?? request.after).lexicographicallyPrecedes(entry.position)
+        else { throw RPCError(.internalError, "the master has listed other files") }
+        room -= entry.encoded().count
+        guard reply.files.isEmpty || reply.files.count < limit && room >= 0 else {
+          return ListEntriesReply(files: reply.files, more: true)
+        }
+        reply.files.append(entry)
+        context.audit(images: [entry.fileID])
+      }
+    }
+    guard !reply.more || !reply.files.isEmpty else {
+      throw RPCError(.internalError, "the master's list does not advance")
+    }
+    return reply
+  }
+
+  /// The files of an object that are not removed, in anatomical order.
+  public func entries(of id: ObjectID, maximumAgeMilliseconds: UInt64 = 0, _ context: CallContext)
+    async throws -> [FileEntry]
+  {
+    var files: [FileEntry] = []
+    let request = ListFilesRequest(maximumAgeMilliseconds: maximumAgeMilliseconds)
+    try await forEachPage(of: id, request, context) { files += try await entries(of: $0) }
+    return files
+  }
+
+  /// The same files, with what ``OpenedFile/header(from:)`` needs. Those that cannot be opened are
+  /// missing. Throws `NotEnoughShadows`.
+  public func files(of id: ObjectID, _ context: CallContext) async throws -> [OpenedFile] {
+    var files: [OpenedFile] = []
+    try await forEachPage(of: id, ListFilesRequest(withRemainders: true), context) { record in
+      guard record.files.allSatisfy({ $0.sealed != nil }) else {
+        throw PipelineError.objectUnreadable.rpcError
+      }
+      let view = try await CaseView(record, keys: keys)
+      files += try await compute { record.files.compactMap { try? view.open($0) } }
+    }
+    return files
+  }
+
+  /// Asks the masters for the ids that begin with these digits.
+  public func complete(_ request: CompletionRequest, _ context: CallContext) async throws
+    -> CompletionReply
+  {
+    try await masters.ask(maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context) {
+      try await $0.unary(MasterCloudMethods.completeID, request, CallOptions(within: context))
+    }
+  }
+
+  /// A record that does not open costs only its own entries.
+  private func entries(of record: ObjectRecord, withStoredLabels: Bool = false) async throws
+    -> [FileEntry]
+  {
+    let view: CaseView
+    do { view = try await CaseView(record, keys: keys) } catch {
+      return record.files.map { FileEntry(of: $0, in: record, problem: "\(error)") }
+    }
+    return try await compute(sizeBytes: record.files.count << 14) {
+      record.files.map { file in
+        var entry = view.entry(of: file)
+        if withStoredLabels { entry.metadata?.labels = view.storedLabels(of: FileID(file.fileID)) }
+        return entry
+      }
+    }
+  }
+
+  private func forEachPage(
+    of id: ObjectID, _ request: ListFilesRequest, _ context: CallContext,
+    _ take: (ObjectRecord) async throws -> Void
+  ) async throws {
+    var question = request
+    question.names = [id.bytes]
+    var count = 0
+    while count < ObjectLimits.files {
+      let page = try await ask(question, context)
+      guard let record = page.records.first, record.objectID == id.bytes,
+        let last = record.files.last
+      else { return }
+      try await take(record)
+      guard page.more else { return }
+      question.after = record.listPosition(ofFile: last.number)
+      count += record.files.count
+    }
+  }
+
+  private func ask(_ question: ListFilesRequest, _ context: CallContext) async throws
+    -> ListFilesReply
+  {
+    try await masters.ask(maximumAgeMilliseconds: question.maximumAgeMilliseconds, within: context)
+    {
+      try await $0.unary(MasterCloudMethods.listFiles, question, CallOptions(within: context))
+    }
+  }
+}

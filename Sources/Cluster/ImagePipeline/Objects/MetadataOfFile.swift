@@ -1,0 +1,56 @@
+import Dicom
+import ImageCipher
+import Messages
+
+extension DicomAttributes {
+  public init(_ summary: DicomSummary) {
+    self.init(
+      patientID: summary.patientID, patientName: summary.patientName, accession: summary.accession,
+      studyUid: summary.studyUID, seriesUid: summary.seriesUID, instanceUid: summary.instanceUID,
+      classUid: summary.classUID, transferSyntax: summary.transferSyntax,
+      modality: summary.modality,
+      bodyPart: summary.bodyPart, age: summary.age, sex: summary.sex, studyDate: summary.studyDate,
+      seriesDescription: summary.seriesDescription, instanceNumber: summary.instanceNumber,
+      plane: summary.plane?.rawValue ?? "", studyDescription: summary.studyDescription,
+      birthDate: summary.birthDate, studyTime: summary.studyTime, studyID: summary.studyID,
+      referringPhysician: summary.referringPhysician, seriesNumber: summary.seriesNumber)
+  }
+}
+
+extension FileMetadata {
+  /// The Study Instance UID, or else the label `study`, or empty.
+  public var study: String {
+    [dicom?.studyUid, labels[Label.study]].compactMap { $0 }.first { !$0.isEmpty } ?? ""
+  }
+
+  /// The id in the file and the label `patient`, without placeholders and without repetition.
+  public var patientIDs: [String] {
+    let ids = [dicom?.patientID, labels[Label.patient]].map { Patient.id(from: $0 ?? "") }
+    return (ids[0] == ids[1] ? [ids[0]] : ids).filter { !$0.isEmpty }
+  }
+
+  public var patient: Patient {
+    Patient(id: patientIDs.first ?? "", birthDate: dicom?.birthDate ?? "", study: study)
+  }
+
+  /// The patient's id for people. It is a placeholder if the file has nothing better.
+  public var shownPatient: String { patientIDs.first ?? dicom?.patientID ?? "" }
+
+  /// Refuses what a dishonest owner could have sealed.
+  ///
+  /// - Parameter isOfOneFile: false for what several files have in common.
+  func check(isOfOneFile: Bool) throws(PipelineError) {
+    guard fileDigest.count == (isOfOneFile ? 32 : 0) else {
+      throw .malformedRecord("its metadata have a digest of \(fileDigest.count) bytes")
+    }
+    guard fileBytes <= StripeCipher.maximumFileBytes - UInt64(attachedBytes),
+      attachedBytes <= 2 * AttachedRemainder.maximumBytes
+    else { throw .malformedRecord("its metadata claim a file of \(fileBytes) bytes") }
+    do throws(PipelineError) {
+      try FileName.check(fileName)
+      try labels.check()
+    } catch {
+      throw .malformedRecord("its metadata: \(error)")
+    }
+  }
+}

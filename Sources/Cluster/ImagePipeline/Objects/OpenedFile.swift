@@ -1,0 +1,147 @@
+import Base
+import Dicom
+import ImageCipher
+import Imaging
+import Messages
+
+/// A stored file whose description has been verified. ``CaseView`` opens it.
+public struct OpenedFile: Sendable {
+  public let id: FileID
+  /// With its labels. Original at the own site, and pseudonymised elsewhere.
+  public let metadata: FileMetadata
+  /// The length of its encrypted content.
+  public let sealedBytes: UInt64
+  private let description: PlainDescription
+  /// The file in the shadows up to its pixels, if the description has that.
+  private let storedHeader: [UInt8]
+  private let keys: ObjectKeys
+  private let number: UInt32
+  private let salt: [UInt8]
+
+  public static let maximumHeaderBytes = 32 << 20
+
+  init(_ file: ObjectFile, id: FileID, keys: ObjectKeys, labels: [Label]) throws(PipelineError) {
+    guard let sealed = file.sealed else { throw .objectUnreadable }
+    var description = PlainDescription(
+      shared: try PartCipher(describing: file, under: keys.shared)
+        .open(sealed.sealedMetadata, "the metadata"))
+    try description.shared.check(isOfOneFile: true)
+    storedHeader = exchange(&description.shared.header, with: [])
+    if let own = keys.own {
+      let cipher = PartCipher(describing: file, under: own)
+      description.identity = try cipher.open(sealed.sealedIdentity, "the identity") as FileIdentity
+      description.remainder = try cipher.open(remainder: sealed.sealedRemainder)
+      try description.metadata.check(isOfOneFile: true)
+    }
+    var metadata = description.metadata
+    metadata.labels = labels
+    self.id = id
+    self.metadata = metadata
+    self.description = description
+    self.keys = keys
+    sealedBytes = file.sealedBytes
+    number = file.number
+    salt = file.salt
+  }
+
+  /// Other sites have none.
+  public var identity: FileIdentity? { description.identity }
+
+  private var contentBytes: Int {
+    Int(description.shared.fileBytes) + Int(description.shared.attachedBytes)
+  }
+
+  private var cipher: StripeCipher {
+    StripeCipher(key: keys.contentKey(number: number, salt: salt), fileBytes: contentBytes)
+  }
+
+  /// Whether the shadows hold anything but the file that the metadata describe.
+  private var needsWork: Bool { description.needsRemainder || description.shared.attachedBytes > 0 }
+
+  /// Whether a daemon with this limit for whole files reads it in parts.
+  public func isLarge(for wholeFileBytes: Int) -> Bool {
+    // An original is rebuilt in memory.
+    contentBytes > (needsWork ? 512 << 20 : wholeFileBytes)
+  }
+
+  /// The memory for the encrypted content, its plain form, and the original of a pseudonymised one.
+  public func memoryBytes(for wholeFileBytes: Int) -> Int {
+    isLarge(for: wholeFileBytes)
+      ? LargeFile.memoryBytes : (needsWork ? 3 : 2) * max(contentBytes, Int(metadata.fileBytes))
+  }
+
+  /// Decrypts the file, or prepares to read a large one in parts.
+  ///
+  /// - Parameter sealed: the encrypted content, if it has come with the record.
+  public func content(
+    sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int
+  ) async throws -> PlainFile {
+    let stored = try stored(at: source)
+    guard !isLarge(for: wholeFileBytes) else {
+      if needsWork { throw PipelineError.malformedRecord("a file of this size has no remainder") }
+      return .large(stored)
+    }
+    let count = stored.sealedBytes
+    let bytes = if let sealed { sealed } else { try await source(0..<count).next(count) }
+    // The size of the file does not bound the work on a remainder.
+    return .whole(
+      try await compute(sizeBytes: description.needsRemainder ? .max : contentBytes) {
+        try decrypt(bytes)
+      })
+  }
+
+  /// Returns the file that the metadata describe. This takes time in proportion to its size, so do
+  /// not call it on an event loop.
+  public func decrypt(_ sealed: [UInt8]) throws(PipelineError) -> [UInt8] {
+    var file: [UInt8]
+    do { file = try cipher.open(sealed) } catch { throw PipelineError(error) }
+    let attached = Array(file.suffix(Int(description.shared.attachedBytes)))
+    if !attached.isEmpty { file.removeLast(attached.count) }
+    guard sha256(file) == description.shared.fileDigest else { throw .digestMismatch }
+    guard description.needsRemainder else { return file }
+    let stated = description.remainder
+    let remainder = try AttachedRemainder(key: stated)?.open(attached) ?? stated
+    guard let original = Remainder.apply(remainder, to: file),
+      sha256(original) == metadata.fileDigest
+    else { throw .malformedRecord("its remainder does not give the original file") }
+    return original
+  }
+
+  /// The DICOM file that the metadata describe, up to its pixels or a little further.
+  ///
+  /// It comes from the remainder or the description. Without these, the first stripes are read.
+  public func header(from source: @escaping SealedSource) async throws -> [UInt8] {
+    let fileBytes = Int(description.shared.fileBytes)
+    if description.needsRemainder {
+      var remainder = description.remainder
+      if let attached = AttachedRemainder(key: remainder) {
+        remainder = try await attached.open(stored(at: source).bytes(fileBytes..<contentBytes))
+      }
+      let header = try await compute(sizeBytes: 16 * remainder.count) { [remainder] in
+        Remainder.header(remainder)
+      }
+      guard let header else { throw PipelineError.malformedRecord("its remainder is damaged") }
+      return header
+    }
+    guard storedHeader.isEmpty else { return storedHeader }
+    let stored = try stored(at: source)
+    var header: [UInt8] = []
+    var end = StripeCipher.stripeBytes
+    while header.count < min(fileBytes, Self.maximumHeaderBytes) {
+      header += try await stored.bytes(header.count..<min(end, fileBytes))
+      if let count = DicomObject.headerBytes(of: header) { return Array(header.prefix(count)) }
+      end *= 4
+    }
+    return header
+  }
+
+  private func stored(at source: @escaping SealedSource) throws(PipelineError) -> LargeFile {
+    let cipher = cipher
+    guard sealedBytes <= cipher.maximumSealedBytes, sealedBytes > 0 else {
+      throw .malformedRecord("it claims \(sealedBytes) encrypted bytes")
+    }
+    return LargeFile(
+      cipher: cipher, sealedBytes: Int(sealedBytes), digest: description.shared.fileDigest,
+      source: source)
+  }
+}

@@ -1,0 +1,238 @@
+import Base
+import Dicom
+import ImageCipher
+import Imaging
+import Messages
+import PictureReading
+
+/// A file before encryption, split into the part for other sites and the part for its own.
+public struct PreparedFile: Sendable {
+  public let id: FileID
+  /// The labels of its upload.
+  public let labels: [Label]
+  /// Empty if the file has no SOP Instance UID.
+  public private(set) var instanceToken: [UInt8] = []
+  /// The tokens of the instances that it removes, if it is a rejection note.
+  public private(set) var rejectedInstances: [[UInt8]] = []
+  /// The rejected instances that must not return.
+  private(set) var refusedInstances: [[UInt8]] = []
+  /// The tokens of its Series Instance UID and its accession number.
+  private(set) var tokens: [[UInt8]] = []
+  /// What the shadows will hold, unless the file is spooled.
+  private(set) var bytes: [UInt8]
+  let spooled: SpooledFile?
+  private(set) var description: PlainDescription
+  /// The frames that searches may find.
+  let pictures: [Reading.Picture]
+
+  public var metadata: FileMetadata { description.metadata }
+  public var identity: FileIdentity { description.identity ?? FileIdentity(metadata: metadata) }
+  public var memoryBytes: Int { bytes.count + description.remainder.count }
+
+  /// The metadata with the labels of the upload.
+  public var labelledMetadata: FileMetadata {
+    var labelled = metadata
+    labelled.labels = metadata.labels.changed(by: labels)
+    return labelled
+  }
+
+  /// Equal for the files of a series that may share an object. A file that is spooled, has many
+  /// frames or rejects others has none, because its record has no room for a second one.
+  public var kind: [UInt8]? {
+    guard spooled == nil, metadata.frames <= 1, rejectedInstances.isEmpty,
+      metadata.dicom?.seriesUid.isEmpty == false
+    else { return nil }
+    return labelledMetadata.common.encoded() + description.shared.common.encoded()
+  }
+
+  /// The file for other sites, without an attached remainder.
+  var sharedFile: [UInt8] {
+    let shared = description.shared
+    return shared.attachedBytes == 0 ? bytes : Array(bytes.prefix(Int(shared.fileBytes)))
+  }
+
+  /// The shared file up to its pixels. Empty if that is too long for a description.
+  var header: [UInt8] {
+    guard metadata.dicom != nil else { return [] }
+    let start = Array(bytes.prefix(16 << 10))
+    return Array(start.prefix(DicomObject.headerBytes(of: start) ?? 0))
+  }
+
+  /// The masters' limit for the instances that one note keeps out.
+  private static let maximumRejected = 10_000
+
+  /// This is CPU-bound, so do not call it on an event loop.
+  ///
+  /// - Parameter reading: the result of ``IncomingFile/job(with:)``.
+  public init(_ file: IncomingFile, _ reading: Reading, naming: SiteNaming, pseudonymises: Bool)
+    throws(PipelineError)
+  {
+    // A reader must not decide whether a file is pseudonymised, so the format is not its word.
+    let isLarge = file.spooled != nil
+    guard let format = ImageFormat.sniffed(from: file.bytes),
+      format == .dicom || isLarge || reading.failure == nil
+    else { throw .undecodable(reading.failure ?? .crashed) }
+    bytes = file.bytes
+    description = PlainDescription(
+      shared: FileMetadata(
+        fileName: file.fileName, format: format.rawValue, frames: reading.frameCount,
+        fileBytes: UInt64(file.file.byteCount), fileDigest: file.digest,
+        frameSpacingMicrometres: reading.frameCount > 1 ? reading.frameSpacingMicrometres : 0))
+    id = naming.fileID(fileDigest: file.digest)
+    labels = file.labels
+    spooled = file.spooled
+    pictures = reading.pictures.filter { $0.exclusion == nil }
+    if format == .dicom { try describeDicom(file, reading, naming) }
+    describePictures(reading)
+    if ![.png, .jpeg, .dicom].contains(format) {
+      keepAtSite("its header may name the patient, and a volume may show a face")
+    } else if !description.metadata.damage.isEmpty {
+      keepAtSite("it is damaged: \(description.metadata.damage)")
+    } else if pseudonymises, isLarge {
+      keepAtSite("it is too large to be pseudonymised")
+    } else if pseudonymises {
+      do throws(StaysAtSite) {
+        let form = try format == .dicom ? pseudonymised(naming) : cleaned(file.labels)
+        try share(form, named: "\(id).\(format == .dicom ? "dcm" : format.rawValue)")
+      } catch { keepAtSite("\(error)") }
+    }
+    guard description.identity == nil else { return }
+    // The name of a picture often has the id of its patient.
+    description.identity = identity
+    description.shared.fileName = "\(id).\(format.rawValue)"
+  }
+
+  private mutating func describePictures(_ reading: Reading) {
+    let size = reading.pictures.last?.storedSize ?? (0, 0)
+    let isCase = reading.pictures.contains { $0.exclusion == nil }
+    let exclusion =
+      isCase ? "" : (reading.exclusion ?? reading.pictures.first?.exclusion)?.description
+    // A decoder's message may quote the file, so other sites do not get it.
+    let noCase = exclusion ?? "it has no usable picture"
+    (description.shared.width, description.shared.height, description.shared.noCase) = (
+      size.0, size.1, noCase
+    )
+    description.identity?.metadata?.width = size.0
+    description.identity?.metadata?.height = size.1
+    description.identity?.metadata?.noCase = exclusion ?? reading.failure?.description ?? noCase
+  }
+
+  private mutating func describeDicom(
+    _ file: IncomingFile, _ reading: Reading, _ naming: SiteNaming
+  )
+    throws(PipelineError)
+  {
+    let isLarge = file.spooled != nil
+    var (whole, damage) = (DicomObject?.none, file.spooled?.damage)
+    do { whole = isLarge ? nil : try DicomObject(bytes) } catch { damage = "\(error)" }
+    damage = damage ?? whole?.damage ?? (reading.isDamaged ? reading.failure?.description : nil)
+    description.shared.damage = damage ?? ""
+    guard let object = whole ?? (try? DicomObject(prefix: bytes)) else { return }
+    guard !object.dataSet.isAnswer else { throw .ownAnswer }
+    // The frames of a large file are not all decoded, so only the same file counts as a copy.
+    let pixels = isLarge && reading.failure == nil ? file.digest : reading.pixelDigest
+    let summary = object.summary
+    description.shared.dicom = DicomAttributes(summary)
+    description.shared.places = SlicePlaces(of: object.dataSet)
+    description.shared.burntInText = object.mayShowText
+    description.shared.mayShowFace = summary.isHead && (isLarge || summary.hasPixels)
+    description.identity = FileIdentity(
+      metadata: description.shared,
+      contentDigest: pixels
+        ?? (isLarge
+          ? description.shared.fileDigest : sha256(Array(bytes[object.dataSetOffset...]))),
+      subjectDigest: naming.token(.description, object.dataSet.correctableValues),
+      // A damaged copy has lost something too.
+      lossy: summary.isLossy || damage != nil
+        || (pixels == nil && (whole == nil || summary.hasPixels)))
+    instanceToken = naming.token(.instance, summary.instanceUID)
+    tokens = [
+      naming.token(.series, summary.seriesUID), naming.token(.accession, summary.accession),
+    ]
+    .filter { !$0.isEmpty }
+    if let note = whole?.rejectionNote {
+      rejectedInstances = note.instanceUIDs.filter { $0 != summary.instanceUID }.map {
+        naming.token(.instance, $0)
+      }
+      // IHE lets an instance return whose time of retention has expired.
+      if note.reason != .retentionExpired {
+        refusedInstances = Array(rejectedInstances.prefix(Self.maximumRejected))
+      }
+    } else if let text = whole?.reportText ?? reading.documentText {
+      description.identity?.metadata?.labels = text.isEmpty ? [] : [Label(report: text)]
+    }
+  }
+
+  /// What other sites get, and what rebuilds the original from it.
+  private typealias SharedForm = (file: [UInt8], remainder: [UInt8], dicom: DicomAttributes?)
+
+  /// Pictures that may show text are pseudonymised too, so that a later rule can share them.
+  private func pseudonymised(_ naming: SiteNaming) throws(StaysAtSite) -> SharedForm {
+    let risks = description.shared.burntInText ? BurnedInRisk.allCases : []
+    let result = try naming.pseudonymiser(allowing: Set(risks)).pseudonymise(bytes)
+    return (result.file, result.remainder, DicomAttributes(result.summary))
+  }
+
+  private func cleaned(_ labels: [Label]) throws(StaysAtSite) -> SharedForm {
+    guard let clean = CleanPicture(bytes),
+      let remainder = clean.file == bytes ? [] : clean.remainder(of: bytes)
+    else { throw .unknownEncoding }
+    guard !PatientValues(id: labels[Label.patient] ?? "").occur(in: clean.file[...]) else {
+      throw .namesPatient
+    }
+    return (clean.file, remainder, nil)
+  }
+
+  private mutating func share(_ form: SharedForm, named name: String)
+    throws(StaysAtSite)
+  {
+    let (original, isSame) = (description.shared, form.file == bytes)
+    guard isSame || Remainder.apply(form.remainder, to: form.file) == bytes else {
+      throw .cannotBeRebuilt
+    }
+    description.identity = description.identity ?? FileIdentity(metadata: original)
+    bytes = form.file
+    description.shared = FileMetadata(
+      fileName: name, format: original.format, width: original.width, height: original.height,
+      frames: original.frames, fileBytes: UInt64(bytes.count),
+      fileDigest: isSame ? original.fileDigest : sha256(bytes), dicom: form.dicom,
+      pseudonymised: true, burntInText: original.burntInText, noCase: original.noCase,
+      mayShowFace: original.mayShowFace, places: original.places)
+    if isSame { return }
+    description.remainder = form.remainder
+    guard form.remainder.count > PlainDescription.maximumRemainderBytes else { return }
+    let attached = AttachedRemainder.seal(form.remainder, entropy: Runtime.entropy)
+    bytes += attached.sealed
+    (description.remainder, description.shared.attachedBytes) = (
+      attached.key, UInt32(attached.sealed.count)
+    )
+  }
+
+  private mutating func keepAtSite(_ reason: String) {
+    description.shared.staysAtSite = reason
+    description.identity?.metadata?.staysAtSite = reason
+  }
+}
+
+extension DataSet {
+  /// A copy that differs in one of these is a correction, even if its pixels are the same.
+  fileprivate var correctableValues: [String] {
+    let laterality = [DicomTag(0x0020, 0x0060, .cs), DicomTag(0x0020, 0x0062, .cs)]
+    let orientation = [
+      DicomTag(0x0018, 0x5100, .cs), DicomTag(0x0018, 0x5101, .cs), DicomTag(0x0020, 0x0020, .cs),
+      DicomTag(0x0020, 0x0037, .ds),
+    ]
+    let rescale = [DicomTag(0x0028, 0x1052, .ds), DicomTag(0x0028, 0x1053, .ds)]
+    let named: [DicomTag] = [
+      .patientID, .patientName, .birthDate, .sex, .accession, .studyUID, .seriesUID,
+      .studyDate, .bodyPart, .burnedInAnnotation,
+    ]
+    return [named, laterality, orientation, rescale].joined().map { tag in
+      let text = string(tag) ?? ""
+      guard tag.vr == .ds else { return text }
+      // Archives write the same number in different ways.
+      let numbers = text.split { $0 == "\\" || $0 == " " }
+      return numbers.map { Double($0)?.description ?? String($0) }.joined(separator: " ")
+    }
+  }
+}

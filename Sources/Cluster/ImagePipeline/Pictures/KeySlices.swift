@@ -1,0 +1,66 @@
+import Dicom
+import Messages
+
+/// Chooses the slices of stored files that get a descriptor or an embedding
+/// (docs/design/geometry.md).
+public enum KeySlices {
+  public static let maximum = 32
+
+  /// A small object keeps some pictures if a person removes others.
+  private static let leastDescribed = 8
+
+  /// The files of a new object that get a descriptor and a code. Embeddings are chosen among them.
+  static func described(at places: [SlicePlace]) -> [UInt32] {
+    SeriesGeometry(places).keySlices(leastDescribed...maximum).map(UInt32.init)
+  }
+
+  /// - Parameter isAlone: no other object of the series needs a common origin.
+  private static func slices(of object: CaseView, isAlone: Bool) -> [(PictureIndex, SlicePlace)] {
+    guard object.record.fileCount == 1, let file = object.summary.common, file.frames > 1 else {
+      return zip(0..., object.summary.filePlaces).map { (PictureIndex(file: $0, frame: 0), $1) }
+    }
+    let places = file.slicePlaces
+    guard places.count == 1 else {
+      return zip(0..., places).map { (PictureIndex(file: 0, frame: $0), $1) }
+    }
+    let spacing = Double(file.frameSpacingMicrometres) / 1000
+    return object.record.pictures.map { picture in
+      var place = SlicePlace(instanceNumber: places[0].instanceNumber)
+      if file.places?.slices == file.frames {
+        // All frames show one position.
+        place = places[0]
+      } else if isAlone, spacing >= 0.1 {
+        // A smaller spacing has another unit than millimetres.
+        place.position = .init(millimetres: Double(picture.frame) * spacing)
+      }
+      return (picture.index, place)
+    }
+  }
+
+  /// Returns the key slices of each object of a series. Present key slices stay as far as possible,
+  /// so that a series that grows is not embedded again.
+  public static func chosen(among objects: [CaseView], encoder: UInt64) -> [[PictureIndex]] {
+    var chosen = objects.map { _ in [PictureIndex]() }
+    // Other sites need key slices among the objects that they get.
+    for group in Dictionary(grouping: objects.indices, by: { objects[$0].collection }).values {
+      var places: [SlicePlace] = []
+      var described: [Int: (object: Int, index: PictureIndex)] = [:]
+      var embedded: Set<Int> = []
+      for object in group {
+        let pictures = Dictionary(objects[object].record.pictures.map { ($0.index, $0) }) { $1 }
+        for (index, place) in slices(of: objects[object], isAlone: group.count == 1) {
+          defer { places.append(place) }
+          guard let picture = pictures[index] else { continue }
+          described[places.count] = (object, index)
+          if picture.encoder == encoder, !picture.sealedEmbedding.isEmpty {
+            embedded.insert(places.count)
+          }
+        }
+      }
+      let slices = SeriesGeometry(places)
+        .keySlices(1...maximum, among: Set(described.keys), keeping: embedded)
+      for slice in slices.compactMap({ described[$0] }) { chosen[slice.object].append(slice.index) }
+    }
+    return chosen.map { $0.sorted() }
+  }
+}

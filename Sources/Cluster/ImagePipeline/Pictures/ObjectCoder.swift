@@ -1,0 +1,101 @@
+import Base
+import ImageEncoder
+import Keys
+import Messages
+import PictureReading
+import Similarity
+
+/// Computes the codes, descriptors and embeddings of a stored object again.
+public struct ObjectCoder: Sendable {
+  /// Returns the file with a number.
+  public typealias Files = @Sendable (UInt32) async throws -> PlainFile
+
+  private let view: CaseView
+  private let readers: ReaderPool
+  private let files: Files
+
+  public init(_ view: CaseView, by readers: ReaderPool, files: @escaping Files) {
+    self.view = view
+    self.readers = readers
+    self.files = files
+  }
+
+  /// Gives all pictures the codes and descriptors of a model. The record must have its regions.
+  ///
+  /// Throws ``Unreadable`` if a file is.
+  public func recoded(by model: HashModel, keys: KeyRing) async throws -> RecodedObject {
+    var found: [PictureIndex: PictureDescription] = [:]
+    for (file, frames) in Self.frames(of: view.record.pictures.map(\.index)) {
+      let reading = try await read(file, ReadJob(.listed, frames: frames, model: model))
+      if let failure = reading.failure { throw failure }
+      for picture in reading.pictures {
+        found[PictureIndex(file: file, frame: picture.frame)] = picture.description
+      }
+    }
+    let cipher = view.pictureCipher()
+    return try RecodedObject(view.record) { picture in
+      guard let description = found[picture.index] else {
+        throw PipelineError.malformedRecord("it names a frame that its file does not have")
+      }
+      let new = try cipher.picture(at: picture.index, as: description, by: model, keys: keys)
+      picture.code = new.code
+      picture.sealedDescriptor = new.sealedDescriptor
+    }
+  }
+
+  /// Gives the key slices embeddings and regions, and takes them from all other pictures.
+  ///
+  /// A frame that cannot be decoded gets no embedding, so that it does not stay in the backlog.
+  public func embedded(_ keySlices: [PictureIndex], by encoder: EncoderModel) async throws
+    -> RecodedObject
+  {
+    var found: [PictureIndex: (embedding: [UInt8], regions: [UInt8])] = [:]
+    for (file, frames) in Self.frames(of: keySlices) {
+      let job = ReadJob(.listed, frames: frames, withEncoderInputs: true)
+      for picture in try await read(file, job).pictures {
+        guard
+          let encoded = try await readers.encode(
+            picture.encoderInput, with: encoder, for: nil, inBackground: true)
+        else { throw EncoderError.uselessOutput }
+        found[PictureIndex(file: file, frame: picture.frame)] =
+          (encoded.embedding.bytes, PatchCells(encoded).bytes)
+      }
+    }
+    let cipher = view.pictureCipher()
+    return RecodedObject(view.record) { picture in
+      picture.encoder = encoder.id
+      picture.sealedEmbedding = []
+      picture.sealedRegions = []
+      guard let parts = found[picture.index] else { return }
+      cipher.add(embedding: parts.embedding, regions: parts.regions, to: &picture)
+    }
+  }
+
+  /// Masks the codes under the current version of K_IDX. The record must have its regions.
+  public static func remasked(_ record: ObjectRecord, keys: KeyRing) throws -> RecodedObject {
+    try RecodedObject(record) { picture in
+      picture.code = try picture.code.map {
+        try CodeMasker(codeSpace: $0.codeSpace, keys: keys).renewed($0)
+      }
+    }
+  }
+
+  private func read(_ file: UInt32, _ job: ReadJob) async throws -> Reading {
+    try await readers.read(files(file), job, for: nil, inBackground: true)
+  }
+
+  private static func frames(of pictures: [PictureIndex]) -> [(UInt32, [UInt32])] {
+    Dictionary(grouping: pictures.sorted(), by: \.file).sorted { $0.key < $1.key }
+      .map { ($0, $1.map(\.frame)) }
+  }
+}
+
+extension RecodedObject {
+  fileprivate init(_ record: ObjectRecord, change: (inout SearchablePicture) throws -> Void)
+    rethrows
+  {
+    var pictures = record.pictures
+    for at in pictures.indices { try change(&pictures[at]) }
+    self.init(objectID: record.objectID, previousDigest: record.revision, pictures: pictures)
+  }
+}

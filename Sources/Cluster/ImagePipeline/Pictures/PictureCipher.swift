@@ -1,0 +1,94 @@
+import Base
+import ImageCipher
+import Keys
+import Messages
+import Similarity
+
+/// Seals and opens the parts of one object's pictures. For one thread at a time.
+public struct PictureCipher {
+  private let cipher: SealedDescriptor
+
+  init(_ keys: ObjectKeys) { cipher = SealedDescriptor(sharedKey: keys.shared) }
+
+  /// For a record that has only its id, its site and the row of its object.
+  public init(keysOf record: ObjectRecord, ring: KeyRing) throws(PipelineError) {
+    guard let row = record.rows.first(where: { $0.name == RowName(.object, record.objectID) })
+    else { throw .malformedRecord("it lacks the row of its object") }
+    let rows = RowCipher(site: record.site, keys: ring)
+    if ring.isAt(record.site), let key = try rows.open(row).objectKey {
+      self.init(ObjectKeys(own: key))
+    } else {
+      self.init(ObjectKeys(shared: try rows.openShare(row).object))
+    }
+  }
+
+  /// Returns nil if the descriptor does not open.
+  public func descriptor(of picture: SearchablePicture) -> Descriptor? {
+    let place = place(.descriptor, picture.index, picture.code?.codeSpace ?? "")
+    return cipher.open(picture.sealedDescriptor, at: place).flatMap { Descriptor(bytes: $0) }
+  }
+
+  /// Returns nil unless the picture has a valid embedding of this encoder.
+  public func embedding(of picture: SearchablePicture, encoder: UInt64) -> Embedding? {
+    guard picture.encoder == encoder, !picture.sealedEmbedding.isEmpty else { return nil }
+    let place = place(.embedding, picture.index, String(encoder, radix: 16))
+    return cipher.open(picture.sealedEmbedding, at: place).flatMap(Embedding.init(bytes:))
+  }
+
+  /// Returns the bytes of the patch cells, or nil if they do not open.
+  public func regions(_ regions: DescribedRegions) -> [UInt8]? {
+    let index = PictureIndex(file: regions.file, frame: regions.frame)
+    return cipher.open(
+      regions.sealedRegions, at: place(.regions, index, String(regions.encoder, radix: 16)))
+  }
+
+  /// A picture with its masked code and its descriptor.
+  func picture(
+    at index: PictureIndex, as description: PictureDescription, by model: HashModel, keys: KeyRing
+  ) throws(PipelineError) -> SearchablePicture {
+    var code = try CodeMasker(codeSpace: model.codeSpace, keys: keys).current(description.code)
+    code.model = model.id
+    let sealed = cipher.seal(
+      description.descriptor.bytes, at: place(.descriptor, index, code.codeSpace),
+      entropy: Runtime.entropy)
+    return SearchablePicture(
+      file: index.file, frame: index.frame, code: code, sealedDescriptor: sealed)
+  }
+
+  /// Makes the picture a key slice for its encoder.
+  package func add(embedding: [UInt8], regions: [UInt8], to picture: inout SearchablePicture) {
+    let encoder = String(picture.encoder, radix: 16)
+    picture.sealedEmbedding = cipher.seal(
+      embedding, at: place(.embedding, picture.index, encoder), entropy: Runtime.entropy)
+    picture.sealedRegions = cipher.seal(
+      regions, at: place(.regions, picture.index, encoder), entropy: Runtime.entropy)
+  }
+
+  private func place(_ part: SealedDescriptor.Part, _ index: PictureIndex, _ model: String)
+    -> SealedDescriptor.Place
+  {
+    SealedDescriptor.Place(part, file: index.file, frame: index.frame, model: model)
+  }
+}
+
+extension CaseView {
+  /// The key slices that are not removed and have exactly one value of a label.
+  ///
+  /// - Parameter classify: returns the class of a value, or nil to omit its pictures.
+  public func labelledPictures(by key: String, encoder: UInt64, classify: (String) -> Int?)
+    -> [LabelledPicture]
+  {
+    let cipher = pictureCipher()
+    let patient = UInt64(bigEndian: lineage.patient.bytes, at: 8) ?? 0
+    return visiblePictures.compactMap { picture in
+      let file = record.files.first { $0.number == picture.file }.flatMap { FileID($0.fileID) }
+      let values = labels(of: file).values(of: key)
+      guard values.count == 1, let label = classify(values[0]),
+        let embedding = cipher.embedding(of: picture, encoder: encoder),
+        let descriptor = cipher.descriptor(of: picture)
+      else { return nil }
+      return LabelledPicture(
+        embedding: embedding, descriptor: descriptor, patient: patient, label: label)
+    }
+  }
+}

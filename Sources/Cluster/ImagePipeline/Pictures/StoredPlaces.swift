@@ -1,0 +1,77 @@
+import Dicom
+import Messages
+
+extension SlicePlaces {
+  /// The room for the frames of one file in its metadata.
+  private static let maximumBytes = 8 << 10
+
+  package init(_ places: [SlicePlace]) {
+    self.init(
+      slices: UInt32(places.count),
+      normals: Self.differences(places.map { $0.position?.normal ?? 0 }),
+      positions: Self.differences(places.map { UInt32(bitPattern: $0.position?.micrometres ?? 0) }),
+      repetitions: Self.differences(places.map(\.repetition)))
+  }
+
+  /// The places of all frames if they fit, and otherwise the place of the file.
+  init(of set: DataSet) {
+    let places = SlicePlace.all(in: set)
+    self.init(places)
+    if places.count > 1, encoded().count > Self.maximumBytes { self = Self([places[0]]) }
+  }
+
+  /// One place for each instance number.
+  package func decoded(instanceNumbers: [UInt32]) -> [SlicePlace] {
+    var normal: UInt32 = 0
+    var position: UInt32 = 0
+    var repetition: UInt32 = 0
+    return instanceNumbers.enumerated().map { at, number in
+      normal &+= Self.difference(at, in: normals)
+      position &+= Self.difference(at, in: positions)
+      repetition &+= Self.difference(at, in: repetitions)
+      return SlicePlace(
+        position: normal == 0
+          ? nil : .init(normal: normal, micrometres: Int32(bitPattern: position)),
+        repetition: repetition, instanceNumber: number)
+    }
+  }
+
+  private static func differences(_ values: [UInt32]) -> [UInt32] {
+    var coded = zip(values, [0] + values).map { value, previous in
+      let step = Int32(bitPattern: value &- previous)
+      return UInt32(bitPattern: (step << 1) ^ (step >> 31))
+    }
+    while coded.last == 0 { coded.removeLast() }
+    return coded
+  }
+
+  private static func difference(_ at: Int, in coded: [UInt32]) -> UInt32 {
+    at < coded.count ? (coded[at] >> 1) ^ (0 &- (coded[at] & 1)) : 0
+  }
+}
+
+extension FileMetadata {
+  /// The place of a single file in its series.
+  public var filePlace: SlicePlace {
+    (places ?? SlicePlaces()).decoded(instanceNumbers: [dicom?.instanceNumber ?? 0])[0]
+  }
+
+  /// The places of an enhanced object's frames. Other files have one.
+  public var slicePlaces: [SlicePlace] {
+    let places = places ?? SlicePlaces()
+    // A few bytes from another site must not claim thousands of places.
+    guard places.slices == frames, frames / 2 <= places.positions.count,
+      (2...SlicePlace.maximumFrames).contains(Int(frames))
+    else {
+      return [filePlace]
+    }
+    return places.decoded(
+      instanceNumbers: Array(repeating: dicom?.instanceNumber ?? 0, count: Int(frames)))
+  }
+
+  /// The volumes of an enhanced object. Other files have their frames in order.
+  public var frameGeometry: SeriesGeometry? {
+    guard frames > 1, case let places = slicePlaces, places.count == frames else { return nil }
+    return SeriesGeometry(frames: places)
+  }
+}

@@ -1,0 +1,96 @@
+import Base
+import Keys
+import Messages
+
+/// The rows of a record, verified along the chain from its object to its patient.
+struct JoinedRows: Sendable {
+  let keys: ObjectKeys
+  let lineage: Lineage
+  let object: RowFacts
+  let consents: [[UInt8]]
+  private let seriesCollection: String
+  private(set) var isWithheld = false
+  /// The Patient ID of the study, or empty.
+  private(set) var patient = ""
+  private(set) var labels: [Subject: [Label]] = [:]
+  private(set) var plain: [RowName: PlainRow] = [:]
+  private(set) var flaw: PipelineError?
+
+  var isShared: Bool {
+    !isWithheld && !object.collection.isEmpty && object.collection == seriesCollection
+  }
+
+  init(_ record: ObjectRecord, keys ring: KeyRing) throws(PipelineError) {
+    func row(_ kind: RowKind, _ id: [UInt8]?) throws(PipelineError) -> SealedRow {
+      guard let row = record.rows.first(where: { $0.kind == kind && $0.id == id }) else {
+        throw .malformedRecord("it lacks the row '\(RowName(kind, id ?? []))'")
+      }
+      return row
+    }
+    guard Set(record.rows.map(\.name)).count == record.rows.count else {
+      throw .malformedRecord("it has a row twice")
+    }
+    let objectRow = try row(.object, record.objectID)
+    let series = try row(.series, objectRow.facts?.parent)
+    let study = try row(.study, series.facts?.parent)
+    guard let seriesID = SeriesID(series.id), let studyID = StudyID(study.id),
+      let patientID = PatientID(study.facts?.parent ?? [])
+    else { throw .malformedRecord("a row names no parent") }
+    lineage = Lineage(patient: patientID, study: studyID, series: seriesID)
+    object = objectRow.facts ?? RowFacts()
+    consents = study.facts?.consents ?? []
+    seriesCollection = series.facts?.collection ?? ""
+
+    let cipher = RowCipher(site: record.site, keys: ring)
+    // A master must not pass the pseudonymised file off as the original.
+    if ring.isAt(record.site) {
+      let opened = try cipher.open(objectRow)
+      guard let key = opened.objectKey else { throw .malformedRecord("its row has no key") }
+      keys = ObjectKeys(own: key)
+      plain[opened.name] = opened
+      joinOwn(record.rows.filter { $0.kind != .object }, cipher)
+    } else {
+      let share = try cipher.openShare(objectRow)
+      keys = ObjectKeys(shared: share.object)
+      let studyKey = try cipher.openShared(series, under: share.series).keys[0]
+      _ = try cipher.openShared(study, under: studyKey)
+      for row in record.rows where row.kind == .labels {
+        joinShared(row, under: row.id == study.id ? studyKey : share.series, cipher)
+      }
+    }
+    // The label of a wider level must not stand in for one that cannot be read.
+    if flaw != nil { labels = [:] }
+  }
+
+  private mutating func joinOwn(_ rows: [SealedRow], _ cipher: RowCipher) {
+    for sealed in rows {
+      do throws(PipelineError) {
+        let row = try cipher.open(sealed)
+        try row.content.labels.check()
+        plain[row.name] = row
+        if sealed.kind == .labels { add(row.content.labels, of: sealed) }
+        if row.name == RowName(.study, lineage.study.bytes) { patient = row.content.patient }
+        if row.facts.withheld, consents.contains(sealed.id) { isWithheld = true }
+      } catch {
+        flaw = error
+        if sealed.kind != .labels { isWithheld = true }
+      }
+    }
+  }
+
+  private mutating func joinShared(_ row: SealedRow, under key: SecretBytes, _ cipher: RowCipher) {
+    do throws(PipelineError) {
+      let stated = try cipher.openShared(row, under: key).message.labels
+      try stated.check()
+      let codes = stated.codes
+      add(codes.isEmpty && !stated.isEmpty ? [Label(key: Label.diagnosis)] : codes, of: row)
+    } catch {
+      flaw = error
+    }
+  }
+
+  private mutating func add(_ stored: [Label], of row: SealedRow) {
+    guard let subject = Subject(row.id) else { return }
+    labels[subject] = stored.map { $0.at(subject.level) }
+  }
+}

@@ -1,0 +1,198 @@
+import Base
+import ImageCipher
+import Keys
+import Messages
+
+/// A version of a row in plain text.
+public struct PlainRow: Sendable {
+  public let name: RowName
+  /// 0 for a row that does not exist.
+  public var version: UInt32 = 0
+  public var command: [UInt8] = []
+  public var facts = RowFacts()
+  public var content = RowContent()
+  /// Invariant: the row of an object has it, and no other row.
+  public var objectKey: SecretBytes?
+
+  /// A row that does not exist yet.
+  public init(_ name: RowName) { self.name = name }
+
+  /// The version that follows this one, with its present values.
+  public func next(by command: Command) -> PlainRow {
+    var row = self
+    row.version &+= 1
+    row.command = command.id.bytes
+    row.content.person = command.person
+    row.content.action = command.action
+    row.content.writtenAtMilliseconds = Runtime.clock.wallMilliseconds()
+    return row
+  }
+}
+
+extension PlainRow {
+  /// One action of a person or a gateway. It may need many commits.
+  public struct Command: Sendable {
+    public let id: CommandID
+    public let person: String
+    public let action: RowAction
+
+    /// - Parameter id: from a client. Unless it has 16 bytes, a random one is used.
+    public init(_ action: RowAction, by person: String, id: [UInt8] = []) {
+      let count = CommandID.byteCount
+      self.id = CommandID(marking: id.count == count ? id : Runtime.entropy.bytes(count))
+      self.person = person
+      self.action = action
+    }
+  }
+}
+
+/// Seals and opens the rows of one site (docs/formats/rows.md).
+///
+/// Both seals of a row authenticate its site, name, version, command and facts. So a master can
+/// neither exchange rows nor pass an old version off as a newer one.
+public struct RowCipher: Sendable {
+  private let site: String
+  private let keys: KeyRing
+
+  public init(site: String, keys: KeyRing) {
+    self.site = site
+    self.keys = keys
+  }
+
+  /// Seals rows under the current keys. Without the id secret it seals only lists and settings.
+  public func commit(of rows: [PlainRow]) throws(PipelineError) -> RowCommit {
+    let naming = try? SiteNaming(site: site, keys: keys)
+    var commit = RowCommit(commitID: Runtime.entropy.bytes(16))
+    for row in rows { commit.rows.append(try seal(row, naming)) }
+    commit.keys = Set(commit.rows.flatMap { $0.keys(at: site) }).map {
+      KnownKey($0, fingerprint: keys.fingerprint($0.name, version: $0.version) ?? [])
+    }
+    return commit
+  }
+
+  /// Opens a row of this daemon's own site.
+  public func open(_ row: SealedRow) throws(PipelineError) -> PlainRow {
+    let key = try key(of: CollectionName(site: site), for: row.sealed)
+    let text: PaddedText<RowContent> = try open(
+      row.sealed, of: row, under: key, hasKeyVersion: true, keyCount: row.kind == .object ? 1 : 0)
+    var plain = PlainRow(row.name)
+    plain.version = row.version
+    plain.command = row.command
+    plain.facts = row.facts ?? RowFacts()
+    plain.content = text.message
+    plain.objectKey = text.keys.first
+    return plain
+  }
+
+  /// Opens the row of another site's object.
+  func openShare(_ row: SealedRow) throws(PipelineError) -> (
+    object: SecretBytes, series: SecretBytes
+  ) {
+    let collection = CollectionName(site: site, stated: row.facts?.collection ?? "")
+    let text: PaddedText<SharedContent> = try open(
+      row.shared, of: row, under: key(of: collection, for: row.shared), hasKeyVersion: true,
+      keyCount: 2)
+    return (text.keys[0], text.keys[1])
+  }
+
+  /// Opens another site's series, study or labels. A series has the key of its study.
+  func openShared(_ row: SealedRow, under key: SecretBytes) throws(PipelineError)
+    -> PaddedText<SharedContent>
+  {
+    try open(
+      row.shared, of: row, under: key, hasKeyVersion: false, keyCount: row.kind == .series ? 1 : 0)
+  }
+
+  private func seal(_ plain: PlainRow, _ naming: SiteNaming?) throws(PipelineError) -> SealedRow {
+    var row = SealedRow(
+      kind: plain.name.kind, id: plain.name.id, version: plain.version, command: plain.command,
+      facts: plain.facts)
+    let additional = additional(of: row)
+    let own = try current(CollectionName(site: site))
+    row.sealed = PaddedText(plain.content, keys: plain.objectKey.map { [$0] } ?? []).sealed(
+      to: Self.paddedBytes(of: plain), under: own.key, version: own.version, additional)
+    if [.consent, .list, .setting].contains(row.kind) { return row }
+    guard let naming else { throw .keyMissing(.identity(of: site), version: 0) }
+    row.shared = try sharedPart(of: plain, naming, additional)
+    return row
+  }
+
+  /// The keys form a chain from the collection through object and series to the study.
+  private func sharedPart(of row: PlainRow, _ naming: SiteNaming, _ additional: [UInt8])
+    throws(PipelineError) -> [UInt8]
+  {
+    let parent = row.facts.parent
+    if let objectKey = row.objectKey {
+      if row.facts.collection.isEmpty { return [] }
+      let key = try current(CollectionName(site: site, name: row.facts.collection))
+      let keys = [ObjectKeys(own: objectKey).shared, naming.labelKey(of: parent)]
+      return PaddedText(SharedContent(), keys: keys)
+        .sealed(to: 0, under: key.key, version: key.version, additional)
+    }
+    let level = Subject(row.name.id)?.level
+    if level == .patient { return [] }
+    let key = naming.labelKey(of: level == .file ? parent : row.name.id)
+    guard row.name.kind == .labels else {
+      let keys = row.name.kind == .series ? [naming.labelKey(of: parent)] : []
+      return PaddedText(SharedContent(), keys: keys).sealed(to: 0, under: key, additional)
+    }
+    let diagnoses = row.content.labels.values(of: Label.diagnosis).count
+    var labels = row.content.namesPatient ? [] : row.content.labels.codes
+    // Otherwise other sites would take the diagnosis of a wider level for this one.
+    if labels.isEmpty, diagnoses > 0 { labels = [Label(key: Label.diagnosis)] }
+    return PaddedText(SharedContent(labels: labels))
+      .sealed(to: 96 + 48 * max(2, diagnoses), under: key, additional)
+  }
+
+  /// Values count in steps of 64 bytes, so that the choice of a word never decides about the size.
+  private static func paddedBytes(of row: PlainRow) -> Int {
+    var content = row.content
+    let labels = exchange(&content.labels, with: [])
+    content.namesPatient = true
+    let needed = labels.reduce(content.encoded().count) {
+      $0 + 48 + $1.key.utf8.count + $1.value.utf8.count.roundedUp(to: 64)
+    }
+    guard [.labels, .list].contains(row.name.kind) else { return needed.roundedUp(to: 32) }
+    var size = 512
+    while size < needed { size *= 2 }
+    return size
+  }
+
+  private func open<Message>(
+    _ sealed: [UInt8], of row: SealedRow, under key: SecretBytes, hasKeyVersion: Bool, keyCount: Int
+  ) throws(PipelineError) -> PaddedText<Message> {
+    let text = PaddedText<Message>(
+      opening: sealed, under: key, hasKeyVersion: hasKeyVersion, keyCount: keyCount,
+      additional(of: row))
+    guard let text else { throw .sealBroken("the row '\(row.name)'") }
+    return text
+  }
+
+  private func additional(of row: SealedRow) -> [UInt8] {
+    let readable = SealedRow(
+      kind: row.kind, id: row.id, version: row.version, command: row.command,
+      facts: row.facts ?? RowFacts())
+    return Array("SFMedIR/row/1 \(site) ".utf8) + readable.encoded()
+  }
+
+  private func current(_ collection: CollectionName) throws(PipelineError)
+    -> (version: UInt32, key: SecretBytes)
+  {
+    guard let key = keys.current(.image(collection)) else {
+      throw .keyMissing(.image(collection), version: 0)
+    }
+    return key
+  }
+
+  private func key(of collection: CollectionName, for sealed: [UInt8]) throws(PipelineError)
+    -> SecretBytes
+  {
+    guard let version = UInt32(bigEndian: sealed, at: 1) else {
+      throw .malformedRecord("a row lacks its seal")
+    }
+    guard let key = keys.key(.image(collection), version: version) else {
+      throw .keyMissing(.image(collection), version: version)
+    }
+    return key
+  }
+}

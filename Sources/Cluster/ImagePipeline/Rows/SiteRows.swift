@@ -1,0 +1,83 @@
+import Base
+import Keys
+import Messages
+import RPC
+
+/// Reads and commits the rows of a daemon's own site at the leader.
+public struct SiteRows: Sendable {
+  private let site: String
+  private let keys: KeySource
+  private let master: ServiceClient
+
+  /// Bounds the memory that a master can take with one answer.
+  private static let maximumBytes = 512 << 20
+
+  public init(site: String, keys: KeySource, master: ServiceClient) {
+    self.site = site
+    self.keys = keys
+    self.master = master
+  }
+
+  /// Returns the rows, and a cipher with the keys that they need.
+  public func read(_ request: ReadRowsRequest, _ context: CallContext) async throws
+    -> (rows: [SealedRow], cipher: RowCipher, undoDays: UInt32)
+  {
+    let replies = try await collect(MasterCloudMethods.readRows, request, context)
+    let rows = replies.flatMap(\.rows)
+    let cipher = RowCipher(site: site, keys: await keys.ring(opening: rows, at: site))
+    return (rows, cipher, replies.last?.undoDays ?? 0)
+  }
+
+  /// Returns all messages of a call, which is repeated after a failure.
+  public func collect<Request, Reply>(
+    _ method: Method<Request, Reply>, _ request: Request, _ context: CallContext
+  ) async throws -> [Reply] {
+    try await context.retrying {
+      let call = try await master.open(method, CallOptions(within: context))
+      try await call.sendLast(request)
+      var replies: [Reply] = []
+      var bytes = 0
+      while let reply = try await call.receiveMessage() {
+        bytes += reply.encoded().count + MemoryLayout<Reply>.stride
+        guard bytes <= Self.maximumBytes else {
+          throw RPCError(.outOfRange, "this selects too much for one command; select a part")
+        }
+        replies.append(reply)
+      }
+      return replies
+    }
+  }
+
+  /// Commits new versions of rows. Throws `RowChanged` if another commit came first.
+  @discardableResult
+  public func commit(_ rows: [PlainRow], _ context: CallContext) async throws -> CommitReply {
+    try await sealing(rows) { try await send($0, context) }
+  }
+
+  /// Sends a commit until the leader answers.
+  public func send(_ commit: RowCommit, _ context: CallContext) async throws -> CommitReply {
+    try await context.retrying {
+      try await master.unary(MasterCloudMethods.commit, commit, CallOptions(within: context))
+    }
+  }
+
+  /// Seals rows for `send`, and again under newer keys if the masters have closed the present ones.
+  public func sealing<Reply>(_ rows: [PlainRow], _ send: (RowCommit) async throws -> Reply)
+    async throws -> Reply
+  {
+    func sealed() async throws -> RowCommit {
+      let names = Set(rows.map(\.facts.collection)).map { CollectionName(site: site, stated: $0) }
+      let ring = try await keys.ring(meeting: Set(names.map { .current(.image($0)) }))
+      let cipher = RowCipher(site: site, keys: ring)
+      return try await compute(sizeBytes: rows.count << 13) { try cipher.commit(of: rows) }
+    }
+    for _ in 0..<3 {
+      do { return try await send(sealed()) } catch let refusal as RPCError
+        where refusal.reason == .keyClosed
+      {
+        try await keys.refresh()
+      }
+    }
+    return try await send(sealed())
+  }
+}

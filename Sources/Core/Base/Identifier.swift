@@ -1,0 +1,101 @@
+/// An id of 16 bytes. Ids of different kinds have different types (docs/formats/ids.md).
+public struct Identifier<Kind: IdentifierKind>: Hashable, Sendable, Comparable,
+  CustomStringConvertible
+{
+  public static var byteCount: Int { 16 }
+
+  private let high: UInt64
+  private let low: UInt64
+
+  /// Returns nil unless there are exactly 16 bytes.
+  public init?(_ bytes: [UInt8]) {
+    guard bytes.count == Self.byteCount, let high = UInt64(bigEndian: bytes, at: 0),
+      let low = UInt64(bigEndian: bytes, at: 8)
+    else { return nil }
+    self.high = high
+    self.low = low
+  }
+
+  /// Returns nil unless the text is 32 hexadecimal digits.
+  public init?(hex: String) {
+    guard let bytes = [UInt8](hex: hex) else { return nil }
+    self.init(bytes)
+  }
+
+  /// Makes a new id from at least 16 random or hashed bytes. Its first digit names its kind.
+  public init(marking bytes: [UInt8]) {
+    guard let high = UInt64(bigEndian: bytes, at: 0), let low = UInt64(bigEndian: bytes, at: 8)
+    else { preconditionFailure("an id needs 16 bytes, not \(bytes.count)") }
+    self.high = UInt64(Kind.digit) << 60 | high & (.max >> 4)
+    self.low = low
+  }
+
+  public var bytes: [UInt8] {
+    var bytes: [UInt8] = []
+    bytes.reserveCapacity(Self.byteCount)
+    bytes.append(bigEndian: high)
+    bytes.append(bigEndian: low)
+    return bytes
+  }
+
+  public var description: String { bytes.hex }
+
+  public static func < (left: Self, right: Self) -> Bool {
+    (left.high, left.low) < (right.high, right.low)
+  }
+}
+
+/// What an ``Identifier`` names.
+public protocol IdentifierKind: Sendable {
+  /// The first hexadecimal digit of its ids.
+  static var digit: UInt8 { get }
+}
+
+/// The kinds of ids.
+public enum IdentifierKinds {
+  public enum Command: IdentifierKind { public static let digit: UInt8 = 0xA }
+  public enum Object: IdentifierKind { public static let digit: UInt8 = 0xB }
+  public enum Patient: IdentifierKind { public static let digit: UInt8 = 0xC }
+  public enum Study: IdentifierKind { public static let digit: UInt8 = 0xD }
+  public enum Series: IdentifierKind { public static let digit: UInt8 = 0xE }
+  public enum File: IdentifierKind { public static let digit: UInt8 = 0xF }
+}
+
+/// Names all changes that one action of a person or a gateway has made. It is random.
+public typealias CommandID = Identifier<IdentifierKinds.Command>
+/// Names files that are encrypted and split together. It is random.
+public typealias ObjectID = Identifier<IdentifierKinds.Object>
+public typealias PatientID = Identifier<IdentifierKinds.Patient>
+public typealias StudyID = Identifier<IdentifierKinds.Study>
+public typealias SeriesID = Identifier<IdentifierKinds.Series>
+/// The same bytes at the same site have the same id, so that an upload can be repeated safely.
+public typealias FileID = Identifier<IdentifierKinds.File>
+
+/// The first hexadecimal digits of an id of any kind, as people type them.
+public struct IDPrefix: Sendable {
+  /// Tables show so many. A mistyped id then hardly ever names something else.
+  public static let shownDigits = 12
+
+  public let digits: String
+  /// The lowest id that begins with the digits.
+  public let first: [UInt8]
+  /// The highest id that begins with the digits.
+  public let last: [UInt8]
+
+  /// Returns nil unless the text has 12 to 32 hexadecimal digits.
+  public init?(_ digits: String) {
+    let missing = 2 * FileID.byteCount - digits.utf8.count
+    guard missing >= 0, digits.utf8.count >= Self.shownDigits,
+      let first = [UInt8](hex: digits + String(repeating: "0", count: missing)),
+      let last = [UInt8](hex: digits + String(repeating: "f", count: missing))
+    else { return nil }
+    self.digits = digits.lowercased()
+    self.first = first
+    self.last = last
+  }
+
+  /// The id, if no digit is missing.
+  public var whole: [UInt8]? { first == last ? first : nil }
+
+  public func matches(_ id: [UInt8]) -> Bool { id.hex.hasPrefix(digits) }
+}

@@ -1,0 +1,71 @@
+import Base
+import Messages
+import RPC
+import Shadows
+
+/// The encrypted image of an upload. Its first window is in memory, and the rest arrives while it
+/// is split.
+final class ArrivingObject: Sendable {
+  let byteCount: Int
+  private let head: [UInt8]
+  private let rest: BulkReader?
+  private let memory: AdmissionPass?
+  private let sealedTag: [UInt8]
+  /// The last bytes that have arrived; nil before any of the rest was asked for.
+  private let tail = Locked<[UInt8]?>(nil)
+
+  /// Receives the first window. Call ``release()`` at the end.
+  init(
+    of record: ObjectRecord, from call: ServerCall<PutObjectHeader, PutObjectReply>,
+    entering gate: AdmissionGate
+  ) async throws {
+    (byteCount, sealedTag) = (Int(record.sealedBytes), record.sealedTag)
+    if byteCount <= StripeLayout.windowBytes {
+      (head, memory) = try await call.receiveBulk(
+        count: record.sealedBytes, maximum: byteCount, entering: gate, workBytes: byteCount)
+      rest = nil
+      try checkSeal(head)
+    } else {
+      let reader = call.bulkReader(count: byteCount)
+      // The first bytes come before the pass, so that a mere announcement holds no memory.
+      let first = try await reader.next(4096)
+      memory = try await gate.enter(
+        sizeBytes: min(byteCount, StripeLayout.windowBytes + ShadowFeed.backlogBytes),
+        for: call.context.caller)
+      head = first + (try await reader.next(StripeLayout.windowBytes - first.count))
+      rest = reader
+    }
+  }
+
+  /// An image that is in memory already.
+  init(_ bytes: [UInt8]) {
+    (byteCount, sealedTag, head, memory, rest) = (bytes.count, Self.end(of: bytes), bytes, nil, nil)
+  }
+
+  func release() { memory?.leave() }
+
+  var isInMemory: Bool { rest == nil }
+  /// Whether another attempt can read it from the start.
+  var canRepeat: Bool { tail.withLock { $0 == nil } }
+
+  /// Ranges come in order, one at a time.
+  func bytes(_ range: Range<Int>) async throws -> ArraySlice<UInt8> {
+    guard let rest, range.upperBound > head.count else { return head[range] }
+    let before = tail.withLock { exchange(&$0, with: []) } ?? Self.end(of: head)
+    let known = head[min(head.count, range.lowerBound)...]
+    let bytes = try await rest.next(range.count - known.count)
+    tail.withLock { $0 = Self.end(of: before + Self.end(of: bytes)) }
+    if rest.remaining == 0 { try checkSeal(before + Self.end(of: bytes)) }
+    return known.isEmpty ? bytes[...] : known + bytes
+  }
+
+  private static func end(of bytes: [UInt8]) -> [UInt8] {
+    Array(bytes[max(0, bytes.count - AES256GCM.tagBytes)...])
+  }
+
+  private func checkSeal(_ last: [UInt8]) throws(RPCError) {
+    guard Self.end(of: last) == sealedTag else {
+      throw RPCError(.sealMismatch, "the image's seal differs from the one in its record")
+    }
+  }
+}
