@@ -1,0 +1,98 @@
+import Base
+import Messages
+import RPC
+
+/// The client of one `ImageOwner/Store` stream. `Item` is what the caller knows about a file.
+public final class StoreClient<Item: Sendable>: Sendable {
+  private struct State {
+    var nextIndex: UInt32 = 0
+    var unanswered: [UInt32: Item] = [:]
+  }
+
+  private let call: ClientCall<StoreHeader, StoreReply>
+  private let state = Locked(State())
+
+  /// - Parameter call: a call on which nothing has been sent.
+  public init(_ call: ClientCall<StoreHeader, StoreReply>) { self.call = call }
+
+  /// The files that were given to `send` and have no answer of their own, in the order of sending.
+  /// The owner may have stored them all the same; sending them again does no harm.
+  public var unanswered: [Item] {
+    state.withLock { $0.unanswered }.sorted { $0.key < $1.key }.map(\.value)
+  }
+
+  /// Sends files and reads answers at the same time. Returns when every file has its answer.
+  ///
+  /// - Parameters:
+  ///   - sending: calls `send` for one file after the other. If it throws, the answers for the
+  ///     earlier files are still read.
+  ///   - answered: gets one answer at a time. An archive gets one for each of its files, with an
+  ///     `innerPath`, and then its own.
+  public func run(
+    sending: () async throws -> Void,
+    answered: @escaping @Sendable (Item, StoreReply) async throws -> Void
+  ) async throws {
+    async let reading = readAnswers(answered)
+    var sendingError: (any Error)?
+    do { try await sending() } catch { sendingError = error }
+    // If the call has failed, the reader knows why.
+    try? await call.finishSending()
+    let readingError = await reading
+    if let sendingError, (sendingError as? RPCError)?.code != .cancelled { throw sendingError }
+    if let error = readingError ?? sendingError { throw error }
+    let missing = state.withLock { $0.unanswered.count }
+    guard missing == 0 else {
+      throw RPCError(.internalError, "the owner has left files without an answer: \(missing)")
+    }
+  }
+
+  /// Sends one file. After an error the stream takes no other file.
+  ///
+  /// - Parameter piece: returns the next bytes of the file, at least one and at most `limit`.
+  public func send(
+    _ item: Item, _ header: StoreHeader, piece: (_ limit: Int) async throws -> [UInt8]
+  ) async throws {
+    state.withLock { state in
+      state.unanswered[state.nextIndex] = item
+      state.nextIndex += 1
+    }
+    try await call.send(header)
+    var remaining = header.fileBytes
+    while remaining > 0 {
+      let bytes = try await piece(Int(min(remaining, 1 << 20)))
+      guard !bytes.isEmpty, bytes.count <= remaining else {
+        throw RPCError(.invalidArgument, "a file has changed its size while it was sent")
+      }
+      try await call.send(bulk: bytes)
+      remaining -= UInt64(bytes.count)
+    }
+  }
+
+  /// Sends one file from memory, and sets the size in its header.
+  public func send(_ item: Item, _ header: StoreHeader, bytes: [UInt8]) async throws {
+    var header = header
+    header.fileBytes = UInt64(bytes.count)
+    try await send(item, header) { _ in bytes }
+  }
+
+  private func readAnswers(
+    _ answered: @Sendable (Item, StoreReply) async throws -> Void
+  ) async -> (any Error)? {
+    do {
+      while let reply = try await call.receiveMessage() {
+        let item = state.withLock { state in
+          reply.innerPath.isEmpty
+            ? state.unanswered.removeValue(forKey: reply.index) : state.unanswered[reply.index]
+        }
+        guard let item else {
+          throw RPCError(.internalError, "the owner's answer \(reply.index) belongs to no file")
+        }
+        try await answered(item, reply)
+      }
+      return nil
+    } catch {
+      call.cancel()
+      return error
+    }
+  }
+}
