@@ -130,12 +130,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__audit_entry__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "images",
+    "files",
     9,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__AuditEntry, n_images),
-    offsetof(Sfmedir__V1__AuditEntry, images),
+    offsetof(Sfmedir__V1__AuditEntry, n_files),
+    offsetof(Sfmedir__V1__AuditEntry, files),
     NULL,
     NULL,
     0,             /* flags */
@@ -207,7 +207,7 @@ static const unsigned sfmedir__v1__audit_entry__field_indices_by_name[] = {
   12,   /* field[12] = alarm */
   3,   /* field[3] = caller */
   9,   /* field[9] = detail */
-  8,   /* field[8] = images */
+  8,   /* field[8] = files */
   2,   /* field[2] = node */
   10,   /* field[10] = outcome */
   4,   /* field[4] = person */
@@ -241,12 +241,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__audit_entry__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__audit_filter__field_descriptors[4] =
 {
   {
-    "file_id",
+    "file_ids",
     1,
-    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__AuditFilter, file_id),
+    offsetof(Sfmedir__V1__AuditFilter, n_file_ids),
+    offsetof(Sfmedir__V1__AuditFilter, file_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -290,7 +290,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__audit_filter__field_descripto
   },
 };
 static const unsigned sfmedir__v1__audit_filter__field_indices_by_name[] = {
-  0,   /* field[0] = file_id */
+  0,   /* field[0] = file_ids */
   3,   /* field[3] = only_alarms */
   1,   /* field[1] = person */
   2,   /* field[2] = since_milliseconds */

@@ -223,10 +223,10 @@ void   sfmedir__v1__state_marks__init
   static const Sfmedir__V1__StateMarks init_value = SFMEDIR__V1__STATE_MARKS__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__member_health__init
-                     (Sfmedir__V1__MemberHealth         *message)
+void   sfmedir__v1__voter_health__init
+                     (Sfmedir__V1__VoterHealth         *message)
 {
-  static const Sfmedir__V1__MemberHealth init_value = SFMEDIR__V1__MEMBER_HEALTH__INIT;
+  static const Sfmedir__V1__VoterHealth init_value = SFMEDIR__V1__VOTER_HEALTH__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__consensus_status_reply__init
@@ -3031,7 +3031,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__state_marks__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__state_marks__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__member_health__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__voter_health__field_descriptors[7] =
 {
   {
     "node",
@@ -3039,7 +3039,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__member_health__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MemberHealth, node),
+    offsetof(Sfmedir__V1__VoterHealth, node),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -3051,7 +3051,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__member_health__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MemberHealth, address),
+    offsetof(Sfmedir__V1__VoterHealth, address),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -3063,7 +3063,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__member_health__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MemberHealth, witness),
+    offsetof(Sfmedir__V1__VoterHealth, witness),
     NULL,
     NULL,
     0,             /* flags */
@@ -3075,7 +3075,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__member_health__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MemberHealth, leader),
+    offsetof(Sfmedir__V1__VoterHealth, leader),
     NULL,
     NULL,
     0,             /* flags */
@@ -3087,7 +3087,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__member_health__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MemberHealth, match),
+    offsetof(Sfmedir__V1__VoterHealth, match),
     NULL,
     NULL,
     0,             /* flags */
@@ -3099,7 +3099,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__member_health__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MemberHealth, milliseconds_since_heard),
+    offsetof(Sfmedir__V1__VoterHealth, milliseconds_since_heard),
     NULL,
     NULL,
     0,             /* flags */
@@ -3111,14 +3111,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__member_health__field_descript
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__MemberHealth, leaving),
+    offsetof(Sfmedir__V1__VoterHealth, leaving),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__member_health__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__voter_health__field_indices_by_name[] = {
   1,   /* field[1] = address */
   3,   /* field[3] = leader */
   6,   /* field[6] = leaving */
@@ -3127,24 +3127,24 @@ static const unsigned sfmedir__v1__member_health__field_indices_by_name[] = {
   0,   /* field[0] = node */
   2,   /* field[2] = witness */
 };
-static const ProtobufCIntRange sfmedir__v1__member_health__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__voter_health__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 7 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__member_health__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__voter_health__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.MemberHealth",
-  "MemberHealth",
-  "Sfmedir__V1__MemberHealth",
+  "sfmedir.v1.VoterHealth",
+  "VoterHealth",
+  "Sfmedir__V1__VoterHealth",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__MemberHealth),
+  sizeof(Sfmedir__V1__VoterHealth),
   7,
-  sfmedir__v1__member_health__field_descriptors,
-  sfmedir__v1__member_health__field_indices_by_name,
-  1,  sfmedir__v1__member_health__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__member_health__init,
+  sfmedir__v1__voter_health__field_descriptors,
+  sfmedir__v1__voter_health__field_indices_by_name,
+  1,  sfmedir__v1__voter_health__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__voter_health__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__consensus_status_reply__field_descriptors[13] =
@@ -3258,13 +3258,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__consensus_status_reply__field
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "members",
+    "voters",
     10,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ConsensusStatusReply, n_members),
-    offsetof(Sfmedir__V1__ConsensusStatusReply, members),
-    &sfmedir__v1__member_health__descriptor,
+    offsetof(Sfmedir__V1__ConsensusStatusReply, n_voters),
+    offsetof(Sfmedir__V1__ConsensusStatusReply, voters),
+    &sfmedir__v1__voter_health__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -3315,10 +3315,10 @@ static const unsigned sfmedir__v1__consensus_status_reply__field_indices_by_name
   5,   /* field[5] = last_index */
   4,   /* field[4] = leader */
   8,   /* field[8] = log_bytes */
-  9,   /* field[9] = members */
   0,   /* field[0] = node */
   3,   /* field[3] = role */
   2,   /* field[2] = term */
+  9,   /* field[9] = voters */
   1,   /* field[1] = witness */
 };
 static const ProtobufCIntRange sfmedir__v1__consensus_status_reply__number_ranges[1 + 1] =

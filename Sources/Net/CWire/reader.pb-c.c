@@ -31,7 +31,19 @@ void   sfmedir__v1__reader_reply__init
   static const Sfmedir__V1__ReaderReply init_value = SFMEDIR__V1__READER_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[9] =
+void   sfmedir__v1__unpack_job__init
+                     (Sfmedir__V1__UnpackJob         *message)
+{
+  static const Sfmedir__V1__UnpackJob init_value = SFMEDIR__V1__UNPACK_JOB__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__unpack_event__init
+                     (Sfmedir__V1__UnpackEvent         *message)
+{
+  static const Sfmedir__V1__UnpackEvent init_value = SFMEDIR__V1__UNPACK_EVENT__INIT;
+  *message = init_value;
+}
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[10] =
 {
   {
     "choice",
@@ -141,6 +153,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "unpack",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, unpack),
+    &sfmedir__v1__unpack_job__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
@@ -149,6 +173,7 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   1,   /* field[1] = frames */
   7,   /* field[7] = is_excerpt */
   3,   /* field[3] = preview_side */
+  9,   /* field[9] = unpack */
   4,   /* field[4] = with_encoder_inputs */
   2,   /* field[2] = with_model */
   6,   /* field[6] = with_values */
@@ -156,7 +181,7 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -166,7 +191,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  9,
+  10,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
   1,  sfmedir__v1__reader_request__number_ranges,
@@ -573,6 +598,134 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reader_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__unpack_job__field_descriptors[2] =
+{
+  {
+    "input_bytes",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnpackJob, input_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "decompresses",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnpackJob, decompresses),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__unpack_job__field_indices_by_name[] = {
+  1,   /* field[1] = decompresses */
+  0,   /* field[0] = input_bytes */
+};
+static const ProtobufCIntRange sfmedir__v1__unpack_job__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__unpack_job__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.UnpackJob",
+  "UnpackJob",
+  "Sfmedir__V1__UnpackJob",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__UnpackJob),
+  2,
+  sfmedir__v1__unpack_job__field_descriptors,
+  sfmedir__v1__unpack_job__field_indices_by_name,
+  1,  sfmedir__v1__unpack_job__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__unpack_job__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__unpack_event__field_descriptors[4] =
+{
+  {
+    "step",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnpackEvent, step),
+    &sfmedir__v1__unpack_step__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "offset",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnpackEvent, offset),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "path",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnpackEvent, path),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "link_target",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UnpackEvent, link_target),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__unpack_event__field_indices_by_name[] = {
+  3,   /* field[3] = link_target */
+  1,   /* field[1] = offset */
+  2,   /* field[2] = path */
+  0,   /* field[0] = step */
+};
+static const ProtobufCIntRange sfmedir__v1__unpack_event__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__unpack_event__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.UnpackEvent",
+  "UnpackEvent",
+  "Sfmedir__V1__UnpackEvent",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__UnpackEvent),
+  4,
+  sfmedir__v1__unpack_event__field_descriptors,
+  sfmedir__v1__unpack_event__field_indices_by_name,
+  1,  sfmedir__v1__unpack_event__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__unpack_event__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[6] =
 {
   { "FRAME_CHOICE_UNSPECIFIED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED", 0 },
@@ -607,5 +760,49 @@ const ProtobufCEnumDescriptor sfmedir__v1__frame_choice__descriptor =
   sfmedir__v1__frame_choice__enum_values_by_name,
   1,
   sfmedir__v1__frame_choice__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCEnumValue sfmedir__v1__unpack_step__enum_values_by_number[10] =
+{
+  { "UNPACK_STEP_UNSPECIFIED", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_UNSPECIFIED", 0 },
+  { "UNPACK_STEP_READ", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_READ", 1 },
+  { "UNPACK_STEP_CONTENT", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_CONTENT", 2 },
+  { "UNPACK_STEP_INTACT_FILE", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_INTACT_FILE", 3 },
+  { "UNPACK_STEP_DAMAGED_FILE", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_DAMAGED_FILE", 4 },
+  { "UNPACK_STEP_ENCRYPTED_FILE", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_ENCRYPTED_FILE", 5 },
+  { "UNPACK_STEP_SYMBOLIC_LINK", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_SYMBOLIC_LINK", 6 },
+  { "UNPACK_STEP_HARD_LINK", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_HARD_LINK", 7 },
+  { "UNPACK_STEP_FINISHED", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_FINISHED", 8 },
+  { "UNPACK_STEP_FAILED", "SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_FAILED", 9 },
+};
+static const ProtobufCIntRange sfmedir__v1__unpack_step__value_ranges[] = {
+{0, 0},{0, 10}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__unpack_step__enum_values_by_name[10] =
+{
+  { "UNPACK_STEP_CONTENT", 2 },
+  { "UNPACK_STEP_DAMAGED_FILE", 4 },
+  { "UNPACK_STEP_ENCRYPTED_FILE", 5 },
+  { "UNPACK_STEP_FAILED", 9 },
+  { "UNPACK_STEP_FINISHED", 8 },
+  { "UNPACK_STEP_HARD_LINK", 7 },
+  { "UNPACK_STEP_INTACT_FILE", 3 },
+  { "UNPACK_STEP_READ", 1 },
+  { "UNPACK_STEP_SYMBOLIC_LINK", 6 },
+  { "UNPACK_STEP_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__unpack_step__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.UnpackStep",
+  "UnpackStep",
+  "Sfmedir__V1__UnpackStep",
+  "sfmedir.v1",
+  10,
+  sfmedir__v1__unpack_step__enum_values_by_number,
+  10,
+  sfmedir__v1__unpack_step__enum_values_by_name,
+  1,
+  sfmedir__v1__unpack_step__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };

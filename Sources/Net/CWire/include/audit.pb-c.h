@@ -51,8 +51,8 @@ struct  Sfmedir__V1__AuditEntry
    * The full name of a method, or the name of an event.
    */
   char *action;
-  size_t n_images;
-  ProtobufCBinaryData *images;
+  size_t n_files;
+  ProtobufCBinaryData *files;
   char *detail;
   /*
    * A gRPC status name, or "BEGUN".
@@ -77,9 +77,10 @@ struct  Sfmedir__V1__AuditFilter
 {
   ProtobufCMessage base;
   /*
-   * An id, or its first bytes.
+   * The entry names one of these files; at most 20000. A sole id may be only its first bytes.
    */
-  ProtobufCBinaryData file_id;
+  size_t n_file_ids;
+  ProtobufCBinaryData *file_ids;
   /*
    * NAME, SITE/NAME or a URI.
    */
@@ -89,7 +90,7 @@ struct  Sfmedir__V1__AuditFilter
 };
 #define SFMEDIR__V1__AUDIT_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__audit_filter__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0 }
+    , 0,NULL, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Sfmedir__V1__AuditMatches

@@ -217,7 +217,7 @@ struct  Sfmedir__V1__GrantRequest
 {
   ProtobufCMessage base;
   /*
-   * OWNER:COLLECTION, or COLLECTION if the caller's site has one owner.
+   * SITE:COLLECTION, or a COLLECTION of the caller's site.
    */
   char *collection;
   /*
@@ -284,7 +284,7 @@ struct  Sfmedir__V1__AnswerGrantRequest
 {
   ProtobufCMessage base;
   /*
-   * OWNER:COLLECTION
+   * SITE:COLLECTION
    */
   char *collection;
   protobuf_c_boolean accepts;

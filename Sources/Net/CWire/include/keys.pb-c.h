@@ -22,7 +22,7 @@ typedef struct Sfmedir__V1__KeyUsage Sfmedir__V1__KeyUsage;
 typedef enum _Sfmedir__V1__KeyKind {
   SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED = 0,
   /*
-   * Wraps the data keys of one collection. For its owner, and for users with a grant.
+   * Seals the rows of one collection. For owners and users of its site, and users with a grant.
    */
   SFMEDIR__V1__KEY_KIND__KEY_KIND_IMAGE = 1,
   /*
@@ -34,7 +34,7 @@ typedef enum _Sfmedir__V1__KeyKind {
    */
   SFMEDIR__V1__KEY_KIND__KEY_KIND_INDEX = 3,
   /*
-   * The id secret: names the images, patients and studies of one owner. It is never rotated.
+   * The id secret: names the patients, studies, series and files of a site. It is never rotated.
    */
   SFMEDIR__V1__KEY_KIND__KEY_KIND_IDENTITY = 4,
   /*
@@ -74,7 +74,7 @@ struct  Sfmedir__V1__KnownKey
    */
   ProtobufCBinaryData fingerprint;
   /*
-   * OWNER:COLLECTION for an image key, the owner for an id secret, otherwise empty.
+   * SITE:COLLECTION for an image key, the site for an id secret, otherwise empty.
    */
   char *scope;
   Sfmedir__V1__KeyState state;
@@ -128,7 +128,7 @@ struct  Sfmedir__V1__Grant
 {
   ProtobufCMessage base;
   /*
-   * OWNER:COLLECTION
+   * SITE:COLLECTION
    */
   char *collection;
   char *site;

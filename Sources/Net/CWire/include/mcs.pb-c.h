@@ -693,7 +693,7 @@ struct  Sfmedir__V1__SlaveHealth
   uint64_t free_bytes;
   protobuf_c_boolean read_only;
   /*
-   * Shadows of this slave that were missing or had a wrong tag, since the master started.
+   * Shadows of this slave that were missing or had a wrong MAC, since the master started.
    */
   uint64_t corrupt_shadows;
   char *message;
@@ -928,7 +928,7 @@ struct  Sfmedir__V1__ExplainObjectRequest
    */
   ProtobufCBinaryData id;
   /*
-   * Read every shadow and compare it with its tag.
+   * Read every shadow and compare it with its MAC.
    */
   protobuf_c_boolean verify;
 };

@@ -223,7 +223,7 @@ struct  Sfmedir__V1__FileMetadata
 
 
 /*
- * The description of a file for its own site (docs/formats/identity.md).
+ * The description of a file for its own site (docs/formats/object.md).
  */
 struct  Sfmedir__V1__FileIdentity
 {

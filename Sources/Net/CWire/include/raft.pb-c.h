@@ -50,7 +50,7 @@ typedef struct Sfmedir__V1__RaftSnapshotHeader Sfmedir__V1__RaftSnapshotHeader;
 typedef struct Sfmedir__V1__RaftSnapshotReply Sfmedir__V1__RaftSnapshotReply;
 typedef struct Sfmedir__V1__StateMark Sfmedir__V1__StateMark;
 typedef struct Sfmedir__V1__StateMarks Sfmedir__V1__StateMarks;
-typedef struct Sfmedir__V1__MemberHealth Sfmedir__V1__MemberHealth;
+typedef struct Sfmedir__V1__VoterHealth Sfmedir__V1__VoterHealth;
 typedef struct Sfmedir__V1__ConsensusStatusReply Sfmedir__V1__ConsensusStatusReply;
 typedef struct Sfmedir__V1__TransferLeadershipRequest Sfmedir__V1__TransferLeadershipRequest;
 typedef struct Sfmedir__V1__ChangeVotersRequest Sfmedir__V1__ChangeVotersRequest;
@@ -118,7 +118,7 @@ struct  Sfmedir__V1__CommitUpload
   Sfmedir__V1__ObjectRecord *record;
   uint32_t epoch;
   /*
-   * r and the key of the shadows' tags, encrypted under K_rEK
+   * r and the key of the shadows' MACs, encrypted under K_rEK
    * (docs/formats/encrypted-threshold.md).
    */
   ProtobufCBinaryData encrypted_threshold;
@@ -695,7 +695,7 @@ struct  Sfmedir__V1__RaftMessages
   size_t n_messages;
   Sfmedir__V1__RaftMessage **messages;
   /*
-   * The identity of the sender's log; 0 if it has not learned the members yet. A recovery from a
+   * The identity of the sender's log; 0 if it has not learned the voters yet. A recovery from a
    * lost quorum changes it (docs/design/recovery.md).
    */
   uint64_t log_identity;
@@ -771,7 +771,7 @@ struct  Sfmedir__V1__StateMarks
     , 0,NULL }
 
 
-struct  Sfmedir__V1__MemberHealth
+struct  Sfmedir__V1__VoterHealth
 {
   ProtobufCMessage base;
   char *node;
@@ -791,8 +791,8 @@ struct  Sfmedir__V1__MemberHealth
    */
   protobuf_c_boolean leaving;
 };
-#define SFMEDIR__V1__MEMBER_HEALTH__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__member_health__descriptor) \
+#define SFMEDIR__V1__VOTER_HEALTH__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__voter_health__descriptor) \
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0 }
 
 
@@ -814,8 +814,8 @@ struct  Sfmedir__V1__ConsensusStatusReply
   uint64_t commit_index;
   uint64_t applied_index;
   uint64_t log_bytes;
-  size_t n_members;
-  Sfmedir__V1__MemberHealth **members;
+  size_t n_voters;
+  Sfmedir__V1__VoterHealth **voters;
   /*
    * Why this node has stopped participating, or empty.
    */
@@ -1000,9 +1000,9 @@ void   sfmedir__v1__state_mark__init
 /* Sfmedir__V1__StateMarks methods */
 void   sfmedir__v1__state_marks__init
                      (Sfmedir__V1__StateMarks         *message);
-/* Sfmedir__V1__MemberHealth methods */
-void   sfmedir__v1__member_health__init
-                     (Sfmedir__V1__MemberHealth         *message);
+/* Sfmedir__V1__VoterHealth methods */
+void   sfmedir__v1__voter_health__init
+                     (Sfmedir__V1__VoterHealth         *message);
 /* Sfmedir__V1__ConsensusStatusReply methods */
 void   sfmedir__v1__consensus_status_reply__init
                      (Sfmedir__V1__ConsensusStatusReply         *message);
@@ -1053,7 +1053,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__raft_snapshot_header__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__raft_snapshot_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__state_mark__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__state_marks__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__member_health__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__voter_health__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__consensus_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__transfer_leadership_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_voters_request__descriptor;

@@ -15,6 +15,8 @@ typedef struct Sfmedir__V1__ReaderRequest Sfmedir__V1__ReaderRequest;
 typedef struct Sfmedir__V1__ReaderFrame Sfmedir__V1__ReaderFrame;
 typedef struct Sfmedir__V1__ReaderPreview Sfmedir__V1__ReaderPreview;
 typedef struct Sfmedir__V1__ReaderReply Sfmedir__V1__ReaderReply;
+typedef struct Sfmedir__V1__UnpackJob Sfmedir__V1__UnpackJob;
+typedef struct Sfmedir__V1__UnpackEvent Sfmedir__V1__UnpackEvent;
 
 
 /* --- enums --- */
@@ -44,6 +46,31 @@ typedef enum _Sfmedir__V1__FrameChoice {
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_SAMPLES = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FRAME_CHOICE)
 } Sfmedir__V1__FrameChoice;
+typedef enum _Sfmedir__V1__UnpackStep {
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_UNSPECIFIED = 0,
+  /*
+   * Asks for input at `offset`. The daemon sends an empty message, and the bytes as bulk.
+   */
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_READ = 1,
+  /*
+   * The bulk is the next bytes of a file.
+   */
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_CONTENT = 2,
+  /*
+   * Each of the next five ends an entry, and has its path.
+   */
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_INTACT_FILE = 3,
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_DAMAGED_FILE = 4,
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_ENCRYPTED_FILE = 5,
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_SYMBOLIC_LINK = 6,
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_HARD_LINK = 7,
+  /*
+   * Each of the last two ends the job.
+   */
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_FINISHED = 8,
+  SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_FAILED = 9
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__UNPACK_STEP)
+} Sfmedir__V1__UnpackStep;
 
 /* --- messages --- */
 
@@ -87,10 +114,14 @@ struct  Sfmedir__V1__ReaderRequest
    * The encoder's inputs are the pictures that people see, so that a box on these fits.
    */
   protobuf_c_boolean encodes_as_shown;
+  /*
+   * Present: no bulk follows, and the reader answers with events.
+   */
+  Sfmedir__V1__UnpackJob *unpack;
 };
 #define SFMEDIR__V1__READER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_request__descriptor) \
-    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0 }
+    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL }
 
 
 struct  Sfmedir__V1__ReaderFrame
@@ -180,6 +211,36 @@ struct  Sfmedir__V1__ReaderReply
     , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string }
 
 
+struct  Sfmedir__V1__UnpackJob
+{
+  ProtobufCMessage base;
+  uint64_t input_bytes;
+  /*
+   * True: the input is one compressed file, and the events have no paths. False: it is an archive.
+   */
+  protobuf_c_boolean decompresses;
+};
+#define SFMEDIR__V1__UNPACK_JOB__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__unpack_job__descriptor) \
+    , 0, 0 }
+
+
+/*
+ * From a reader that unpacks.
+ */
+struct  Sfmedir__V1__UnpackEvent
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__UnpackStep step;
+  uint64_t offset;
+  ProtobufCBinaryData path;
+  ProtobufCBinaryData link_target;
+};
+#define SFMEDIR__V1__UNPACK_EVENT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__unpack_event__descriptor) \
+    , SFMEDIR__V1__UNPACK_STEP__UNPACK_STEP_UNSPECIFIED, 0, {0,NULL}, {0,NULL} }
+
+
 /* Sfmedir__V1__ReaderRequest methods */
 void   sfmedir__v1__reader_request__init
                      (Sfmedir__V1__ReaderRequest         *message);
@@ -192,13 +253,22 @@ void   sfmedir__v1__reader_preview__init
 /* Sfmedir__V1__ReaderReply methods */
 void   sfmedir__v1__reader_reply__init
                      (Sfmedir__V1__ReaderReply         *message);
+/* Sfmedir__V1__UnpackJob methods */
+void   sfmedir__v1__unpack_job__init
+                     (Sfmedir__V1__UnpackJob         *message);
+/* Sfmedir__V1__UnpackEvent methods */
+void   sfmedir__v1__unpack_event__init
+                     (Sfmedir__V1__UnpackEvent         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__frame_choice__descriptor;
+extern const ProtobufCEnumDescriptor    sfmedir__v1__unpack_step__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_frame__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_preview__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__unpack_job__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__unpack_event__descriptor;
 
 PROTOBUF_C__END_DECLS
 

@@ -323,7 +323,7 @@ struct  Sfmedir__V1__Bulletin
   size_t n_alarms;
   Sfmedir__V1__Alarm **alarms;
   /*
-   * The members of the masters' log that have a valid key.
+   * The voters that have a valid key.
    */
   size_t n_voters;
   char **voters;
@@ -381,7 +381,7 @@ struct  Sfmedir__V1__ErasureOrder
   protobuf_c_boolean whole_site;
   protobuf_c_boolean unknown_shadows;
   /*
-   * The order does not cover the shadows of images that are stored later.
+   * The order does not cover the shadows of objects that are stored later.
    */
   uint64_t ordered_at_milliseconds;
   /*
@@ -407,7 +407,7 @@ struct  Sfmedir__V1__ErasureOutcome
   uint64_t number;
   uint64_t erased_files;
   /*
-   * Ids of the order that were no images of its site.
+   * Ids of the order that were no files of its site.
    */
   size_t n_unknown_ids;
   ProtobufCBinaryData *unknown_ids;
@@ -421,7 +421,7 @@ struct  Sfmedir__V1__ErasureOutcome
    */
   uint64_t kept_shadows;
   /*
-   * Shadows on the slaves that no image has.
+   * Shadows on the slaves that no object has.
    */
   uint64_t unknown_shadows;
 };

@@ -11,7 +11,7 @@ public struct AuditEntry: WireMessage, Equatable {
   public var site: String = ""
   public var purpose: String = ""
   public var action: String = ""
-  public var images: [[UInt8]] = []
+  public var files: [[UInt8]] = []
   public var detail: String = ""
   public var outcome: String = ""
   public var traceID: [UInt8] = []
@@ -22,7 +22,7 @@ public struct AuditEntry: WireMessage, Equatable {
   public init(
     sequence: UInt64 = 0, timeMilliseconds: UInt64 = 0, node: String = "", caller: String = "",
     person: String = "", site: String = "", purpose: String = "", action: String = "",
-    images: [[UInt8]] = [], detail: String = "", outcome: String = "", traceID: [UInt8] = [],
+    files: [[UInt8]] = [], detail: String = "", outcome: String = "", traceID: [UInt8] = [],
     alarm: Bool = false, refused: Bool = false
   ) {
     self.sequence = sequence
@@ -33,7 +33,7 @@ public struct AuditEntry: WireMessage, Equatable {
     self.site = site
     self.purpose = purpose
     self.action = action
-    self.images = images
+    self.files = files
     self.detail = detail
     self.outcome = outcome
     self.traceID = traceID
@@ -51,7 +51,7 @@ public struct AuditEntry: WireMessage, Equatable {
     try a.copy(&site, &c.site)
     try a.copy(&purpose, &c.purpose)
     try a.copy(&action, &c.action)
-    try a.copy(&images, &c.images, &c.n_images)
+    try a.copy(&files, &c.files, &c.n_files)
     try a.copy(&detail, &c.detail)
     try a.copy(&outcome, &c.outcome)
     try a.copy(&traceID, &c.trace_id)
@@ -61,17 +61,17 @@ public struct AuditEntry: WireMessage, Equatable {
 }
 
 public struct AuditFilter: WireMessage, Equatable {
-  public var fileID: [UInt8] = []
+  public var fileIDs: [[UInt8]] = []
   public var person: String = ""
   public var sinceMilliseconds: UInt64 = 0
   public var onlyAlarms: Bool = false
 
   public init() {}
   public init(
-    fileID: [UInt8] = [], person: String = "", sinceMilliseconds: UInt64 = 0,
+    fileIDs: [[UInt8]] = [], person: String = "", sinceMilliseconds: UInt64 = 0,
     onlyAlarms: Bool = false
   ) {
-    self.fileID = fileID
+    self.fileIDs = fileIDs
     self.person = person
     self.sinceMilliseconds = sinceMilliseconds
     self.onlyAlarms = onlyAlarms
@@ -79,7 +79,7 @@ public struct AuditFilter: WireMessage, Equatable {
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AuditFilter>) { sfmedir__v1__audit_filter__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__AuditFilter, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&fileID, &c.file_id)
+    try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
     try a.copy(&person, &c.person)
     try a.copy(&sinceMilliseconds, &c.since_milliseconds)
     try a.copy(&onlyAlarms, &c.only_alarms)

@@ -998,7 +998,7 @@ public struct StateMarks: WireMessage, Equatable {
   }
 }
 
-public struct MemberHealth: WireMessage, Equatable {
+public struct VoterHealth: WireMessage, Equatable {
   public var node: String = ""
   public var address: String = ""
   public var witness: Bool = false
@@ -1021,8 +1021,8 @@ public struct MemberHealth: WireMessage, Equatable {
     self.leaving = leaving
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MemberHealth>) { sfmedir__v1__member_health__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__MemberHealth, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__VoterHealth>) { sfmedir__v1__voter_health__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__VoterHealth, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&node, &c.node)
     try a.copy(&address, &c.address)
     try a.copy(&witness, &c.witness)
@@ -1043,7 +1043,7 @@ public struct ConsensusStatusReply: WireMessage, Equatable {
   public var commitIndex: UInt64 = 0
   public var appliedIndex: UInt64 = 0
   public var logBytes: UInt64 = 0
-  public var members: [MemberHealth] = []
+  public var voters: [VoterHealth] = []
   public var halted: String = ""
   public var alarm: String = ""
   public var highestLevel: UInt32 = 0
@@ -1052,7 +1052,7 @@ public struct ConsensusStatusReply: WireMessage, Equatable {
   public init(
     node: String = "", witness: Bool = false, term: UInt64 = 0, role: String = "",
     leader: String = "", lastIndex: UInt64 = 0, commitIndex: UInt64 = 0, appliedIndex: UInt64 = 0,
-    logBytes: UInt64 = 0, members: [MemberHealth] = [], halted: String = "", alarm: String = "",
+    logBytes: UInt64 = 0, voters: [VoterHealth] = [], halted: String = "", alarm: String = "",
     highestLevel: UInt32 = 0
   ) {
     self.node = node
@@ -1064,7 +1064,7 @@ public struct ConsensusStatusReply: WireMessage, Equatable {
     self.commitIndex = commitIndex
     self.appliedIndex = appliedIndex
     self.logBytes = logBytes
-    self.members = members
+    self.voters = voters
     self.halted = halted
     self.alarm = alarm
     self.highestLevel = highestLevel
@@ -1081,7 +1081,7 @@ public struct ConsensusStatusReply: WireMessage, Equatable {
     try a.copy(&commitIndex, &c.commit_index)
     try a.copy(&appliedIndex, &c.applied_index)
     try a.copy(&logBytes, &c.log_bytes)
-    try a.copy(&members, &c.members, &c.n_members)
+    try a.copy(&voters, &c.voters, &c.n_voters)
     try a.copy(&halted, &c.halted)
     try a.copy(&alarm, &c.alarm)
     try a.copy(&highestLevel, &c.highest_level)

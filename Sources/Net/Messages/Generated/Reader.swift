@@ -24,12 +24,14 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var withValues: Bool = false
   public var isExcerpt: Bool = false
   public var encodesAsShown: Bool = false
+  public var unpack: UnpackJob?
 
   public init() {}
   public init(
     choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], withModel: Bool = false,
     previewSide: UInt32 = 0, withEncoderInputs: Bool = false, encoder: String = "",
-    withValues: Bool = false, isExcerpt: Bool = false, encodesAsShown: Bool = false
+    withValues: Bool = false, isExcerpt: Bool = false, encodesAsShown: Bool = false,
+    unpack: UnpackJob? = nil
   ) {
     self.choice = choice
     self.frames = frames
@@ -40,6 +42,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.withValues = withValues
     self.isExcerpt = isExcerpt
     self.encodesAsShown = encodesAsShown
+    self.unpack = unpack
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -53,6 +56,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&withValues, &c.with_values)
     try a.copy(&isExcerpt, &c.is_excerpt)
     try a.copy(&encodesAsShown, &c.encodes_as_shown)
+    try a.copy(&unpack, &c.unpack)
   }
 }
 
@@ -173,6 +177,67 @@ public struct ReaderReply: WireMessage, Equatable {
     try a.copy(&frameSpacingMicrometres, &c.frame_spacing_micrometres)
     try a.copy(&isDamaged, &c.is_damaged)
     try a.copy(&documentText, &c.document_text)
+  }
+}
+
+public struct UnpackJob: WireMessage, Equatable {
+  public var inputBytes: UInt64 = 0
+  public var decompresses: Bool = false
+
+  public init() {}
+  public init(
+    inputBytes: UInt64 = 0, decompresses: Bool = false
+  ) {
+    self.inputBytes = inputBytes
+    self.decompresses = decompresses
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__UnpackJob>) { sfmedir__v1__unpack_job__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__UnpackJob, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&inputBytes, &c.input_bytes)
+    try a.copy(&decompresses, &c.decompresses)
+  }
+}
+
+public struct UnpackStep: WireEnum {
+  public typealias Wire = Sfmedir__V1__UnpackStep
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = UnpackStep(rawValue: 0)
+  public static let read = UnpackStep(rawValue: 1)
+  public static let content = UnpackStep(rawValue: 2)
+  public static let intactFile = UnpackStep(rawValue: 3)
+  public static let damagedFile = UnpackStep(rawValue: 4)
+  public static let encryptedFile = UnpackStep(rawValue: 5)
+  public static let symbolicLink = UnpackStep(rawValue: 6)
+  public static let hardLink = UnpackStep(rawValue: 7)
+  public static let finished = UnpackStep(rawValue: 8)
+  public static let failed = UnpackStep(rawValue: 9)
+}
+
+public struct UnpackEvent: WireMessage, Equatable {
+  public var step: UnpackStep = UnpackStep(rawValue: 0)
+  public var offset: UInt64 = 0
+  public var path: [UInt8] = []
+  public var linkTarget: [UInt8] = []
+
+  public init() {}
+  public init(
+    step: UnpackStep = UnpackStep(rawValue: 0), offset: UInt64 = 0, path: [UInt8] = [],
+    linkTarget: [UInt8] = []
+  ) {
+    self.step = step
+    self.offset = offset
+    self.path = path
+    self.linkTarget = linkTarget
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__UnpackEvent>) { sfmedir__v1__unpack_event__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__UnpackEvent, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&step, &c.step)
+    try a.copy(&offset, &c.offset)
+    try a.copy(&path, &c.path)
+    try a.copy(&linkTarget, &c.link_target)
   }
 }
 

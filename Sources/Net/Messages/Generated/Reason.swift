@@ -57,6 +57,10 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case fileTooLarge = "FileTooLarge"
   /// the owner's disk has no room for the encrypted copy of a large file
   case noRoomForUpload = "NoRoomForUpload"
+  /// an archive, one of its entries or a compressed file cannot be unpacked
+  case unreadableArchive = "UnreadableArchive"
+  /// unpacking needs too many bytes, files or seconds
+  case archiveTooLarge = "ArchiveTooLarge"
   /// the file's image cannot be decoded
   case undecodableImage = "UndecodableImage"
   /// the file contains no image
@@ -117,7 +121,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case sealBroken = "SealBroken"
   /// the record cannot be read
   case malformedRecord = "MalformedRecord"
-  /// the record belongs to another [image id](../docs/formats/image-id.md)
+  /// the record belongs to another [file](../docs/formats/ids.md)
   case foreignRecord = "ForeignRecord"
   /// this master has not read all images since its start; try another one
   case indexIncomplete = "IndexIncomplete"
@@ -203,7 +207,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case storageFailed = "StorageFailed"
   /// the slave's bucket does not answer; the slave still stores shadows
   case bucketFailed = "BucketFailed"
-  /// only members of the log may delete shadows and send marks
+  /// only voters may delete shadows and send marks
   case notAVoter = "NotAVoter"
   /// the authority has not signed the order of an erasure
   case notOrdered = "NotOrdered"
@@ -335,7 +339,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case campaignExists = "CampaignExists"
   /// the campaign has ended
   case campaignEnded = "CampaignEnded"
-  /// the campaign has all its members
+  /// the campaign has all its participants
   case campaignFull = "CampaignFull"
   /// the coordinator keeps too many campaigns
   case tooManyCampaigns = "TooManyCampaigns"
@@ -343,13 +347,13 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case campaignNotSaved = "CampaignNotSaved"
   /// the coordinator cannot read the campaign
   case campaignUnreadable = "CampaignUnreadable"
-  /// the members have judged no model of this stage
+  /// the participants have judged no model of this stage
   case noResult = "NoResult"
   /// the terms are invalid or have expired
   case badTerms = "BadTerms"
   /// the first model does not suit the aggregation
   case badParameters = "BadParameters"
-  /// the consent's list of members is invalid
+  /// the consent's list of participants is invalid
   case badConsent = "BadConsent"
   /// the site has not accepted the campaign
   case notAccepted = "NotAccepted"
@@ -357,8 +361,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case notAsShown = "NotAsShown"
   /// the participant is not among those that were shown
   case noSuchParticipant = "NoSuchParticipant"
-  /// too few or too many members were chosen
-  case memberCount = "MemberCount"
+  /// too few or too many participants were chosen
+  case participantCount = "ParticipantCount"
   /// the terms would reveal too much of this site's pictures
   case unsuitableTerms = "UnsuitableTerms"
   /// the site takes part in another campaign
@@ -366,16 +370,16 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   /// the site's trainer has failed
   case cannotTrain = "CannotTrain"
   /// the sender is not invited to the round
-  case unknownMember = "UnknownMember"
-  /// too few members take part
-  case tooFewMembers = "TooFewMembers"
-  /// too few members have signed the counted set
+  case unknownParticipant = "UnknownParticipant"
+  /// too few participants take part
+  case tooFewParticipants = "TooFewParticipants"
+  /// too few participants have signed the counted set
   case tooFewAgree = "TooFewAgree"
-  /// too few members have given right shares
+  /// too few participants have given right shares
   case tooFewShares = "TooFewShares"
   /// the message is for another order
   case otherOrder = "OtherOrder"
-  /// the member has signed another counted set
+  /// the participant has signed another counted set
   case otherSet = "OtherSet"
   /// another upload has arrived before
   case otherUpload = "OtherUpload"
@@ -388,24 +392,24 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   /// shares are invalid, or differ from earlier ones
   case badShares = "BadShares"
   /// the figures beside an update are invalid
-  case badRiders = "BadRiders"
+  case badStatistics = "BadStatistics"
   /// a message has the wrong size
   case badLength = "BadLength"
   /// the saved state of the round cannot be read
   case badState = "BadState"
-  /// a member's shares are missing
+  /// a participant's shares are missing
   case missingShares = "MissingShares"
-  /// a member has dealt shares of another seed
+  /// a participant has dealt shares of another seed
   case sharesDoNotFit = "SharesDoNotFit"
   /// the round is in a later session
   case staleSession = "StaleSession"
   /// the update was uploaded in an earlier session
   case updateSpent = "UpdateSpent"
-  /// the session has begun without this member
+  /// the session has begun without this participant
   case tooLate = "TooLate"
   /// the message does not belong to this phase
   case wrongStage = "WrongStage"
-  /// a set has members that the roster lacks
+  /// a set has participants that the roster lacks
   case notInRoster = "NotInRoster"
   /// the update has values that are not finite
   case notFinite = "NotFinite"
@@ -446,6 +450,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .readerLost: .internalError
     case .fileTooLarge: .resourceExhausted
     case .noRoomForUpload: .resourceExhausted
+    case .unreadableArchive: .invalidArgument
+    case .archiveTooLarge: .invalidArgument
     case .undecodableImage: .invalidArgument
     case .notAnImage: .invalidArgument
     case .unusableLabels: .invalidArgument
@@ -596,12 +602,12 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .notAccepted: .notFound
     case .notAsShown: .failedPrecondition
     case .noSuchParticipant: .failedPrecondition
-    case .memberCount: .failedPrecondition
+    case .participantCount: .failedPrecondition
     case .unsuitableTerms: .failedPrecondition
     case .otherCampaign: .failedPrecondition
     case .cannotTrain: .failedPrecondition
-    case .unknownMember: .permissionDenied
-    case .tooFewMembers: .failedPrecondition
+    case .unknownParticipant: .permissionDenied
+    case .tooFewParticipants: .failedPrecondition
     case .tooFewAgree: .failedPrecondition
     case .tooFewShares: .failedPrecondition
     case .otherOrder: .failedPrecondition
@@ -611,7 +617,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .badRoster: .failedPrecondition
     case .badKey: .invalidArgument
     case .badShares: .invalidArgument
-    case .badRiders: .invalidArgument
+    case .badStatistics: .invalidArgument
     case .badLength: .invalidArgument
     case .badState: .failedPrecondition
     case .missingShares: .failedPrecondition
@@ -650,6 +656,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     switch self {
     case .fileTooLarge: "store a larger file first, and search by its id; 'whole_file_bytes' in the user's configuration sets the limit for queries"
     case .noRoomForUpload: "free space in the owner's state directory"
+    case .unreadableArchive: "copy it again, or unpack it yourself and upload its files"
+    case .archiveTooLarge: "if you trust the archive, unpack it yourself and upload its files"
     case .unusableFilter: "--text finds plain words; 'sfmedir help ls' describes the filters"
     case .severalPatients: "name the study by its UID instead; 'sfmedir ls --uids' shows it"
     case .noSuchSeries: "'sfmedir ls --uids' shows the UIDs of series"
