@@ -715,19 +715,21 @@ const ProtobufCMessageDescriptor sfmedir__v1__end_logins_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__end_logins_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__login_kind__enum_values_by_number[4] =
+static const ProtobufCEnumValue sfmedir__v1__login_kind__enum_values_by_number[5] =
 {
   { "LOGIN_KIND_UNSPECIFIED", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED", 0 },
   { "LOGIN_KIND_LINK", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LINK", 1 },
   { "LOGIN_KIND_SESSION", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_SESSION", 2 },
   { "LOGIN_KIND_TOKEN", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_TOKEN", 3 },
+  { "LOGIN_KIND_REVOCATION", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_REVOCATION", 4 },
 };
 static const ProtobufCIntRange sfmedir__v1__login_kind__value_ranges[] = {
-{0, 0},{0, 4}
+{0, 0},{0, 5}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__login_kind__enum_values_by_name[4] =
+static const ProtobufCEnumValueIndex sfmedir__v1__login_kind__enum_values_by_name[5] =
 {
   { "LOGIN_KIND_LINK", 1 },
+  { "LOGIN_KIND_REVOCATION", 4 },
   { "LOGIN_KIND_SESSION", 2 },
   { "LOGIN_KIND_TOKEN", 3 },
   { "LOGIN_KIND_UNSPECIFIED", 0 },
@@ -739,9 +741,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__login_kind__descriptor =
   "LoginKind",
   "Sfmedir__V1__LoginKind",
   "sfmedir.v1",
-  4,
+  5,
   sfmedir__v1__login_kind__enum_values_by_number,
-  4,
+  5,
   sfmedir__v1__login_kind__enum_values_by_name,
   1,
   sfmedir__v1__login_kind__value_ranges,

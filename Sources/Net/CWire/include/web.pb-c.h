@@ -29,7 +29,12 @@ typedef enum _Sfmedir__V1__LoginKind {
   SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED = 0,
   SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LINK = 1,
   SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_SESSION = 2,
-  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_TOKEN = 3
+  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_TOKEN = 3,
+  /*
+   * No credential. It ends the token with its digest. If it has a name, it also ends the logins of
+   * that person, once at each server.
+   */
+  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_REVOCATION = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOGIN_KIND)
 } Sfmedir__V1__LoginKind;
 
@@ -137,7 +142,7 @@ struct  Sfmedir__V1__WebLogin
 
 
 /*
- * The file `logins` in the state folder.
+ * The file `logins` in the state folder. A setting of the site has the provider, or one login.
  */
 struct  Sfmedir__V1__WebState
 {

@@ -80,6 +80,7 @@ public struct LoginKind: WireEnum {
   public static let link = LoginKind(rawValue: 1)
   public static let session = LoginKind(rawValue: 2)
   public static let token = LoginKind(rawValue: 3)
+  public static let revocation = LoginKind(rawValue: 4)
 }
 
 public struct WebLogin: WireMessage, Equatable {

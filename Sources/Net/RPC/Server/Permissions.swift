@@ -21,10 +21,11 @@ public struct PermissionTable: Sendable, Equatable {
   }
 
   /// Whether the caller must name a person who may call the method. A method that all members may
-  /// call needs none.
+  /// call needs none, nor does one that no person may call.
   func needsPerson(_ method: String, from caller: Identity) -> Bool {
     !Delegation.rolesStoodIn(by: caller.role).isEmpty && !open.contains(method)
       && !roles(of: method).isSuperset(of: Role.people)
+      && !roles(of: method).isDisjoint(with: Role.people)
   }
 
   /// Why the caller may not call the method; nil if it may.
