@@ -33,8 +33,10 @@ package struct PictureReader {
   /// - Parameters:
   ///   - failure: why the process is not confined. It reads no request then.
   ///   - textOfPDF: only the reader's program links the library for it.
+  ///   - unpack: does a job, and returns whether it has succeeded. The same holds for its library.
   package static func serve(
-    on descriptor: Int32, failure: String?, textOfPDF: @escaping (ArraySlice<UInt8>) -> String
+    on descriptor: Int32, failure: String?, textOfPDF: @escaping (ArraySlice<UInt8>) -> String,
+    unpack: (UnpackChannel) throws -> Bool
   ) throws {
     let socket = ReaderSocket(descriptor: descriptor)
     try socket.send(ReaderReply(failure: failure ?? ""))
@@ -42,6 +44,11 @@ package struct PictureReader {
     reader.textOfPDF = textOfPDF
     while failure == nil {
       let (request, bulk): (ReaderRequest, [UInt8]) = try socket.receive(maximumBulkBytes: .max)
+      if let job = request.unpack {
+        let isComplete = try unpack(UnpackChannel(job: job, socket: socket))
+        try socket.send(UnpackEvent(step: isComplete ? .finished : .failed))
+        continue
+      }
       let (reply, result) = reader.answer(request, bulk: bulk)
       try socket.send(reply, bulk: result)
     }

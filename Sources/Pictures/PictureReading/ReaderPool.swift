@@ -29,12 +29,12 @@ public final class ReaderPool: Sendable {
 
   /// Readers for the encoder are large, so they are few and decode no files. Those in the
   /// background do both.
-  private enum Duty {
+  enum Duty {
     case files, encoder, background
   }
 
   /// A process, and the queue that waits for it.
-  private final class Reader: @unchecked Sendable {
+  final class Reader: @unchecked Sendable {
     let queue = BlockingQueue()
     let duty: Duty
     /// Only the task that has taken the reader uses it.
@@ -61,10 +61,10 @@ public final class ReaderPool: Sendable {
   public static let programName = "sfmedir-reader"
   public static var installedProgram: String { "\(ChildProcess.programFolder)/\(programName)" }
   /// Bounds what a reader sees after a file has taken it over.
-  private static let filesPerReader = 1000
+  static let filesPerReader = 1000
   private static let maximumVerdicts = 10_000
 
-  private let program: String
+  package let program: String
   private let limits: Limits
   private let quickPlaces: Int
   private let quickLane: AdmissionGate

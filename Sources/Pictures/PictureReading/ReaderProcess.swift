@@ -91,9 +91,13 @@ final class ReaderProcess: @unchecked Sendable {
     encoder = wanted.version
   }
 
-  func send(_ job: ReadJob, file: [UInt8], allowing seconds: Double) throws {
+  func beginFile(allowing seconds: Double) {
     files += 1
     begin(allowing: seconds)
+  }
+
+  func send(_ job: ReadJob, file: [UInt8], allowing seconds: Double) throws {
+    beginFile(allowing: seconds)
     try socket.send(job.request, bulk: file)
   }
 
@@ -123,7 +127,7 @@ final class ReaderProcess: @unchecked Sendable {
     return value
   }
 
-  private var socket: ReaderSocket {
+  var socket: ReaderSocket {
     ReaderSocket(descriptor: descriptor, whileWaiting: checkLimits)
   }
 
@@ -134,7 +138,7 @@ final class ReaderProcess: @unchecked Sendable {
 
   private func begin(allowing seconds: Double) { (start, allowedSeconds) = (now, seconds) }
 
-  private func checkLimits() throws {
+  func checkLimits() throws {
     try Task.checkCancellation()
     let used = used
     if used.processor > allowedSeconds { throw Fault.tooSlow }

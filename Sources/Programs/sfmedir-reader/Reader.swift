@@ -10,7 +10,7 @@ import PictureReading
 struct Reader: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "sfmedir-reader",
-    abstract: "Decode pictures for the daemon of an image owner or user.",
+    abstract: "Decode pictures and unpack archives for the daemon of an image owner or user.",
     discussion: """
       sfmedir-mo and sfmedir-mu start this program, and send it files through the standard input. \
       It has no keys, and can open neither files nor sockets. Do not start it by hand.
@@ -25,6 +25,7 @@ struct Reader: ParsableCommand {
     // Keep freed memory for the next file: new pages cost as much as decoding a small picture.
     sfm_sandbox_keep_freed_memory()
     sfmedir_pdf_prepare()
+    let locale = newlocale(1 << LC_CTYPE, "C.UTF-8", nil)
     // These two only add to the others, and containers may forbid them.
     _ = (sfm_sandbox_raise_oom_score(), sfm_sandbox_limit_files(nil, nil))
     let missing = [
@@ -36,7 +37,7 @@ struct Reader: ParsableCommand {
     try? PictureReader.serve(
       on: STDIN_FILENO,
       failure: missing.map { "it cannot confine itself (\($0): \(String(cString: strerror($1))))" },
-      textOfPDF: Self.text)
+      textOfPDF: Self.text, unpack: { try ArchiveReader.unpack($0, locale: locale) })
   }
 
   private static func text(ofPDF file: ArraySlice<UInt8>) -> String {

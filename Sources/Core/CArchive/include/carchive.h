@@ -1,3 +1,3 @@
-// libarchive, which writes ZIP files.
+// libarchive, which writes ZIP files in the web server, and unpacks in the reader.
 #include <archive.h>
 #include <archive_entry.h>

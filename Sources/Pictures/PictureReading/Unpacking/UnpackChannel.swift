@@ -1,0 +1,26 @@
+import Messages
+
+/// A reader's connection to its daemon during one job of unpacking.
+package struct UnpackChannel {
+  package static let pieceBytes = 128 << 10
+
+  package let job: UnpackJob
+  let socket: ReaderSocket
+
+  /// At most ``pieceBytes`` of the input; none at its end.
+  package func read(at offset: UInt64) throws -> [UInt8] {
+    guard offset < job.inputBytes else { return [] }
+    try socket.send(UnpackEvent(step: .read, offset: offset))
+    let (_, bytes): (Empty, [UInt8]) = try socket.receive(maximumBulkBytes: Self.pieceBytes)
+    return bytes
+  }
+
+  /// Sends at most ``pieceBytes`` of a file.
+  package func write(_ bytes: ArraySlice<UInt8>) throws {
+    try socket.send(UnpackEvent(step: .content), bulk: Array(bytes))
+  }
+
+  package func endEntry(_ step: UnpackStep, path: [UInt8], linkTarget: [UInt8] = []) throws {
+    try socket.send(UnpackEvent(step: step, path: path, linkTarget: linkTarget))
+  }
+}

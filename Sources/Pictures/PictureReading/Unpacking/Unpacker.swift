@@ -1,0 +1,121 @@
+import Base
+import Glibc
+import Processes
+import RPC
+
+/// Unpacks archives and compressed files in confined readers (docs/design/reader.md). Copies of a
+/// value share their readers.
+public struct Unpacker: Sendable {
+  public struct Entry: Sendable {
+    /// Never empty. For a single compressed file, its name without the ending.
+    public let path: String
+    /// The entry's folder or one above it has a DICOMDIR.
+    public let isOnMedium: Bool
+    public let content: Result<BulkReader, RPCError>
+  }
+
+  /// For one archive, with the compressed files in it.
+  struct Limits {
+    /// Any archive may unpack to so many bytes, because masks are almost empty.
+    var freeBytes = 256 << 20
+    /// Each byte of the archive allows so many more.
+    var ratio = 100
+    var totalBytes = 64 << 30
+    var entries = 200_000
+    /// The paths of all entries, which stay in memory.
+    var pathBytes = 32 << 20
+    /// The processor time of a small archive. A larger one gets a second more for each 256 KiB.
+    var seconds = 30.0
+  }
+
+  var limits = Limits()
+  package var program = ReaderPool.installedProgram
+  private let spoolFolder: String
+  private let memoryBytes: Int
+  private let gate = AdmissionGate(
+    name: "archives being unpacked", places: 4, bytes: 1, queueLimit: 256)
+  /// Saves the start of a process for each file of a folder of compressed files.
+  private let idle = Locked<[ReaderPool.Reader]>([])
+
+  /// - Parameter wholeFileBytes: the most bytes of a file that may be in memory.
+  public init(spoolFolder: String, wholeFileBytes: Int) {
+    self.spoolFolder = spoolFolder
+    memoryBytes = min(wholeFileBytes, 4 << 20)
+  }
+
+  /// Unpacks the whole archive, and then calls `each` for one file after the other. So an archive
+  /// that is cut off (UnreadableArchive) or a bomb (ArchiveTooLarge) yields no entry.
+  ///
+  /// - Parameters:
+  ///   - start: the bytes before `rest`.
+  ///   - rest: may have bytes left after an error.
+  ///   - each: may leave the content unread.
+  public func unpack(
+    name: String, start: [UInt8], rest: BulkReader, each: (Entry) async throws -> Void
+  ) async throws {
+    let (files, contents) = try await extract(receive(start, rest), named: name)
+    for file in files {
+      try Task.checkCancellation()
+      try await each(
+        Entry(
+          path: file.path, isOnMedium: file.isOnMedium, content: file.range.map(contents.reader)))
+    }
+  }
+
+  private func receive(_ start: [UInt8], _ rest: BulkReader) async throws -> Scratch {
+    guard rest.remaining <= limits.totalBytes - start.count else {
+      throw RPCError(.archiveTooLarge, "the archive has more than \(limits.totalBytes >> 20) MiB")
+    }
+    let archive = Scratch(folder: spoolFolder, memoryBytes: memoryBytes)
+    try await blocking { try archive.append(start) }
+    while rest.remaining > 0 {
+      let piece = try await rest.next(1 << 20)
+      try await blocking { try archive.append(piece) }
+    }
+    return archive
+  }
+
+  private func extract(_ archive: Scratch, named name: String) async throws
+    -> (files: [ArchiveListing.File], contents: Scratch)
+  {
+    let place = try await gate.enter()
+    defer { place.leave() }
+    var used = idle.withLock { $0.popLast() }
+    while true {
+      let reader = used ?? ReaderPool.Reader(.files)
+      do {
+        let result = try await reader.queue.host {
+          let process =
+            try reader.process
+            ?? ReaderProcess(program: program, stallSeconds: ReaderPool.Limits().stalled)
+          reader.process = process
+          return try Extraction(of: archive, by: process, limits: limits).run(name: name)
+        }
+        if reader.process?.files ?? .max < ReaderPool.filesPerReader {
+          idle.withLock { $0.append(reader) }
+        }
+        return result
+      } catch is ReaderSocket.Failure where used != nil {
+        // An earlier archive may have damaged the reader, or it was dead already.
+        used = nil
+      } catch {
+        throw Self.explained(error, end: await reader.queue.run { reader.process?.stop() })
+      }
+    }
+  }
+
+  private static func explained(_ error: any Error, end: ChildProcess.End?) -> any Error {
+    switch error {
+    case ReaderProcess.Fault.tooSlow:
+      RPCError(.archiveTooLarge, "unpacking needs too much time")
+    case ReaderProcess.Fault.stalled,
+      ReaderSocket.Failure.closed where end == nil || end == .signalled(SIGKILL):
+      RPCError(
+        .readerLost,
+        "the reader was lost while it unpacked; check the memory and the load of the daemon's "
+          + "machine, and try again")
+    case is ReaderSocket.Failure: RPCError(.unreadableArchive, "the archive crashes its reader")
+    default: error
+    }
+  }
+}
