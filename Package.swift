@@ -229,7 +229,7 @@ package.targets += layer(
   .testTarget(name: "WebServerTests", dependencies: ["Base", "HTTP", "ImagePipeline",
     "ImageTestSupport", "Messages", "RPC", "TestScheduling", "TestSupport", "WebServer", crypto]),
   .testTarget(name: "GatewayTests", dependencies: ["Base", "DaemonSupport", "Dicom", "DicomNetwork",
-    "Gateway", "Messages", "RPC", "Simulator", "TestScheduling", "TestSupport"]),
+    "Enrollment", "Gateway", "Messages", "RPC", "Simulator", "TestScheduling", "TestSupport"]),
   .testTarget(name: "ImageOwnerTests", dependencies: ["Base", "DaemonSupport", "Dicom",
     "Enrollment", "ImageCipher", "ImageEncoder", "ImageOwner", "ImagePipeline", "ImageTestSupport",
     "Imaging", "Keys", "Messages", "PictureReading", "RPC", "Similarity", "TestScheduling",

@@ -1,9 +1,13 @@
 import Base
-import Messages
 
 /// The order in which spooled objects go to the owner.
 struct Backlog {
   static let concurrency = 4
+  /// Bounds the work under the lock, and what a failure repeats.
+  private static let streamFiles = 2048
+
+  /// A series waits for its end only up to this size, so that it cannot fill the spool.
+  private let streamBytes: Int
 
   /// The refused copies of each instance.
   private(set) var refused: [String: [SpoolEntry]] = [:]
@@ -13,8 +17,10 @@ struct Backlog {
   private(set) var running: [SpoolEntry] = []
   /// The number of waiting and running copies of each instance.
   private var copies: [String: Int] = [:]
-  /// The series that may get more objects, with the time of the last one and the room in a pack.
+  /// The series that may get more objects, with the time of the last one and what waits.
   private var arriving: [String: (last: Instant, files: Int, bytes: Int)] = [:]
+
+  init(spoolBytes: UInt64) { streamBytes = Int(min(256 << 20, spoolBytes / 8)) }
 
   var count: Int { waiting.count + running.count }
   var oldestSeconds: UInt64 { (running + waiting.prefix(1)).map(\.ageSeconds).max() ?? 0 }
@@ -36,7 +42,7 @@ struct Backlog {
     copies[entry.instance, default: 0] += 1
   }
 
-  /// Holds the objects of this series back until they fill a pack, or until
+  /// Holds the objects of this series back until they fill a stream, or until
   /// ``endSeries(quietSince:)``.
   mutating func expectMore(like entry: SpoolEntry, at now: Instant) {
     guard let series = entry.series else { return }
@@ -58,10 +64,12 @@ struct Backlog {
       return []
     }
     for (series, size) in arriving
-    where size.files < ObjectLimits.files && size.bytes < ObjectLimits.bytes {
+    where size.files < Self.streamFiles && size.bytes < streamBytes {
       held.insert(series)
     }
-    var (blocked, batch, room) = (Set(running.map(\.instance)), [SpoolEntry](), ObjectLimits.bytes)
+    var blocked = Set(running.map(\.instance))
+    var batch: [SpoolEntry] = []
+    var room = streamBytes
     for (index, entry) in zip(waiting.indices, waiting) {
       let isFirst = index == waiting.startIndex
       guard blocked.insert(entry.instance).inserted, entry.series.map(held.contains) != true,
@@ -71,12 +79,12 @@ struct Backlog {
       else { continue }
       guard batch.isEmpty || entry.sizeBytes <= room else { break }
       batch.append(entry)
-      guard entry.series != nil, batch.count < ObjectLimits.files else { break }
       room -= Int(entry.sizeBytes)
+      guard entry.series != nil, batch.count < Self.streamFiles else { break }
     }
     if let series = batch.first?.series {
       arriving[series]?.files -= batch.count
-      arriving[series]?.bytes -= ObjectLimits.bytes - room
+      arriving[series]?.bytes -= streamBytes - room
     }
     let numbers = Set(batch.map(\.number))
     if waiting.prefix(batch.count).allSatisfy({ numbers.contains($0.number) }) {

@@ -62,7 +62,7 @@ final class Commitments: Sendable {
       }
     }
     let committed = try await context.backoff.run {
-      // Each attempt asks again, because images may be removed meanwhile.
+      // Each attempt asks again, because files may be removed meanwhile.
       var report = await examine(references)
       report.set(.transactionUID, transaction)
       var request = Command(

@@ -1,11 +1,12 @@
 import Base
+import Enrollment
 import Messages
 import RPC
 
 /// Hands spooled objects to the owner's daemon until they are stored or refused.
 final class Forwarder: Sendable {
   private let context: GatewayContext
-  private let backlog = Locked(Backlog())
+  private let backlog: Locked<Backlog>
   /// The last error of each running object.
   private let problems = Locked<[UInt64: String]>([:])
   /// The latest objects that have arrived damaged, and have no intact copy yet.
@@ -17,12 +18,13 @@ final class Forwarder: Sendable {
   /// Whether a task waits for the end of a series. It changes only under the lock of `backlog`.
   private let isWatching = Locked(false)
 
-  /// An object is refused after so many failures that no outage explains.
-  private static let maximumFailures = 8
   /// By default, the owner takes no more.
   private static let largeBytes: UInt64 = 256 << 20
 
-  init(_ context: GatewayContext) { self.context = context }
+  init(_ context: GatewayContext) {
+    self.context = context
+    backlog = Locked(Backlog(spoolBytes: context.spool.quotaBytes))
+  }
 
   var isIdle: Bool { backlog.withLock { $0.count == 0 } }
 
@@ -55,11 +57,7 @@ final class Forwarder: Sendable {
     let needsWatch = backlog.withLock { backlog in
       var hasSeries = false
       for (var entry, series) in entries {
-        if entry.kind == .object, entry.refusal == nil, series != "",
-          (1...UInt64(ObjectLimits.fileBytes)).contains(entry.sizeBytes)
-        {
-          entry.series = series
-        }
+        if entry.kind == .object, entry.refusal == nil, series != "" { entry.series = series }
         backlog.add(entry)
         backlog.expectMore(like: entry, at: .now)
         hasSeries = hasSeries || entry.series != nil
@@ -113,7 +111,7 @@ final class Forwarder: Sendable {
         $0.filter { running[$0.key] == nil && ended.values.contains($0.value) }
       }
       for number in [ended.keys, others.keys].joined() { forget(number) }
-      // They were to share a pack with a discarded object.
+      // The others were in one stream with a discarded object.
       backlog.putBack(backlog.running.filter { others[$0.number] != nil })
       return backlog.takePending { ended[$0] != nil } + backlog.takeRefused(chosen)
     }
@@ -147,9 +145,7 @@ final class Forwarder: Sendable {
     backlog.withLock { backlog in
       while case let batch = backlog.next(), !batch.isEmpty {
         // It fails only if it is cancelled, and then the objects stay in the spool.
-        let task = context.spawn {
-          try? await batch.count == 1 ? self.forward(batch[0]) : self.forward(series: batch)
-        }
+        let task = context.spawn { try? await self.forward(batch) }
         tasks.withLock { for entry in batch { $0[entry.number] = task } }
       }
     }
@@ -160,87 +156,96 @@ final class Forwarder: Sendable {
     problems.withLock { $0[number] = nil }
   }
 
-  private func forward(_ original: SpoolEntry) async throws {
-    var entry = original
-    do {
-      try await retrying(entry) { [context] in
-        let file = try await blocking { try context.spool.open(original) }
-        let name = "\(original.instance).dcm"
-        let reply = try await context.site.store(file, named: name, from: original.title)
-        context.counters.withLock {
-          if reply.dropped.isEmpty { $0.stored += 1 } else { $0.dropped += 1 }
-        }
-        note(reply, for: original)
-      }
-    } catch {
+  private func forward(_ batch: [SpoolEntry]) async throws {
+    var delivery = Delivery(batch)
+    var stored = context.counters.withLock { $0.stored }
+    var failedStreams = 0
+    while case let entries = delivery.next, !entries.isEmpty {
+      let (replies, streamError) = await send(entries)
       try Task.checkCancellation()
-      entry.refusal = String("\(error)".prefix(300))
-      context.warn(
-        "object refused; it stays in the spool, see 'sfmedir admin pacs status'",
-        ["object": "\(entry.number)", "title": "\(entry.title)", "reason": "\(error)"])
+      let storedBefore = exchange(&stored, with: context.counters.withLock { $0.stored })
+      var finished: [SpoolEntry] = []
+      for entry in entries {
+        let reply = replies[entry.number]
+        if let reply, reply.failure == nil {
+          note(reply, for: entry)
+          finished.append(entry)
+        } else if let error = reply?.failure?.error ?? streamError {
+          let suspects = reply == nil ? entries.count - replies.count : 1
+          if delivery.refuses(
+            entry, after: error, suspects: suspects, siteWorks: stored > storedBefore)
+          {
+            finished.append(refusing(entry, because: error))
+          } else {
+            logFailure(error, entry)
+          }
+        }
+      }
+      delivery.finish(finished)
+      if !finished.isEmpty { try await finish(finished) }
+      guard finished.count < entries.count else { continue }
+      failedStreams += 1
+      try await Runtime.clock.sleep(for: context.backoff.delay(afterFailures: failedStreams))
     }
-    try await finish([entry])
   }
 
-  private func note(_ reply: StoreImageReply, for entry: SpoolEntry) {
-    guard let damage = reply.tags?.damage, !damage.isEmpty else {
+  /// Returns the answers by the numbers of their objects, and why the others have none.
+  private func send(_ entries: [SpoolEntry]) async -> ([UInt64: StoreReply], RPCError?) {
+    let replies = Locked<[UInt64: StoreReply]>([:])
+    var streamError: RPCError?
+    do {
+      try await context.site.store(entries, of: context.spool) { entry, reply in
+        replies.withLock { $0[entry.number] = reply }
+      }
+    } catch let error as DiskError {
+      streamError = RPCError(.internalError, "\(error)")
+    } catch {
+      streamError = RPCError(answering: error)
+    }
+    return (replies.withLock { $0 }, streamError)
+  }
+
+  private func refusing(_ entry: SpoolEntry, because error: RPCError) -> SpoolEntry {
+    context.warn(
+      "object refused; it stays in the spool, see 'sfmedir admin pacs status'",
+      ["object": "\(entry.number)", "title": "\(entry.title)", "reason": "\(error)"])
+    var entry = entry
+    entry.refusal = String("\(error)".prefix(300))
+    return entry
+  }
+
+  private func note(_ reply: StoreReply, for entry: SpoolEntry) {
+    context.counters.withLock {
+      if reply.dropped.isEmpty { $0.stored += 1 } else { $0.dropped += 1 }
+    }
+    guard let damage = reply.metadata?.damage, !damage.isEmpty else {
       return damaged.withLock { $0.removeAll { $0.entry.instance == entry.instance } }
     }
-    let image = reply.fileID.hex
+    let file = reply.fileID.hex
     context.warn(
       "damaged object stored; it gets no commitment",
-      ["image": "\(image)", "title": "\(entry.title)", "reason": "\(damage)"])
+      ["file": "\(file)", "title": "\(entry.title)", "reason": "\(damage)"])
     let problem =
-      "image \(image.prefix(12)) from \(entry.title) is damaged (\(damage)); send it again"
+      "file \(file.prefix(12)) from \(entry.title) is damaged (\(damage)); send it again"
     damaged.withLock {
       $0 = $0.filter { $0.entry.instance != entry.instance }.suffix(19) + [(entry, problem)]
     }
   }
 
-  /// The objects that the owner does not take into a pack go alone.
-  private func forward(series batch: [SpoolEntry]) async throws {
-    var stored: Set<Int> = []
-    try? await retrying(batch[0]) { [context] in
-      let files = try await blocking {
-        try batch.map { (try context.spool.open($0), "\($0.instance).dcm") }
-      }
-      stored = try await context.site.store(series: files, from: batch[0].title)
-    }
-    context.counters.withLock { $0.stored += UInt64(batch.indices.count(where: stored.contains)) }
-    try Task.checkCancellation()
-    var others = batch.indices.filter { !stored.contains($0) }.map { batch[$0] }
-    for at in others.indices { others[at].series = nil }
-    try await finish(batch.indices.filter(stored.contains).map { batch[$0] }, puttingBack: others)
-  }
-
-  private func finish(_ entries: [SpoolEntry], puttingBack others: [SpoolEntry] = []) async throws {
+  private func finish(_ entries: [SpoolEntry]) async throws {
     try await context.backoff.run {
-      if !entries.isEmpty { try await blocking { try self.record(entries) } }
+      try await blocking { try self.record(entries) }
     } shouldRetry: {
       logFailure($0, entries[0])
       return true
     }
     backlog.withLock { backlog in
-      for entry in entries + others { forget(entry.number) }
-      for entry in entries { backlog.finish(entry) }
-      if !others.isEmpty { backlog.putBack(others) }
+      for entry in entries {
+        forget(entry.number)
+        backlog.finish(entry)
+      }
     }
     startMore()
-  }
-
-  /// - Parameter entry: is named in the log and in the status.
-  private func retrying(_ entry: SpoolEntry, _ store: () async throws -> Void) async throws {
-    var (failures, stored) = (0, context.counters.withLock { $0.stored })
-    try await context.backoff.run {
-      try await store()
-    } shouldRetry: { error in
-      let failure = RPCError(answering: error)
-      if failure.refusesObject { return false }
-      logFailure(error, entry)
-      let before = exchange(&stored, with: context.counters.withLock { $0.stored })
-      if stored > before || [.internalError, .dataLoss].contains(failure.code) { failures += 1 }
-      return failures < Self.maximumFailures
-    }
   }
 
   /// Writes the outcome to the spool. Blocks on the disk.
@@ -259,9 +264,13 @@ final class Forwarder: Sendable {
   }
 
   private func logFailure(_ error: any Error, _ entry: SpoolEntry) {
-    guard problems.withLock({ $0.updateValue("\(error)", forKey: entry.number) }) == nil else {
-      return
+    let text = "\(error)"
+    // All objects of a stream may fail for one reason, which is logged once.
+    let isNew = problems.withLock { problems in
+      defer { problems[entry.number] = text }
+      return problems[entry.number] == nil && !problems.values.contains(text)
     }
+    guard isNew else { return }
     context.warn(
       "object not stored; retrying", ["object": "\(entry.number)", "reason": "\(error)"])
   }

@@ -34,10 +34,10 @@ package final class GatewayService: NodeService {
     var objects: [(SpoolEntry, String?)] = []
     for entry in try context.spool.recover() {
       if entry.kind == .query {
-        services.queries.add(entry, try? context.spool.open(entry).head())
+        services.queries.add(entry, try? context.spool.open(entry).header())
       } else {
-        let head = try? context.spool.open(entry).head(bytes: 16 << 10)
-        objects.append((entry, head?.dataSet.string(.seriesUID)))
+        let header = try? context.spool.open(entry).header(bytes: 16 << 10)
+        objects.append((entry, header?.dataSet.string(.seriesUID)))
       }
     }
     services.forwarder.add(objects)
@@ -70,14 +70,14 @@ package final class GatewayService: NodeService {
     }
   }
 
-  /// Without keys, the gateway cannot tell which objects belong to erased images.
+  /// Without keys, the gateway cannot tell which objects belong to erased files.
   package func purge(through logIndex: UInt64) async throws -> [String] {
     let status = status
     guard status.spoolBytes > 0 else { return [] }
     return [
       "its spool has \(status.waitingObjects) waiting objects, \(status.refusedObjects) refused "
         + "objects and \(status.waitingQueries) queries (\(status.spoolBytes) bytes with running "
-        + "transfers); they may be copies of erased images, see 'sfmedir admin pacs status'"
+        + "transfers); they may be copies of erased files, see 'sfmedir admin pacs status'"
     ]
   }
 
@@ -145,7 +145,7 @@ package final class GatewayService: NodeService {
     _ call: ServerCall<SendInstanceHeader, SendInstanceReply>
   ) async throws {
     let header = try await call.receiveMessage()
-    call.context.audit(images: [header.fileID])
+    call.context.audit(files: [header.fileID])
     let wrongSize = RPCError(.invalidArgument, "the file is not as long as announced")
     try await withArchive(header.pacs, call.context) { archive in
       let draft = try await blocking { [context] in try Spool.Draft(in: context.spool) }

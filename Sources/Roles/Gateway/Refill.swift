@@ -50,7 +50,7 @@ final class Refill: Sendable {
   }
 
   func send(_ file: SpoolFile, to archive: Archive) async throws -> SendInstanceReply {
-    let object = try await blocking { try file.head() }
+    let object = try await blocking { try file.header() }
     let uids = [DicomTag.studyUID, .seriesUID, .instanceUID, .classUID].map {
       object.dataSet.string($0) ?? ""
     }
@@ -88,17 +88,18 @@ final class Refill: Sendable {
     return SendInstanceReply()
   }
 
-  private func store(_ file: SpoolFile, _ head: DicomObject, over peer: Association) async throws {
-    let request = Command(storing: head, in: head.syntaxes[0])
+  private func store(_ file: SpoolFile, _ header: DicomObject, over peer: Association) async throws
+  {
+    let request = Command(storing: header, in: header.syntaxes[0])
     guard await peer.accepts(request.syntax) else {
-      guard TransferSyntax.isNative(head.transferSyntax) else {
+      guard TransferSyntax.isNative(header.transferSyntax) else {
         throw RPCError(
-          .pacsNeedsPlain, "the PACS does not accept this class in \(head.transferSyntax)")
+          .pacsNeedsPlain, "the PACS does not accept this class in \(header.transferSyntax)")
       }
       return try await withMemory(for: [file]) { try await peer.store($0[0]) }
     }
     try await peer.send(request)
-    try await file.forEachPiece(from: head.dataSetOffset) { piece, isLast in
+    try await file.forEachPiece(from: header.dataSetOffset) { piece, isLast in
       // A deflated data set may have an odd length, which fragments must not have.
       try await peer.send(data: piece.count % 2 == 1 ? piece + [0] : piece, isLast: isLast)
     }

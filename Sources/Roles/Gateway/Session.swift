@@ -142,21 +142,23 @@ struct Session: Sendable {
 
   /// Blocks on the disk.
   private func commit(_ draft: Spool.Draft, _ command: Command, _ uid: String) throws -> Status {
-    let object = try? isQuery ? draft.content.head() : draft.content.head(bytes: 16 << 10)
-    let head = object?.dataSet
+    let object = try? isQuery ? draft.content.header() : draft.content.header(bytes: 16 << 10)
+    let header = object?.dataSet
     // The PACS forwards our answers too. A refusal would stay in its queue as an error.
-    if head?.isAnswer == true { return .success }
+    if header?.isAnswer == true { return .success }
     if isQuery {
-      guard let object, let head, head.string(.studyUID) != nil else { return .cannotUnderstand }
+      guard let object, let header, header.string(.studyUID) != nil else {
+        return .cannotUnderstand
+      }
       // A study also has reports, which cannot be searched for.
-      guard head.integer(.rows) != nil else { return .success }
+      guard header.integer(.rows) != nil else { return .success }
       guard services.queries.hasRoom else { return .outOfResources }
       services.queries.add(
         try draft.commit(.query, title: title, instanceUID: uid), object, over: association)
     } else if !services.refill.claims(draft, command, from: title) {
       // The PACS would ask for a commitment under one name, and the object would have another.
-      guard head?.string(.instanceUID) ?? uid == uid,
-        head?.string(.classUID) ?? command.syntax.classUID == command.syntax.classUID
+      guard header?.string(.instanceUID) ?? uid == uid,
+        header?.string(.classUID) ?? command.syntax.classUID == command.syntax.classUID
       else {
         context.warn(
           "object turned away: its request names another class or instance", ["title": "\(title)"])
@@ -165,7 +167,7 @@ struct Session: Sendable {
       try services.forwarder.checkRoom(for: draft.content.sizeBytes, from: title)
       let isNote = command.syntax.classUID == SOPClass.keyObjectSelection
       let entry = try draft.commit(isNote ? .note : .object, title: title, instanceUID: uid)
-      services.forwarder.add([(entry, head?.string(.seriesUID))])
+      services.forwarder.add([(entry, header?.string(.seriesUID))])
     }
     return .success
   }

@@ -15,9 +15,9 @@ final class SimilarQueries: Sendable {
     let entry: SpoolEntry
     let candidate: QueryCandidate
 
-    init(_ entry: SpoolEntry, _ head: DicomObject?) {
+    init(_ entry: SpoolEntry, _ header: DicomObject?) {
       self.entry = entry
-      candidate = QueryCandidate(head)
+      candidate = QueryCandidate(header)
     }
   }
 
@@ -69,9 +69,9 @@ final class SimilarQueries: Sendable {
     state.withLock { $0.senders[ObjectIdentifier(association)] = nil }
   }
 
-  func add(_ entry: SpoolEntry, _ head: DicomObject?, over association: Association? = nil) {
-    let key = Key(title: entry.title, study: head?.dataSet.string(.studyUID) ?? "")
-    let picture = Picture(entry, head)
+  func add(_ entry: SpoolEntry, _ header: DicomObject?, over association: Association? = nil) {
+    let key = Key(title: entry.title, study: header?.dataSet.string(.studyUID) ?? "")
+    let picture = Picture(entry, header)
     let isNew = state.withLock { state in
       if let association { state.senders[ObjectIdentifier(association), default: []].insert(key) }
       let isNew = state.open[key] == nil

@@ -1,14 +1,16 @@
+import Base
+import Enrollment
 import Messages
 import RPC
 
 /// All that the gateway may ask of its site.
 protocol Site: Sendable {
-  /// Returns when the masters have committed the object, or when the owner drops it.
-  func store(_ file: SpoolFile, named name: String, from title: String) async throws
-    -> StoreImageReply
-  /// Stores objects of one series together. Returns the places of those that are committed.
-  func store(series files: [(file: SpoolFile, name: String)], from title: String) async throws
-    -> Set<Int>
+  /// Sends objects of one calling title in one stream. An object gets its answer when the masters
+  /// have committed it, or when the owner drops or refuses it.
+  func store(
+    _ entries: [SpoolEntry], of spool: Spool,
+    answered: @escaping @Sendable (SpoolEntry, StoreReply) -> Void
+  ) async throws
 
   func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
   /// Returns the DICOM file of the answer.
@@ -23,24 +25,29 @@ struct SiteDaemons: Site {
   private static let checkedAtOnce = 1000
   private static let maximumAnswerBytes = 16 << 20
 
-  func store(_ file: SpoolFile, named name: String, from title: String) async throws
-    -> StoreImageReply
-  {
-    let header = StoreImageHeader(fileName: name, fileBytes: file.sizeBytes)
-    return try await send([file], header, ImageOwnerMethods.storeImage, owner, "sent by \(title)")
-      .receiveOnly()
-  }
-
-  func store(series files: [(file: SpoolFile, name: String)], from title: String) async throws
-    -> Set<Int>
-  {
-    let header = StoreSeriesHeader(
-      files: files.map { SeriesFile(fileName: $0.name, fileBytes: $0.file.sizeBytes) })
-    let call = try await send(
-      files.map(\.file), header, ImageOwnerMethods.storeSeries, owner, "sent by \(title)")
-    var stored: Set<Int> = []
-    while let reply = try await call.receiveMessage() { stored.insert(Int(reply.index)) }
-    return stored
+  func store(
+    _ entries: [SpoolEntry], of spool: Spool,
+    answered: @escaping @Sendable (SpoolEntry, StoreReply) -> Void
+  ) async throws {
+    let options = Self.options(
+      forSizes: entries.map(\.sizeBytes), purpose: "sent by \(entries[0].title)")
+    let client = StoreClient<SpoolEntry>(try await owner.open(ImageOwnerMethods.store, options))
+    try await client.run {
+      for entry in entries {
+        let content = try await blocking { try spool.open(entry) }
+        let header = StoreHeader(fileName: "\(entry.instance).dcm", fileBytes: content.sizeBytes)
+        var offset: UInt64 = 0
+        try await client.send(entry, header) { limit in
+          let piece = try await blocking { [offset] in
+            try content.file.read(at: offset, count: min(limit, SpoolFile.pieceBytes))
+          }
+          offset += UInt64(piece.count)
+          return piece
+        }
+      }
+    } answered: {
+      answered($0, $1)
+    }
   }
 
   func states(of instanceUIDs: [String]) async throws -> [String: InstanceState] {
@@ -56,8 +63,11 @@ struct SiteDaemons: Site {
   }
 
   func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8] {
-    let call = try await send(
-      [file], SimilarHeader(fileBytes: file.sizeBytes), ImageUserMethods.similar, user, purpose)
+    let call = try await user.open(
+      ImageUserMethods.similar, Self.options(forSizes: [file.sizeBytes], purpose: purpose))
+    try await call.send(SimilarHeader(fileBytes: file.sizeBytes))
+    try await file.forEachPiece { piece, _ in try await call.send(bulk: piece) }
+    try await call.finishSending()
     guard let header = try await call.receiveMessage() else {
       throw RPCError(.internalError, "the answer is empty")
     }
@@ -67,21 +77,11 @@ struct SiteDaemons: Site {
     return answer
   }
 
-  private func send<Header, Reply>(
-    _ files: [SpoolFile], _ header: Header, _ method: Method<Header, Reply>, _ channel: Channel,
-    _ purpose: String
-  ) async throws -> ClientCall<Header, Reply> {
+  private static func options(forSizes sizes: [UInt64], purpose: String) -> CallOptions {
     // Allows for 128 KiB each second.
-    let sizeBytes = files.reduce(0) { $0 + $1.sizeBytes }
-    var options = CallOptions(timeout: .seconds(min(3600, 60 + sizeBytes >> 17)))
+    var options = CallOptions(timeout: .seconds(min(3600, 60 + sizes.reduce(0, +) >> 17)))
     options.metadata = [MetadataEntry(key: Attribution.purposeKey, value: Array(purpose.utf8))]
-    let call = try await channel.open(method, options)
-    try await call.send(header)
-    for file in files {
-      try await file.forEachPiece { piece, _ in try await call.send(bulk: piece) }
-    }
-    try await call.finishSending()
-    return call
+    return options
   }
 }
 

@@ -185,7 +185,7 @@ struct SpoolEntry: Sendable, Equatable {
   let instance: String
   var sizeBytes: UInt64 = 0
   var refusal: String?
-  /// Not nil: it may share a pack with others of this Series Instance UID. It is not in the name.
+  /// Objects with the same Series Instance UID share a stream. The file's name does not have it.
   var series: String?
 
   var ageSeconds: UInt64 { (max(Runtime.clock.wallMilliseconds(), number) - number) / 1000 }

@@ -10,7 +10,7 @@ struct SpoolFile: Sendable {
   static let pieceBytes = 256 << 10
 
   /// The attributes in the first bytes. Blocks on the disk.
-  func head(bytes: Int = 1 << 20) throws -> DicomObject {
+  func header(bytes: Int = 1 << 20) throws -> DicomObject {
     try DicomObject(prefix: file.read(at: 0, count: min(bytes, Int(sizeBytes))))
   }
 
@@ -25,7 +25,7 @@ struct SpoolFile: Sendable {
 
   /// Whether the data sets are equal byte for byte. Blocks on the disk.
   func hasSameBytes(as other: SpoolFile) throws -> Bool {
-    let (own, foreign) = try (head(), other.head())
+    let (own, foreign) = try (header(), other.header())
     guard own.transferSyntax == foreign.transferSyntax else { return false }
     return try matches(from: own.dataSetOffset, other, from: foreign.dataSetOffset)
   }

@@ -30,6 +30,25 @@ import Testing
     }
   }
 
+  @Test func aSeriesGoesInOneStreamAndOnlyFailedObjectsGoAgain() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.failures = ["3.2": tooLarge, "3.4": RPCError(.readerLost, "lost")] }
+      try await hospital.forwardAtOnce((1...5).map { slice($0) })
+      #expect(hospital.state.streams == [5, 1, 1, 1, 1, 1, 1, 1])
+      #expect(hospital.state.stored.keys.sorted() == ["3.1", "3.3", "3.5"])
+      #expect(hospital.gateway.status.refusedObjects == 2)
+    }
+  }
+
+  @Test func anObjectThatBreaksItsStreamIsRefusedWithoutItsSeries() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.poison = "3.6" }
+      try await hospital.forwardAtOnce((1...12).map { slice($0) })
+      #expect(hospital.state.stored.count == 11 && hospital.gateway.status.refusedObjects == 1)
+      #expect(hospital.state.streams.last == 6)
+    }
+  }
+
   @Test func aDroppedObjectIsNotCountedAsStored() async throws {
     try await Hospital.run { hospital in
       hospital.change { $0.erased = ["3.1"] }
@@ -161,7 +180,7 @@ import Testing
       }
       try await hospital.send((1...3).map { slice($0) })
       #expect(try await ask() == [])
-      // One image is removed, and the correction of another is refused.
+      // One file is removed, and the correction of another is refused.
       hospital.change { ($0.stored["3.1"], $0.siteError) = (nil, tooLarge) }
       try await hospital.send([slice(2, pixels: 4)])
       #expect(try await ask() == [0x112, 0x110])

@@ -1,6 +1,7 @@
 import Base
 import DaemonSupport
 import Dicom
+import Enrollment
 import Messages
 import RPC
 import Simulator
@@ -18,8 +19,12 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     var damaged: Set<String> = []
     var siteError: RPCError?
     var stored: [String: [UInt8]] = [:]
-    /// The number of objects in each call for a series.
-    var series: [Int] = []
+    /// The owner answers for these instances with a failure.
+    var failures: [String: RPCError] = [:]
+    /// A stream with this instance breaks before any answer.
+    var poison: String?
+    /// The number of objects in each stream that was answered.
+    var streams: [Int] = []
     var queries: [String] = []
     var audit: [String] = []
     var archived: [String: DataSet] = [:]
@@ -81,6 +86,15 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     await gateway.start()
   }
 
+  /// Lets a new gateway find these objects in its spool, and waits until it has forwarded them.
+  func forwardAtOnce(_ objects: [DataSet]) async throws {
+    change { $0.siteError = RPCError(.unavailable, "no master") }
+    try await send(objects)
+    try await restart()
+    change { $0.siteError = nil }
+    await eventually { self.gateway.status.waitingObjects == 0 }
+  }
+
   func call(
     from title: String = "PACS", to called: String = "SFMEDIR", _ classUID: String = privateClass,
     _ body: (Association) async throws -> Void = { _ in }
@@ -133,24 +147,29 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
 
   func record(_ event: AuditEvent) { change { $0.audit.append("\(event.action) \(event.detail)") } }
 
-  func store(_ file: SpoolFile, named name: String, from title: String) throws -> StoreImageReply {
-    if let error = state.siteError { throw error }
-    let head = try file.head()
-    if state.erased.contains(head.dataSet.string(.instanceUID)!) {
-      return StoreImageReply(dropped: "erased")
+  func store(
+    _ entries: [SpoolEntry], of spool: Spool, answered: (SpoolEntry, StoreReply) -> Void
+  ) throws {
+    if let error = state.siteError, error.code == .unavailable { throw error }
+    if entries.contains(where: { $0.instance == state.poison.map(SpoolEntry.key) }) {
+      throw RPCError(.internalError, "poisoned")
     }
-    let bytes = try file.file.read(at: UInt64(head.dataSetOffset), count: Int(file.sizeBytes))
-    change { $0.stored[head.dataSet.string(.instanceUID)!] = bytes }
-    let isDamaged = state.damaged.contains(head.dataSet.string(.instanceUID)!)
-    return StoreImageReply(tags: FileMetadata(damage: isDamaged ? "pixels are missing" : ""))
+    change { $0.streams.append(entries.count) }
+    for entry in entries.reversed() { answered(entry, try store(spool.open(entry))) }
   }
 
-  /// It leaves the last one to be sent alone.
-  func store(series files: [(file: SpoolFile, name: String)], from title: String) throws -> Set<Int>
-  {
-    for (file, name) in files.dropLast() { _ = try store(file, named: name, from: title) }
-    change { $0.series.append(files.count) }
-    return Set(files.indices.dropLast())
+  private func store(_ file: SpoolFile) throws -> StoreReply {
+    let header = try file.header()
+    if let error = state.siteError ?? state.failures[header.dataSet.string(.instanceUID)!] {
+      return StoreReply(failure: ItemFailure(error))
+    }
+    if state.erased.contains(header.dataSet.string(.instanceUID)!) {
+      return StoreReply(dropped: "erased")
+    }
+    let bytes = try file.file.read(at: UInt64(header.dataSetOffset), count: Int(file.sizeBytes))
+    change { $0.stored[header.dataSet.string(.instanceUID)!] = bytes }
+    let isDamaged = state.damaged.contains(header.dataSet.string(.instanceUID)!)
+    return StoreReply(metadata: FileMetadata(damage: isDamaged ? "pixels are missing" : ""))
   }
 
   func states(of instanceUIDs: [String]) throws -> [String: InstanceState] {
@@ -164,7 +183,7 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
   }
 
   func similar(to file: SpoolFile, purpose: String) throws -> [UInt8] {
-    let query = try file.head().dataSet
+    let query = try file.header().dataSet
     change { $0.queries.append("\(query.string(.instanceUID)!) \(purpose)") }
     if state.damaged.contains(query.string(.instanceUID)!) { throw RPCError(.undecodableImage, "") }
     return DataSet.answer(

@@ -61,8 +61,10 @@ import Testing
     #expect(disk.paths.isEmpty && spool.usedBytes == 0)
   }
 
-  @Test func aSeriesWaitsUntilItEndsOrFillsAPack() {
-    var (backlog, now, number) = (Backlog(), Instant.now, UInt64(0))
+  @Test func aSeriesWaitsUntilItEndsOrTakesAnEighthOfTheSpool() {
+    var backlog = Backlog(spoolBytes: 512 << 20)
+    let now = Instant.now
+    var number: UInt64 = 0
     func add(_ instance: String, of series: String?, megabytes: UInt64 = 1) {
       number += 1
       let entry = SpoolEntry(
@@ -87,7 +89,7 @@ import Testing
   }
 
   @Test func fourRunAtATimeAndCopiesAndNotesKeepTheirOrder() {
-    var backlog = Backlog()
+    var backlog = Backlog(spoolBytes: 512 << 20)
     let entries = ["a", "a", "note", "b", "c", "d", "e"].enumerated().map {
       SpoolEntry(number: UInt64($0), kind: $1 == "note" ? .note : .object, title: "", instance: $1)
     }

@@ -58,14 +58,14 @@ class Hospital:
     def instances(self, study=None):
         return self.cluster.command("ls", *(["--study", study] if study else []))[-1]["images"]
 
-    def image_ids(self):
+    def file_ids(self):
         lines = self.cluster.command("ls", "--files")
         return {line["image_id"] for line in lines if "image_id" in line}
 
-    def fetch(self, image):
-        path = self.folder / f"{image}.dcm"
+    def fetch(self, file_id):
+        path = self.folder / f"{file_id}.dcm"
         if not path.exists():
-            self.cluster.command("get", image, "-o", path)
+            self.cluster.command("get", file_id, "-o", path)
         return path
 
     def start_pacs(self, forwarding=False, tls=False):

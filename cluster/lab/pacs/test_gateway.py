@@ -69,7 +69,7 @@ def hospital(lab, gateway, samples, certificates, monkeypatch):
     return Hospital(lab, gateway, samples / "mr_t1_series", certificates)
 
 
-def head(file):
+def header(file):
     return pydicom.dcmread(file, stop_before_pixels=True)
 
 
@@ -80,7 +80,7 @@ def data_set(file):
 
 def send_unchanged(gateway, files):
     """Sends with pynetdicom, and returns the number of accepted files."""
-    metas = [head(file).file_meta for file in files]
+    metas = [header(file).file_meta for file in files]
     pairs = {(meta.MediaStorageSOPClassUID, meta.TransferSyntaxUID) for meta in metas}
     contexts = [pynetdicom.build_context(*pair) for pair in pairs]
     association = application("CT").associate(HOST, gateway.port, contexts, "SFMEDIR")
@@ -112,18 +112,18 @@ def test_all_transfer_syntaxes_come_back_byte_for_byte(hospital, gateway, sample
     print(f"  echoscu: {timed(dcmtk, 'echoscu', gateway.port)[0]:.2f} s")
     # The gateway refuses a data set whose UID is not the one in the request.
     files = [file for file in files
-             if head(file).file_meta.MediaStorageSOPInstanceUID == head(file).SOPInstanceUID]
+             if header(file).file_meta.MediaStorageSOPInstanceUID == header(file).SOPInstanceUID]
     # Some files are copies of one instance, and only one copy is stored at a time.
     copies = {}
     for file in files:
-        copies.setdefault(head(file).SOPInstanceUID, []).append(file)
+        copies.setdefault(header(file).SOPInstanceUID, []).append(file)
     for turn in reversed(range(max(map(len, copies.values())))):
         batch = [group[turn] for group in copies.values() if turn < len(group)]
-        before = hospital.image_ids()
+        before = hospital.file_ids()
         send_unchanged(gateway, batch)
         gateway.drain()
-        added = hospital.image_ids() - before
-        fetched = {data_set(hospital.fetch(image)) for image in added}
+        added = hospital.file_ids() - before
+        fetched = {data_set(hospital.fetch(file_id)) for file_id in added}
         assert [file.name for file in batch if data_set(file) not in fetched] == []
         if turn:
             hospital.cluster.command("rm", *added)
@@ -136,16 +136,16 @@ def test_all_transfer_syntaxes_come_back_byte_for_byte(hospital, gateway, sample
 def test_a_study_that_orthanc_forwards_is_stored_once(hospital, gateway, samples):
     hospital.start_pacs(forwarding=True)
     folder = samples / "mr_t1_series"
-    study = head(next(folder.iterdir())).StudyInstanceUID
+    study = header(next(folder.iterdir())).StudyInstanceUID
     dcmtk("storescu", gateway.pacs_port, "+sd", folder, title="PACS")
     gateway.drain(received=SLICES)
     assert hospital.instances(study) == SLICES
-    before = hospital.image_ids()
+    before = hospital.file_ids()
     hospital.push(hospital.rest("/instances"))
     gateway.drain()
     hospital.cluster.command("upload", folder)
     assert hospital.instances(study) == SLICES
-    assert hospital.image_ids() == before
+    assert hospital.file_ids() == before
 
 
 def test_an_interrupted_refill_gives_an_empty_orthanc_everything(lab, hospital, gateway):
@@ -167,8 +167,8 @@ def test_an_interrupted_refill_gives_an_empty_orthanc_everything(lab, hospital, 
           f"{summary['same_values']} same values; Orthanc refuses {len(failed)} from any sender")
     assert 0 < earlier < total
     assert earlier + summary["same_bytes"] + summary["same_values"] == total
-    files = [hospital.fetch(image) for image in hospital.image_ids()]
-    originals = {head(file).SOPInstanceUID: file for file in files}
+    files = [hospital.fetch(file_id) for file_id in hospital.file_ids()]
+    originals = {header(file).SOPInstanceUID: file for file in files}
     instances = hospital.rest("/instances?expand")
     assert len(instances) == total
     for instance in instances:
@@ -198,7 +198,7 @@ def test_the_spool_outlasts_an_outage_and_only_stored_objects_are_committed(hosp
     gateway.drain()
     assert hospital.instances(study) == SLICES
     assert hospital.commitment(ids) == (SLICES, 0)
-    cluster.command("admin", "study", "rm", study)
+    cluster.command("rm", study)
     assert hospital.commitment(ids) == (0, SLICES)
 
 
@@ -290,7 +290,7 @@ def test_the_gateway_receives_five_times_as_fast_as_orthanc(hospital, gateway, s
     hospital.start_pacs()
     theirs = rate("PACS", gateway.pacs_port)
     ours = rate("SFMEDIR", gateway.port)
-    print(f"  storescu: {ours:.0f} images/s, Orthanc {theirs:.1f}: {ours / theirs:.1f} times")
+    print(f"  storescu: {ours:.0f} files/s, Orthanc {theirs:.1f}: {ours / theirs:.1f} times")
     assert gateway.drain()["refused"] == 0
     assert ours >= 5 * theirs
 
@@ -304,7 +304,7 @@ def test_silent_connections_and_a_gibibyte_cost_little_time_and_memory(hospital,
             echoes.append(timed(dcmtk, "echoscu", gateway.port)[0])
         print(f"  echoscu beside {count} silent connections: {echoes[-1]:.2f} s")
     _, [file] = hospital.new_study(1)
-    large = head(file)
+    large = header(file)
     large.update({"Rows": 512, "Columns": 512, "NumberOfFrames": 2048})
     large.file_meta.TransferSyntaxUID = uid.ExplicitVRLittleEndian
     large.save_as(file)

@@ -114,8 +114,8 @@ def compare(original, received):
     return True
 
 
-def fetch_north(sites, image):
-    code, lines, messages = sites.run("get", image, "-o", image, config=sites.north)
+def fetch_north(sites, file_id):
+    code, lines, messages = sites.run("get", file_id, "-o", file_id, config=sites.north)
     assert_no_marker(f"{lines}{messages}".encode())
     assert code == 0, messages
 
@@ -137,29 +137,29 @@ def test_another_site_gets_pseudonyms_and_the_own_site_the_original(lab, options
     pathlib.Path("labels.csv").write_text(
         f"accession,diagnosis,diagnosis_date,note,report\n{TEXT},C34,{DATE},{TEXT},{TEXT}\n")
     home("label", "--import", "labels.csv")
-    listed = north("ls", "--all")
+    listed = north("ls", "--all", "--files")
     assert any(line.get("labels") for line in listed), "the other site sees no diagnosis"
     assert_no_marker(json.dumps(listed).encode())
     restored = shared = compared = 0
     staying = []
     for line in lines[:-1]:
-        name, image = pathlib.Path(line["path"]).name, line.get("image_id")
-        if not image:
+        name, file_id = pathlib.Path(line["path"]).name, line.get("image_id")
+        if not file_id:
             assert files[name][128:132] != b"DICM", line
             print(f"  {name}: not stored: {line.get('error')}")
             continue
-        home("get", image, "-o", "own-" + image)
-        assert pathlib.Path("own-" + image).read_bytes() == files[name], f"{name} has changed"
+        home("get", file_id, "-o", "own-" + file_id)
+        assert pathlib.Path("own-" + file_id).read_bytes() == files[name], f"{name} has changed"
         restored += 1
-        if not any(entry.get("image_id") == image for entry in listed):
-            assert TEXT not in name and not north("get", image, "-o", image, check=False), name
+        if not any(entry.get("image_id") == file_id for entry in listed):
+            assert TEXT not in name and not north("get", file_id, "-o", file_id, check=False), name
             staying.append(name)
             continue
-        fetch_north(sites, image)
-        received = read(pathlib.Path(image).read_bytes())
+        fetch_north(sites, file_id)
+        received = read(pathlib.Path(file_id).read_bytes())
         assert received.get("RecognizableVisualFeatures") != "YES", f"{name} may show a face"
         shared += 1
-        compared += compare(files[name], pathlib.Path(image).read_bytes())
+        compared += compare(files[name], pathlib.Path(file_id).read_bytes())
     pathlib.Path("query.dcm").write_bytes(files[f"{TEXT}-0.dcm"])
     results = north("query", "query.dcm", "--out", "found", check=False)
     assert results[-1]["problems"] == 0
