@@ -91,14 +91,17 @@ public struct ObjectSummary: WireMessage, Equatable {
   public var common: FileMetadata?
   public var instanceNumbers: [UInt32] = []
   public var places: SlicePlaces?
+  public var fileID: [UInt8] = []
 
   public init() {}
   public init(
-    common: FileMetadata? = nil, instanceNumbers: [UInt32] = [], places: SlicePlaces? = nil
+    common: FileMetadata? = nil, instanceNumbers: [UInt32] = [], places: SlicePlaces? = nil,
+    fileID: [UInt8] = []
   ) {
     self.common = common
     self.instanceNumbers = instanceNumbers
     self.places = places
+    self.fileID = fileID
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectSummary>) { sfmedir__v1__object_summary__init(c) }
@@ -106,6 +109,7 @@ public struct ObjectSummary: WireMessage, Equatable {
     try a.copy(&common, &c.common)
     try a.copy(&instanceNumbers, &c.instance_numbers, &c.n_instance_numbers)
     try a.copy(&places, &c.places)
+    try a.copy(&fileID, &c.file_id)
   }
 }
 

@@ -135,16 +135,18 @@ public struct EraseFiles: WireMessage, Equatable {
   public var removedUntilMilliseconds: UInt64 = 0
   public var order: ErasureOrder?
   public var completesOrder: Bool = false
+  public var objectIDs: [[UInt8]] = []
 
   public init() {}
   public init(
     fileIDs: [[UInt8]] = [], removedUntilMilliseconds: UInt64 = 0, order: ErasureOrder? = nil,
-    completesOrder: Bool = false
+    completesOrder: Bool = false, objectIDs: [[UInt8]] = []
   ) {
     self.fileIDs = fileIDs
     self.removedUntilMilliseconds = removedUntilMilliseconds
     self.order = order
     self.completesOrder = completesOrder
+    self.objectIDs = objectIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EraseFiles>) { sfmedir__v1__erase_files__init(c) }
@@ -153,6 +155,7 @@ public struct EraseFiles: WireMessage, Equatable {
     try a.copy(&removedUntilMilliseconds, &c.removed_until_milliseconds)
     try a.copy(&order, &c.order)
     try a.copy(&completesOrder, &c.completes_order)
+    try a.copy(&objectIDs, &c.object_ids, &c.n_object_ids)
   }
 }
 
@@ -199,17 +202,20 @@ public struct ResealThreshold: WireMessage, Equatable {
 
 public struct ForgetHistory: WireMessage, Equatable {
   public var replacedUntilMilliseconds: UInt64 = 0
+  public var retiredKey: KnownKey?
 
   public init() {}
   public init(
-    replacedUntilMilliseconds: UInt64 = 0
+    replacedUntilMilliseconds: UInt64 = 0, retiredKey: KnownKey? = nil
   ) {
     self.replacedUntilMilliseconds = replacedUntilMilliseconds
+    self.retiredKey = retiredKey
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ForgetHistory>) { sfmedir__v1__forget_history__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ForgetHistory, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&replacedUntilMilliseconds, &c.replaced_until_milliseconds)
+    try a.copy(&retiredKey, &c.retired_key)
   }
 }
 

@@ -134,19 +134,19 @@ public struct DeleteShadowsRequest: WireMessage, Equatable {
   public var names: [[UInt8]] = []
   public var order: ErasureOrder?
   public var site: String = ""
-  public var fileIDs: [[UInt8]] = []
-  public var packs: [[UInt8]] = []
+  public var ids: [[UInt8]] = []
+  public var overwritten: [[UInt8]] = []
 
   public init() {}
   public init(
-    names: [[UInt8]] = [], order: ErasureOrder? = nil, site: String = "", fileIDs: [[UInt8]] = [],
-    packs: [[UInt8]] = []
+    names: [[UInt8]] = [], order: ErasureOrder? = nil, site: String = "", ids: [[UInt8]] = [],
+    overwritten: [[UInt8]] = []
   ) {
     self.names = names
     self.order = order
     self.site = site
-    self.fileIDs = fileIDs
-    self.packs = packs
+    self.ids = ids
+    self.overwritten = overwritten
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteShadowsRequest>) { sfmedir__v1__delete_shadows_request__init(c) }
@@ -154,8 +154,8 @@ public struct DeleteShadowsRequest: WireMessage, Equatable {
     try a.copy(&names, &c.names, &c.n_names)
     try a.copy(&order, &c.order)
     try a.copy(&site, &c.site)
-    try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
-    try a.copy(&packs, &c.packs, &c.n_packs)
+    try a.copy(&ids, &c.ids, &c.n_ids)
+    try a.copy(&overwritten, &c.overwritten, &c.n_overwritten)
   }
 }
 
