@@ -13,7 +13,7 @@ if ! command -v protoc-c >/dev/null; then
 fi
 archive=(common rpc health daemon keys archive trust kce scs mcs mo mu pacs web reader raft audit
   echo)
-learning=(federation member)
+learning=(federation participant)
 unpruned=$(mktemp -d)
 trap 'rm -r "$unpruned"' EXIT
 prune() { LC_ALL=C awk -f "$root/Protos/prune.awk" "$unpruned/$1"; }

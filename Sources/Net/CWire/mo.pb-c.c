@@ -540,7 +540,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dicom_attributes__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__object_summary__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__object_summary__field_descriptors[4] =
 {
   {
     "common",
@@ -578,16 +578,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__object_summary__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "file_id",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSummary, file_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__object_summary__field_indices_by_name[] = {
   0,   /* field[0] = common */
+  3,   /* field[3] = file_id */
   1,   /* field[1] = instance_numbers */
   2,   /* field[2] = places */
 };
 static const ProtobufCIntRange sfmedir__v1__object_summary__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__object_summary__descriptor =
 {
@@ -597,7 +610,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__object_summary__descriptor =
   "Sfmedir__V1__ObjectSummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ObjectSummary),
-  3,
+  4,
   sfmedir__v1__object_summary__field_descriptors,
   sfmedir__v1__object_summary__field_indices_by_name,
   1,  sfmedir__v1__object_summary__number_ranges,

@@ -640,7 +640,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__commit_rows__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__commit_rows__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptors[5] =
 {
   {
     "file_ids",
@@ -690,17 +690,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "object_ids",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__EraseFiles, n_object_ids),
+    offsetof(Sfmedir__V1__EraseFiles, object_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erase_files__field_indices_by_name[] = {
   3,   /* field[3] = completes_order */
   0,   /* field[0] = file_ids */
+  4,   /* field[4] = object_ids */
   2,   /* field[2] = order */
   1,   /* field[1] = removed_until_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__erase_files__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erase_files__descriptor =
 {
@@ -710,7 +723,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erase_files__descriptor =
   "Sfmedir__V1__EraseFiles",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__EraseFiles),
-  4,
+  5,
   sfmedir__v1__erase_files__field_descriptors,
   sfmedir__v1__erase_files__field_indices_by_name,
   1,  sfmedir__v1__erase_files__number_ranges,
@@ -832,7 +845,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reseal_threshold__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reseal_threshold__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__forget_history__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__forget_history__field_descriptors[2] =
 {
   {
     "replaced_until_milliseconds",
@@ -846,14 +859,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__forget_history__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "retired_key",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ForgetHistory, retired_key),
+    &sfmedir__v1__known_key__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__forget_history__field_indices_by_name[] = {
   0,   /* field[0] = replaced_until_milliseconds */
+  1,   /* field[1] = retired_key */
 };
 static const ProtobufCIntRange sfmedir__v1__forget_history__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__forget_history__descriptor =
 {
@@ -863,7 +889,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__forget_history__descriptor =
   "Sfmedir__V1__ForgetHistory",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ForgetHistory),
-  1,
+  2,
   sfmedir__v1__forget_history__field_descriptors,
   sfmedir__v1__forget_history__field_indices_by_name,
   1,  sfmedir__v1__forget_history__number_ranges,

@@ -461,24 +461,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "file_ids",
+    "ids",
     4,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_file_ids),
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, file_ids),
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_ids),
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, ids),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "packs",
+    "overwritten",
     5,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_packs),
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, packs),
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_overwritten),
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, overwritten),
     NULL,
     NULL,
     0,             /* flags */
@@ -486,10 +486,10 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field
   },
 };
 static const unsigned sfmedir__v1__delete_shadows_request__field_indices_by_name[] = {
-  3,   /* field[3] = file_ids */
+  3,   /* field[3] = ids */
   0,   /* field[0] = names */
   1,   /* field[1] = order */
-  4,   /* field[4] = packs */
+  4,   /* field[4] = overwritten */
   2,   /* field[2] = site */
 };
 static const ProtobufCIntRange sfmedir__v1__delete_shadows_request__number_ranges[1 + 1] =

@@ -2,7 +2,7 @@ import Base
 import ImageCipher
 
 /// A remainder that is too large for a record. It follows the file in the shadows, under a key that
-/// only the owner's site gets (docs/formats/identity.md#large-remainders).
+/// only the owner's site gets (docs/formats/object.md#large-remainders).
 struct AttachedRemainder {
   private static let version: UInt8 = 2
   private let cipher: StripeCipher

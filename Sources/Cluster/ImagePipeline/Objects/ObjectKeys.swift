@@ -3,13 +3,13 @@ import ImageCipher
 import Messages
 
 /// The keys of an object, and the seals under them (docs/formats/object.md#keys).
-struct ObjectKeys: Sendable {
+package struct ObjectKeys: Sendable {
   /// The random key, which never leaves the site. Other sites have none.
   let own: SecretBytes?
   /// Opens only what is pseudonymised.
-  let shared: SecretBytes
+  package let shared: SecretBytes
 
-  init(own: SecretBytes) {
+  package init(own: SecretBytes) {
     self.own = own
     shared = own.derived(for: "SFMedIR/shared/1")
   }
@@ -26,14 +26,14 @@ struct ObjectKeys: Sendable {
 }
 
 /// A key for one summary or one description, from either key of an object.
-struct PartCipher {
+package struct PartCipher {
   private let key: SecretBytes
   /// Hides the lengths of names and descriptions.
   private static let step = 128
   private static let ofMessage: [UInt8] = [1]
   private static let ofRemainder: [UInt8] = [2]
 
-  init(summaryUnder key: SecretBytes) { self.key = key.derived(for: "SFMedIR/summary/1") }
+  package init(summaryUnder key: SecretBytes) { self.key = key.derived(for: "SFMedIR/summary/1") }
 
   /// A master cannot exchange files, and a file cannot be opened after its salt is deleted.
   init(describing file: ObjectFile, under key: SecretBytes) {
@@ -41,7 +41,7 @@ struct PartCipher {
       for: "SFMedIR/description/1 \(file.number) \(file.fileID.hex) \(file.salt.hex)")
   }
 
-  func seal(_ message: some WireMessage) -> [UInt8] {
+  package func seal(_ message: some WireMessage) -> [UInt8] {
     let size = message.encoded().count.roundedUp(to: Self.step)
     return PaddedText(message).sealed(to: size, under: key, Self.ofMessage)
   }

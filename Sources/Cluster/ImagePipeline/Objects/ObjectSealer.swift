@@ -50,9 +50,10 @@ public struct ObjectSealer: Sendable {
     var record = ObjectRecord(
       objectID: ObjectID(marking: entropy.bytes(ObjectID.byteCount)).bytes, site: site,
       pictures: try pictures.map { try cipher.picture(at: $0, as: $1, by: model, keys: keys) },
-      sealedSummary: PartCipher(summaryUnder: key).seal(ObjectSummary(files.map(\.metadata))),
+      sealedSummary: PartCipher(summaryUnder: key).seal(
+        ObjectSummary(files.map(\.metadata), first: files[0].id)),
       sharedSummary: PartCipher(summaryUnder: objectKeys.shared)
-        .seal(ObjectSummary(files.map(\.description.shared))),
+        .seal(ObjectSummary(files.map(\.description.shared), first: files[0].id)),
       fileCount: UInt32(files.count), tokens: files[0].tokens, rejected: files[0].refusedInstances)
     var descriptions: [[UInt8]] = []
     var contents: [[UInt8]] = []
@@ -71,7 +72,7 @@ public struct ObjectSealer: Sendable {
     record.partBytes = (descriptions + contents).map { UInt64($0.count) }
     if let spooled { record.partBytes.append(UInt64(spooled.file.sealedBytes)) }
     record.sealedBytes = record.partBytes.reduce(0, +)
-    record.lastMac = spooled?.lastMAC ?? contents[contents.count - 1].suffix(QMS1.tagBytes)
+    record.lastMac = spooled?.lastMAC ?? contents[contents.count - 1].suffix(QMS1.macBytes)
     // The middle frame speaks for a sole file. The ends of a series are often empty.
     let middle = pictures.last { $0.0.frame <= files[0].metadata.frames / 2 }?.1
     return SealedObject(
@@ -112,12 +113,12 @@ public struct SealedObject: Sendable {
 }
 
 extension ObjectSummary {
-  fileprivate init(_ files: [FileMetadata]) {
+  fileprivate init(_ files: [FileMetadata], first: FileID) {
     var common = files.count == 1 ? files[0] : files[0].common
     common.fileBytes = files.reduce(0) { $0 + $1.fileBytes }
     self.init(
       common: common, instanceNumbers: files.map { $0.dicom?.instanceNumber ?? 0 },
-      places: SlicePlaces(files.map(\.filePlace)))
+      places: SlicePlaces(files.map(\.filePlace)), fileID: files.count == 1 ? first.bytes : [])
   }
 
   /// One place for each file.
@@ -128,7 +129,7 @@ extension ObjectSummary {
 
 extension FileMetadata {
   /// The metadata without what may differ between the files of an object.
-  var common: FileMetadata {
+  package var common: FileMetadata {
     var metadata = self
     metadata.fileName = ""
     metadata.fileBytes = 0

@@ -62,7 +62,7 @@ public struct SpooledFile: Sendable {
     }
     lastMAC = try await blocking { [lengths, end] in
       try spool.write(cipher.table(of: lengths), at: 0)
-      return try spool.read(at: UInt64(end - QMS1.tagBytes), count: QMS1.tagBytes)
+      return try spool.read(at: UInt64(end - QMS1.macBytes), count: QMS1.macBytes)
     }
     file = LargeFile(cipher: cipher, sealedBytes: end, digest: hasher.finalize()) { range in
       let rest = Locked(range)

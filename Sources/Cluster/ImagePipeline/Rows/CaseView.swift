@@ -5,7 +5,8 @@ import Messages
 /// An object joined with its rows: the one place that says what its files are, who their patient
 /// is, and which labels and consent apply (docs/design/archive.md, section 3).
 ///
-/// All values are authentic, except the ids in `record.files`. ``open(_:)`` verifies those.
+/// All values are authentic, with two exceptions. Only ``open(_:)`` verifies the ids in an object
+/// of several files. With a ``flaw``, study and patient may be only what the master says.
 public struct CaseView: Sendable {
   public let record: ObjectRecord
   public let id: ObjectID
@@ -43,7 +44,8 @@ public struct CaseView: Sendable {
     let count = summary.instanceNumbers.count
     guard let common = summary.common, (1...ObjectLimits.files).contains(count),
       count == record.fileCount, record.files.allSatisfy({ $0.number < count }),
-      record.pictures.allSatisfy({ $0.file < count })
+      record.pictures.allSatisfy({ $0.file < count }),
+      count > 1 || record.files.allSatisfy({ $0.isGone || $0.fileID == summary.fileID })
     else { throw .malformedRecord("its summary describes other files") }
     try common.check(isOfOneFile: count == 1)
     // A dishonest owner could fill the catalogues of other sites with texts.

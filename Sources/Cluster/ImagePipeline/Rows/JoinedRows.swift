@@ -91,6 +91,8 @@ struct JoinedRows: Sendable {
 
   private mutating func add(_ stored: [Label], of row: SealedRow) {
     guard let subject = Subject(row.id) else { return }
+    // A master could otherwise give a file the id and the labels of one in another series.
+    guard subject.level != .file || row.facts?.parent == lineage.series.bytes else { return }
     labels[subject] = stored.map { $0.at(subject.level) }
   }
 }

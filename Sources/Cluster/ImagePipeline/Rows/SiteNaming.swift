@@ -54,7 +54,7 @@ public struct SiteNaming: Sendable {
     let study: StudyID =
       if !dicom.studyUid.isEmpty {
         studyID(uid: dicom.studyUid)
-      } else if let label = metadata.labels[Label.study] {
+      } else if let label = metadata.labels[Label.study], !label.isEmpty {
         id(["label", patient.id, label])
       } else {
         id(["\(series)"])

@@ -118,10 +118,14 @@ struct  Sfmedir__V1__ObjectSummary
   size_t n_instance_numbers;
   uint32_t *instance_numbers;
   Sfmedir__V1__SlicePlaces *places;
+  /*
+   * Only for a sole file, which is listed without its description.
+   */
+  ProtobufCBinaryData file_id;
 };
 #define SFMEDIR__V1__OBJECT_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_summary__descriptor) \
-    , NULL, 0,NULL, NULL }
+    , NULL, 0,NULL, NULL, {0,NULL} }
 
 
 /*

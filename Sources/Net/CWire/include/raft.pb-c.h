@@ -94,12 +94,9 @@ struct  Sfmedir__V1__BeginUpload
   uint32_t epoch;
   size_t n_placements;
   Sfmedir__V1__ShadowPlacement **placements;
-  /*
-   * An image with the same id and another site is a conflict, not a retry.
-   */
   char *site;
   /*
-   * The length of the encrypted image. It counts against the site's quota.
+   * The length of the encrypted object. It counts against the site's quota.
    */
   uint64_t sealed_bytes;
   /*
@@ -162,7 +159,7 @@ struct  Sfmedir__V1__CommitRows
 
 
 /*
- * Deletes records for good. Their shadows become garbage.
+ * Deletes files for good. An object goes with its last file, and its shadows become garbage.
  */
 struct  Sfmedir__V1__EraseFiles
 {
@@ -173,25 +170,30 @@ struct  Sfmedir__V1__EraseFiles
   size_t n_file_ids;
   ProtobufCBinaryData *file_ids;
   /*
-   * Without an order: only images that were removed up to this time, in milliseconds since 1970.
+   * Without an order: only files that were removed up to this time, in milliseconds since 1970.
    */
   uint64_t removed_until_milliseconds;
   /*
-   * Only images that it covers. Each order erases an id once, even if the file is stored again.
+   * Only files that it covers, with all their copies.
    */
   Sfmedir__V1__ErasureOrder *order;
   /*
    * Later commands with this order have no effect.
    */
   protobuf_c_boolean completes_order;
+  /*
+   * For an order that covers a whole site: all files of these objects; at most 1000.
+   */
+  size_t n_object_ids;
+  ProtobufCBinaryData *object_ids;
 };
 #define SFMEDIR__V1__ERASE_FILES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erase_files__descriptor) \
-    , 0,NULL, 0, NULL, 0 }
+    , 0,NULL, 0, NULL, 0, 0,NULL }
 
 
 /*
- * Replaces the pictures of records. One image of another owner refuses the whole command.
+ * Replaces the pictures of records. One object of another site refuses the whole command.
  */
 struct  Sfmedir__V1__SetCodes
 {
@@ -230,10 +232,14 @@ struct  Sfmedir__V1__ForgetHistory
    * Those that were replaced up to this time, in milliseconds since 1970.
    */
   uint64_t replaced_until_milliseconds;
+  /*
+   * Also those that this retired key has sealed.
+   */
+  Sfmedir__V1__KnownKey *retired_key;
 };
 #define SFMEDIR__V1__FORGET_HISTORY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__forget_history__descriptor) \
-    , 0 }
+    , 0, NULL }
 
 
 /*
@@ -352,7 +358,7 @@ struct  Sfmedir__V1__AddSlave
 
 
 /*
- * Removes a slave and the names of its garbage. Refused while images have shadows there.
+ * Removes a slave and the names of its garbage. Refused while objects have shadows there.
  */
 struct  Sfmedir__V1__RemoveSlave
 {

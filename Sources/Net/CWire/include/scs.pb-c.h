@@ -34,7 +34,7 @@ typedef struct Sfmedir__V1__SlaveStatusReply Sfmedir__V1__SlaveStatusReply;
 /* --- messages --- */
 
 /*
- * Where the shadow of a pack has the shares of one file.
+ * Where the shadow of an object has the shares of one file.
  */
 struct  Sfmedir__V1__ShadowFile
 {
@@ -52,7 +52,7 @@ struct  Sfmedir__V1__ShadowFile
 
 
 /*
- * It lets the slave check an order to erase some files of a pack.
+ * It lets the slave check an order to erase some files of an object.
  */
 struct  Sfmedir__V1__ShadowContents
 {
@@ -77,9 +77,6 @@ struct  Sfmedir__V1__PutShadowHeader
    * Of the state that has this name.
    */
   Sfmedir__V1__MasterMark *mark;
-  /*
-   * Only for a pack.
-   */
   Sfmedir__V1__ShadowContents *contents;
 };
 #define SFMEDIR__V1__PUT_SHADOW_HEADER__INIT \
@@ -151,18 +148,21 @@ struct  Sfmedir__V1__DeleteShadowsRequest
   ProtobufCBinaryData *names;
   /*
    * With an order the slave destroys the shadows at once, if their names show that they belong to
-   * these images of this owner and the order covers them. It keeps all others for its undo_days.
+   * these objects of this site and the order covers them. It keeps all others for its undo_days.
    */
   Sfmedir__V1__ErasureOrder *order;
   char *site;
-  size_t n_file_ids;
-  ProtobufCBinaryData *file_ids;
   /*
-   * With an order and without names: overwrite these images in the shadows of these packs, at most
-   * 1000, and in all deleted ones.
+   * Of objects; without names, of files.
    */
-  size_t n_packs;
-  ProtobufCBinaryData *packs;
+  size_t n_ids;
+  ProtobufCBinaryData *ids;
+  /*
+   * With an order and without names: overwrite the files in these shadows, at most 1000, and in all
+   * deleted ones. A shadow is destroyed with its last file.
+   */
+  size_t n_overwritten;
+  ProtobufCBinaryData *overwritten;
 };
 #define SFMEDIR__V1__DELETE_SHADOWS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_shadows_request__descriptor) \
@@ -230,7 +230,7 @@ struct  Sfmedir__V1__MasterMark
    */
   uint64_t applied_index;
   /*
-   * The last entry that stored or deleted an image, and 8 bytes of the hash of all entries up to
+   * The last entry that changed an object, and 8 bytes of the hash of all entries up to
    * there. 0 and empty if there is none.
    */
   uint64_t change_index;
@@ -289,7 +289,7 @@ struct  Sfmedir__V1__SlaveStatusReply
    */
   uint64_t bad_shadows;
   /*
-   * With fewer free bytes, the slave gets no shadows of new images. Below half of this value,
+   * With fewer free bytes, the slave gets no shadows of new objects. Below half of this value,
    * nothing is written.
    */
   uint64_t reserve_bytes;
