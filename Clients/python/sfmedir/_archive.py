@@ -1,9 +1,9 @@
 """The archive of a site."""
 
 import base64
-import hashlib
 import json
 import os
+import secrets
 import tempfile
 import warnings
 import zipfile
@@ -18,10 +18,12 @@ from tqdm.auto import tqdm
 
 from sfmedir._http import Connection, Error, checked
 from sfmedir._tables import Cases, LabelRow, case_table, label_rows, read_manifest
+from sfmedir._upload import COLUMNS, Upload, digest
 
 Place = str | os.PathLike
-PACK_BYTES, PACK_FILE_BYTES = 64 << 20, 3 << 20
-REQUESTS_AT_ONCE = 4
+LEVELS = ["patients", "studies", "series", "files"]
+# The limits of one request with changes of labels.
+CHANGES, CHANGE_BYTES = 1000, 500_000
 # The limits of one search: files that travel inside JSON, and results.
 BATCH_BYTES, BATCH_QUERIES, BATCH_RESULTS = 2 << 20, 32, 2000
 
@@ -42,7 +44,10 @@ class Archive:
     """Methods raise `sfmedir.Error`. They wait up to a minute for a server that restarts.
 
     Filters are text, modality, plane, body_part, sex, age, since, until, label, site, collection,
-    patient and uid. A list accepts any of its values, and `label` may be a dict.
+    patient, uid and within (ids). A list accepts any of its values, and `label` may be a dict.
+
+    Each method takes the id of a patient, a study, a series or a file. If it needs one picture, it
+    takes the central one. `attrs["command_id"]` of a change is the argument for `sfmedir undo`.
     """
 
     def __init__(self, connection: Connection):
@@ -83,9 +88,12 @@ class Archive:
         if "region" in options:
             options["region"] = ",".join(str(int(number)) for number in options["region"])
         params = _query(options, k=k)
+        if isinstance(queries, pd.DataFrame) and "file_id" in queries:
+            queries = queries.file_id
         named = [
             item for one in _items(queries) for item in ([one] if _is_id(one) else _files(one))]
-        batches = _batches(named, max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1))))
+        count = max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1)))
+        batches = _batches(named, count, BATCH_BYTES, _size)
         rows, problems, remarks = [], {}, {}
         with _progress(len(named), "search", "queries") as bar:
             for batch, answers in _map(lambda batch: self._search(batch, params), batches, 2):
@@ -109,53 +117,45 @@ class Archive:
             self, files: Place | Iterable[Place], labels: pd.DataFrame | Place | None = None,
             collection: str | None = None,
     ) -> pd.DataFrame:
-        """Stores files and folders. After an interruption, call it again: it skips stored files.
+        """Stores files, folders and archives. After an interruption, call it again.
 
-        `labels` is as for `label`. Returns path, id, outcome and detail for each file. The outcome
-        is stored, already_stored, dropped, skipped (no image), damaged or failed.
+        `labels` is as for `label`. Returns path, outcome, detail and the ids of all levels for each
+        file, also for those in archives. The outcome is stored, already_stored, unpacked, dropped,
+        skipped (no picture), damaged or failed. `attrs["counts"]` counts what is stored.
         """
         places = [Path(place) for place in _items(files)]
         paths = [path for place in places for path in _files(place)]
         folder = places[0] if len(places) == 1 and places[0].is_dir() else Path()
-        media = {path.parent for path in paths if path.name.upper() == "DICOMDIR"}
         rows = [] if labels is None else label_rows(self._http, labels, folder)
-        # Labels that travel with their file save a second commit.
-        pending: dict[Path, dict[str, str]] = {}
-        for _, path, pairs in (row for row in rows if row.kind == "path"):
-            pending.setdefault(path.resolve(), {}).update(pairs)
+        command = _new_command()
+        upload = Upload(self._http, paths, rows, _query({}, collection=collection, command=command))
         results = []
         with _progress(len(paths), "upload", "files") as bar:
-            for start in range(0, len(paths), 500):
-                part = paths[start:start + 500]
-                ids = self._json("POST", "digests", json={"digests": [*map(_digest, part)]})["ids"]
-                packed = self._store_slices(
-                    [path for path, id in zip(part, ids) if not id], pending, collection)
-                for _, result in _map(
-                        lambda pair: packed.get(pair[0])
-                        or self._store(*pair, pending, collection, media),
-                        [*zip(part, ids)]):
-                    results.append(result)
-                    bar.update()
-        table = pd.DataFrame(results, columns=["path", "id", "outcome", "detail"])
+            for part in upload.requests():
+                results += upload.send(part)
+                bar.update(len(part))
+        table = pd.DataFrame(results, columns=COLUMNS)
+        counts = table[table.id != ""][["patient_id", "study_id", "series_id", "id"]].nunique()
+        table.attrs.update(command_id=command, counts=dict(zip(LEVELS, counts)))
         failed = table[table.outcome.isin(["failed", "damaged"])]
         _warn("files have failed", dict(zip(failed.path, failed.detail)))
-        self._label([LabelRow("path", *pair) for pair in pending.items()]
-                    + [row for row in rows if row.kind != "path"])
+        self._label(list(upload.labels.values()), command)
         return table
 
     def label(self, labels: pd.DataFrame | Place) -> pd.DataFrame:
-        """Sets labels from a table or a CSV file. Returns the number of files for each row.
+        """Sets labels from a table or a CSV file. Returns what each target covers.
 
-        One column names the target: path, id, uid or accession. The others are labels. The id in a
-        DataFrame is that of a case. A file is read as by `sfmedir label --import`, where `id` names
-        one file and `series_of` its case.
+        A table is read as by `sfmedir label --import`. One column names the target: path, id, uid
+        or accession. The columns level, frame and box are optional, and the others are labels.
+        Several rows of a target, or a list in a cell, give a key several values.
         """
-        return self._label(label_rows(self._http, labels))
+        return self._label(label_rows(self._http, labels), _new_command())
 
     def export(self, cases: pd.DataFrame | str | Iterable[str], folder: Place) -> pd.DataFrame:
         """Writes the originals as patient/study/series/file into an empty folder.
 
-        Returns its manifest.csv. Each file is compared with its SHA-256.
+        The id of a file means only that file. Returns the manifest.csv, which has the labels of
+        each file. Each file is compared with its SHA-256.
         """
         folder, ids = Path(folder), list(dict.fromkeys(_items(cases)))
         if not ids:
@@ -167,8 +167,8 @@ class Archive:
             self._http.patiently(lambda: self._download(ids, file))
             zipfile.ZipFile(file).extractall(folder)
         manifest = read_manifest(folder / "manifest.csv")
-        for path, digest in manifest[manifest.problem == ""][["path", "sha256"]].values:
-            if _digest(folder / path) != digest:
+        for path, expected in manifest[manifest.problem == ""][["path", "sha256"]].values:
+            if digest(folder / path) != expected:
                 raise Error(f"{folder / path} differs from the stored file.", 502)
         _warn("files are missing", dict(manifest[manifest.problem != ""][["id", "problem"]].values))
         return manifest
@@ -201,72 +201,31 @@ class Archive:
                 return [{"results": [], "problem": {"detail": str(error)}}]
         queries = [
             {"file": base64.b64encode(query.read_bytes() or b"\0").decode()}
-            if isinstance(query, Path) else {"image": query} for query in batch]
+            if isinstance(query, Path) else {"id": query} for query in batch]
         return self._json("POST", "search", json={"queries": queries}, params=params)["searches"]
 
-    def _store_slices(self, paths: list[Path], pending: dict[Path, Any], collection: str | None):
-        """Stores DICOM files with the same labels together. Returns their results by path."""
-        alike: dict[str, list[Path]] = {}
-        for path in filter(_is_slice, paths):
-            alike.setdefault(json.dumps(_short_labels(pending, path)), []).append(path)
-        results = {}
-        for text, group in alike.items():
-            params = _query({}, collection=collection, label=(pairs := json.loads(text)) or None)
-            for batch in _packs(group):
-                bodies = [path.read_bytes() for path in batch]
-                names = [{"name": p.name, "bytes": len(body)} for p, body in zip(batch, bodies)]
-                content = b"".join([json.dumps({"files": names}).encode(), b"\n", *bodies])
-                try:
-                    answers = self._json("POST", "series", content=content, params=params)["files"]
-                except Error as error:
-                    if error.is_temporary or error.status in (401, 403):
-                        raise
-                    continue
-                for path, answer in zip(batch, answers):
-                    if answer:
-                        results[path] = _result(path, answer, pairs, pending)
-        return results
-
-    def _store(
-            self, path: Path, id: str | None, pending: dict[Path, Any], collection: str | None,
-            media: set[Path]):
-        if id:
-            return str(path), id, "already_stored", ""
-        pairs = _short_labels(pending, path)
-        params = _query({}, name=path.name, collection=collection, label=pairs or None,
-                        on_medium=not media.isdisjoint(path.parents))
-        try:
-            answer = self._json("POST", "files", file=path, params=params)
-        except Error as error:
-            if error.is_temporary or error.status in (401, 403):
-                raise
-            pending.pop(path.resolve(), None)
-            outcome = "skipped" if error.reason == "NotAnImage" else "failed"
-            return str(path), "", outcome, str(error)
-        return _result(path, answer, pairs, pending)
-
-    def _label(self, rows: list[LabelRow]) -> pd.DataFrame:
-        def send(part):
-            changes = [
-                ({"digest": _digest(target)} if kind == "path" else {kind: target})
-                | {"labels": pairs} for kind, target, pairs in part]
-            return self._json("PATCH", "labels", json={"changes": changes})["results"]
-
+    def _label(self, rows: list[LabelRow], command: str) -> pd.DataFrame:
         results = [
-            (str(path), 0, "There is no such file.") for kind, path, _ in rows
-            if kind == "path" and not path.is_file()]
+            {"target": str(row.target), "problem": "There is no such file."}
+            | dict.fromkeys(LEVELS, 0)
+            for row in rows if row.kind == "path" and not row.target.is_file()]
         rows = [row for row in rows if row.labels and (row.kind != "path" or row.target.is_file())]
+        params = {"command": command, "verbatim": any(row.verbatim for row in rows)}
         with _progress(len(rows), "label", "rows") as bar:
             # One at a time, so that a later row wins.
-            for part in (rows[start:start + 20] for start in range(0, len(rows), 20)):
-                for (_, target, _), answer in zip(part, send(part)):
-                    problem = answer.get("problem", {}).get("detail") or (
-                        "No stored file matches." if not answer["files"] else
-                        "A diagnosis with stronger evidence stays." if answer["outranked"] else "")
-                    results.append((str(target), answer["files"], problem))
+            for part in _batches(rows, CHANGES, CHANGE_BYTES, _label_bytes):
+                body = {"changes": [*map(_change, part)]}
+                answers = self._json("PATCH", "labels", json=body, params=params)["results"]
+                for row, answer in zip(part, answers):
+                    problem = answer.get("problem", {}).get("detail") or answer["remark"]
+                    results.append(
+                        {"target": str(row.target), "problem": problem} | answer["counts"])
                 bar.update(len(part))
-        _warn("rows were not labelled", {target: text for target, _, text in results if text})
-        return pd.DataFrame(results, columns=["target", "files", "problem"])
+        table = pd.DataFrame(results, columns=["target", *LEVELS, "problem"])
+        table.attrs["command_id"] = command
+        failed = table[table.problem != ""]
+        _warn("rows were not labelled", dict(zip(failed.target, failed.problem)))
+        return table
 
     def _download(self, ids: list[str], file) -> None:
         file.seek(0)
@@ -291,7 +250,8 @@ def _query(filters: dict[str, Any], **more: Any) -> dict[str, Any]:
 
 def _items(given: Any) -> list[Any]:
     if isinstance(given, pd.DataFrame):
-        return list(given["id"])
+        # The table of an upload has rows without an id.
+        return [id for id in given["id"] if id]
     return [given] if isinstance(given, (str, os.PathLike)) else list(given)
 
 
@@ -330,56 +290,32 @@ def _size(query: Any) -> int:
     return query.stat().st_size if isinstance(query, Path) else 0
 
 
-def _batches(queries: list[Any], count: int) -> list[list[Any]]:
+def _batches(items: list[Any], count: int, limit: int, size_of: Callable) -> list[list[Any]]:
     batches: list[list[Any]] = []
     size = 0
-    for query in queries:
-        size += _size(query)
-        if not batches or len(batches[-1]) >= count or size > BATCH_BYTES:
+    for item in items:
+        size += size_of(item)
+        if not batches or len(batches[-1]) >= count or size > limit:
             batches.append([])
-            size = _size(query)
-        batches[-1].append(query)
+            size = size_of(item)
+        batches[-1].append(item)
     return batches
 
 
-def _digest(path: Path) -> str:
-    digest = hashlib.sha256()
-    with path.open("rb") as file:
-        while piece := file.read(1 << 20):
-            digest.update(piece)
-    return digest.hexdigest()
+def _new_command() -> str:
+    return "a" + secrets.token_hex(16)[1:]
 
 
-def _short_labels(pending: dict[Path, Any], path: Path) -> dict[str, str]:
-    """The labels of a file, if they fit into a URL."""
-    pairs = {key: text for key, text in pending.get(path.resolve(), {}).items() if text}
-    return pairs if len(json.dumps(pairs)) < 2000 and "report" not in pairs else {}
+def _label_bytes(row: LabelRow) -> int:
+    return len(json.dumps(row.labels))
 
 
-def _result(path: Path, answer: Any, pairs: dict[str, str], pending: dict[Path, Any]):
-    if pairs and answer["outcome"] == "stored":
-        pending.pop(path.resolve(), None)
-    return str(path), answer["id"], answer["outcome"], "; ".join(answer["remarks"])
+def _change(row: LabelRow) -> dict[str, Any]:
+    target = {"digest": digest(row.target)} if row.kind == "path" else {row.kind: row.target}
+    return target | {"labels": row.labels} | ({"level": row.level} if row.level else {})
 
 
-def _is_slice(path: Path) -> bool:
-    with path.open("rb") as file:
-        return path.stat().st_size <= PACK_FILE_BYTES and file.read(132)[128:] == b"DICM"
-
-
-def _packs(paths: list[Path]) -> list[list[Path]]:
-    """Groups of at least two files that each fit into one request."""
-    groups, room = [], 0
-    for path in paths:
-        if (size := path.stat().st_size) > room:
-            groups.append([])
-            room = PACK_BYTES
-        groups[-1].append(path)
-        room -= size
-    return [group for group in groups if len(group) > 1]
-
-
-def _map(work: Callable, items: list[Any], at_once: int = REQUESTS_AT_ONCE) -> Iterator[Any]:
+def _map(work: Callable, items: list[Any], at_once: int) -> Iterator[Any]:
     """Yields each item with its result, in order. After an error no further item starts."""
     pool = ThreadPoolExecutor(at_once)
     try:

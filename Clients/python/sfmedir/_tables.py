@@ -17,7 +17,7 @@ FIRST_COLUMNS = ["query", "rank", "likeness", "similarity", "id", "diagnosis"]
 # Those of a table without rows, so that code for results also runs on none.
 EMPTY_COLUMNS = [
     *FIRST_COLUMNS, "patient", "age", "sex", "date", "modality", "plane", "body_part", "accession",
-    "study_uid", "series_uid", "files", "slices"]
+    "study_uid", "series_uid", "files", "slices", "file_id", "study_id", "patient_id"]
 # The columns that name what a row labels.
 TARGETS = ["path", "id", "uid", "accession"]
 SHOWN_ROWS, SHOWN_COLUMNS = 20, 10
@@ -38,6 +38,7 @@ class Cases(pd.DataFrame):
             return super()._repr_html_()
         rows = pd.DataFrame(self.head(SHOWN_ROWS))
         pictures = [self._picture(row) for row in rows.to_dict("records")]
+        rows = rows.drop(columns=["file_id", "study_id", "patient_id"], errors="ignore")
         rows = rows.replace("", None).dropna(axis="columns", how="all").iloc[:, :SHOWN_COLUMNS]
         head = "".join(f"<th>{html.escape(str(name))}</th>" for name in ["", *rows.columns])
         body = "".join(
@@ -48,13 +49,15 @@ class Cases(pd.DataFrame):
 
     def _picture(self, row: dict[str, Any]) -> str:
         try:
-            jpeg = self._preview(row["id"], row.get("frame"))
+            jpeg = self._preview(row.get("file_id", row["id"]), row.get("frame"))
         except Error:
             return "no preview"
         return f'<img width="96" src="data:image/jpeg;base64,{base64.b64encode(jpeg).decode()}">'
 
 
 def _cell(value: Any) -> str:
+    if isinstance(value, list):
+        value = ", ".join(map(str, value))
     return f"<td>{'' if pd.isna(value) else html.escape(str(value)[:60])}</td>"
 
 
@@ -84,11 +87,13 @@ def case_table(cases: Iterable[dict[str, Any]], preview) -> Cases:
 
 
 class LabelRow(NamedTuple):
-    """`kind` is path, image, case, uid or accession."""
+    """`kind` is path, id, digest, uid or accession. `level` may be empty."""
 
     kind: str
     target: Any
-    labels: dict[str, str]
+    level: str
+    labels: list[dict[str, Any]]
+    verbatim: bool
 
 
 def label_rows(
@@ -114,9 +119,18 @@ def _as_csv(labels: pd.DataFrame) -> bytes:
     # A whole table of cases has several, and would turn all its attributes into labels.
     if sum(name in TARGETS for name in names) > 1:
         raise ValueError(f"labels may have only one of the columns {', '.join(TARGETS)}")
-    cells = [[*map(_text, row)] for row in labels.itertuples(index=False)]
-    columns = ["series_of" if name == "id" else name for name in names]
-    return pd.DataFrame(cells, columns=columns).to_csv(index=False, quoting=csv.QUOTE_ALL).encode()
+    cells = []
+    for row in labels.itertuples(index=False):
+        values = [_values(name, cell) for name, cell in zip(names, row)]
+        # A line for each value of a list. The other cells are repeated.
+        for at in range(max(map(len, values))):
+            cells.append([one[min(at, len(one) - 1)] for one in values])
+    return pd.DataFrame(cells, columns=names).to_csv(index=False, quoting=csv.QUOTE_ALL).encode()
+
+
+def _values(column: str, cell: Any) -> list[str]:
+    texts = [*map(_text, cell)] if pd.api.types.is_list_like(cell) else [_text(cell)]
+    return [",".join(texts)] if column == "box" or not texts else texts
 
 
 def read_manifest(path: Path) -> pd.DataFrame:

@@ -1,4 +1,6 @@
 import Base
+import Enrollment
+import ImagePipeline
 import Messages
 import RPC
 
@@ -19,6 +21,23 @@ struct SiteChannels: Sendable {
       purpose: purpose.isEmpty ? nil : purpose)
   }
 
+  /// Commits the changes in the server's own name, and returns all settings of the site.
+  func syncSettings(_ changes: [SiteSetting]) async throws -> [SiteSetting] {
+    let call = try await pairs[0].user.open(
+      ImageUserMethods.syncSettings, CallOptions(timeout: .seconds(10)))
+    try await call.sendLast(SiteSettings(settings: changes))
+    var all: [SiteSetting] = []
+    var sizeBytes = 0
+    while let reply = try await call.receiveMessage() {
+      all += reply.settings
+      sizeBytes += reply.settings.reduce(0) { $0 + 128 + $1.id.count + $1.value.count }
+      guard sizeBytes <= 32 << 20 else {
+        throw RPCError(.resourceExhausted, "the site has too many settings")
+      }
+    }
+    return all
+  }
+
   func close() { for pair in pairs { for channel in [pair.owner, pair.user] { channel.close() } } }
 }
 
@@ -34,7 +53,9 @@ struct SiteClient: Sendable {
   func call<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request) async throws
     -> Reply
   {
-    try await retrying { try await channel(for: method.name).unary(method, request, options(300)) }
+    try await Self.retrying {
+      try await channel(for: method.name).unary(method, request, options(300))
+    }
   }
 
   /// Sends one request, and lets `receive` read the replies. `receive` may run again after an
@@ -43,7 +64,7 @@ struct SiteClient: Sendable {
     _ method: Method<Request, Reply>, _ request: Request, bulk: [UInt8] = [], seconds: Int = 120,
     _ receive: (ClientCall<Request, Reply>) async throws -> Value
   ) async throws -> Value {
-    try await retrying {
+    try await Self.retrying {
       let call = try await channel(for: method.name).open(method, options(seconds))
       do {
         try await call.send(request)
@@ -63,7 +84,7 @@ struct SiteClient: Sendable {
     pieces next: () async throws -> [UInt8]?,
     _ receive: (ClientCall<Header, Reply>) async throws -> Value
   ) async throws -> Value {
-    let call = try await retrying {
+    let call = try await Self.retrying {
       try await channel(for: method.name).open(method, options(3600))
     }
     defer { call.cancel() }
@@ -73,15 +94,24 @@ struct SiteClient: Sendable {
     return try await receive(call)
   }
 
-  /// The items of a listing that has no withheld patients, and its last message.
+  /// Opens the stream for the files of one request.
+  func store<Item>() async throws -> StoreClient<Item> {
+    // The owner refuses a person without the role before the body arrives.
+    _ = try await call(ImageOwnerMethods.checkFiles, CheckFilesRequest())
+    return StoreClient(try await channels.owner.open(ImageOwnerMethods.store, options(6 * 3600)))
+  }
+
+  /// The items of a listing, and its last message. The user's daemon omits withheld patients.
   func list(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
     try await stream(ImageUserMethods.listSeries, request.consented) { call in
       var all = ListSeriesReply()
       while let reply = try await call.receiveMessage() {
         all.items += reply.items
-        (all.next, all.counts) = (reply.next, reply.counts)
+        all.next = reply.next
+        all.counts = reply.counts
+        all.listed = reply.listed
         guard all.items.count <= Self.maximumItems else {
-          throw Problem(413, "This series has more than \(Self.maximumItems) files.")
+          throw Problem(413, "The request covers more than \(Self.maximumItems) series or files.")
         }
       }
       return all
@@ -90,9 +120,20 @@ struct SiteClient: Sendable {
 
   private static let maximumItems = 50_000
 
-  /// The series of these files, each with that file as its central one. Omits unknown ones.
-  func series(of images: [[UInt8]]) async throws -> [SeriesEntry] {
-    images.isEmpty ? [] : try await list(ListSeriesRequest(fileIDs: images)).series
+  /// The series of ids of any level. A named file is the central one. Omits unknown ids.
+  func series(of ids: [[UInt8]]) async throws -> [SeriesEntry] {
+    ids.isEmpty ? [] : try await list(ListSeriesRequest(ids: ids)).series
+  }
+
+  /// The series that stands for an id: for a patient or a study, the largest one of the latest study.
+  func mainSeries(of id: [UInt8]) async throws -> CaseSummary {
+    let all = try await series(of: [id]).map(CaseSummary.init)
+    let searchable = all.filter { $0.series.slices > 0 }
+    let largest = searchable.filter { $0.file.studyID == searchable[0].file.studyID }.max {
+      $0.series.slices < $1.series.slices
+    }
+    guard let found = largest ?? all.first else { throw RPCError(.notStored, "") }
+    return found
   }
 
   /// All lists of the person if the id is empty.
@@ -115,7 +156,7 @@ struct SiteClient: Sendable {
   }
 
   /// All methods that the web server may call can be repeated.
-  private func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
+  static func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
     let deadline = Instant.now + Self.patience
     return try await Backoff(first: .milliseconds(100), longest: .seconds(1)).run(body) {
       guard let error = $0 as? RPCError, Instant.now < deadline else { return false }
@@ -140,7 +181,7 @@ extension ListSeriesReply {
   }
 
   var files: [FileEntry] {
-    items.compactMap { if case .file(let file) = $0.item, !file.withheld { file } else { nil } }
+    items.compactMap { if case .file(let file) = $0.item { file } else { nil } }
   }
 }
 

@@ -9,6 +9,7 @@ final class WebContext: Sendable {
   let identity: Identity
   let site: SiteChannels
   let logins: LoginStore
+  let siteLogins: SiteLogins
   let provider: ProviderClient
   let audit: any AuditTrail
   let logger: Logger
@@ -17,7 +18,7 @@ final class WebContext: Sendable {
   let running = Locked<[String: Int]>([:])
   /// Limits the memory for JSON bodies.
   let bodies = AdmissionGate(name: "request bodies", places: 64, bytes: 32 << 20, queueLimit: 256)
-  /// Limits the memory for DICOM objects and their attributes.
+  /// Limits the memory for DICOM objects, their attributes, and the answers to uploads.
   let files = AdmissionGate(name: "DICOM objects", places: 64, bytes: 512 << 20, queueLimit: 256)
   let instances = Locked(RecentInstances())
   let stateDirectory: String
@@ -33,6 +34,7 @@ final class WebContext: Sendable {
     (self.audit, self.logger, self.stateDirectory) = (audit, logger, stateDirectory)
     logins = try LoginStore(
       path: stateDirectory + "/logins", idleMilliseconds: settings.idleMilliseconds, clock: clock)
+    siteLogins = SiteLogins(cache: logins, site: site, clock: clock)
     provider = ProviderClient(
       callbackURL: settings.url + "/auth/callback", clock: clock, fetch: fetch)
   }

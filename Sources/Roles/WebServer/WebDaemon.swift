@@ -35,7 +35,7 @@ extension NodeDaemon {
   }
 }
 
-/// The web server of a site (docs/design/web.md). It has no keys, and keeps no image.
+/// The web server of a site (docs/design/web.md). It has no keys, and keeps no file.
 private struct WebService: NodeService {
   let web: WebContext
   private let server: HTTPServer
@@ -64,6 +64,13 @@ private struct WebService: NodeService {
   func start() {
     workers.start(Worker("logins", every: .seconds(60), wakeOn: web.logins.changes)) { [web] in
       try await web.logins.save()
+      return .idle
+    }
+    workers.start(Worker("settings", every: SiteLogins.refreshInterval)) { [web] in
+      do { try await web.siteLogins.sync() } catch  where Problem(error).status == 503 {
+        // `sfmedir status` names the daemon that is away.
+        return .after(.seconds(1))
+      }
       return .idle
     }
     server.start()

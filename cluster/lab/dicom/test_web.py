@@ -1,6 +1,7 @@
 """DICOMweb, with dicomweb-client and with plain HTTP (docs/conformance.md)."""
 
 import io
+import zipfile
 
 import numpy as np
 import pydicom
@@ -160,7 +161,7 @@ def test_bad_input_is_refused_with_a_status_and_a_reason(sites):
 
     assert post(_body(one)).status_code == 200
     refusals = [
-        (400, post(_body(good, good, end=b""))), (400, post(_body(good)[:3000])),
+        (400, post(_body(good, end=b""))), (400, post(_body(good)[:3000])),
         (400, post(b"no boundary")), (400, post(_body(good), kind=OBJECTS)),
         (415, post(encoded(good), kind="application/dicom")),
         (403, post(_body(good), sender=http(*sites.login(roles=["reader"])))),
@@ -187,6 +188,26 @@ def test_bad_input_is_refused_with_a_status_and_a_reason(sites):
     for absent in good, decoded(cut):
         assert get(f"studies?PatientID={absent.PatientID}").status_code == 204
     assert post(_body(b"no DICOM", good)).status_code == 202
+
+
+@pytest.mark.short
+def test_only_whole_dicom_parts_are_stored_and_one_undo_takes_them_back(sites):
+    client = http(*sites.home)
+    objects = [scan() for _ in range(4)]
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
+        archive.writestr("a.dcm", encoded(objects[2]))
+
+    def statuses():
+        return [client.get(f"{path(one)}/metadata").status_code for one in objects]
+
+    answer = client.post(
+        "studies", content=_body(*objects[:2], packed.getvalue(), objects[3], end=b""),
+        headers={"Content-Type": f"{OBJECTS}; boundary=b"})
+    assert answer.status_code == 202 and len(answer.json()["0008119A"]["Value"]) == 2
+    assert statuses() == [200, 200, 404, 404]
+    sites.cluster.command("undo", answer.headers["Command-Id"], "--yes")
+    assert statuses() == [404] * 4
 
 
 @pytest.mark.short

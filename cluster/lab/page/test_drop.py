@@ -22,7 +22,7 @@ def test_a_patients_cd_is_stored_without_its_copies_and_searched_by_its_middle(n
     drop(page, top)
     press(page, "Store")
     expect(page.locator(".summary")).to_have_text(
-        "5 stored · 2 not an image · 1 damaged · 1 failed")
+        "5 stored · 2 no picture · 1 damaged · 1 failed")
     page.screenshot(path=hospital.options.out / "upload-cd.png")
     press(page, "Done")
     # The page ignores a drop until the dialog is gone.

@@ -26,7 +26,7 @@ def test_markup_in_names_and_labels_is_shown_as_text(hospital):
     labels = {"diagnosis": MARKUP, "report": MARKUP, "<b>": MARKUP, "__proto__": "x"}
     client.patch("labels", json={"changes": [{"case": found, "labels": labels}]}).raise_for_status()
     made = client.post("lists", json={"name": MARKUP}).json()["id"]
-    client.patch(f"lists/{made}", json={"put": [{"image": found, "label": MARKUP, "note": MARKUP}]})
+    client.patch(f"lists/{made}", json={"put": [{"id": found, "label": MARKUP, "note": MARKUP}]})
     page = hospital.page()
     for view in ["library?text=onerror", f"case/{found}", "lists", f"list/{made}"]:
         page.goto(f"{hospital.url}/#{view}")
@@ -69,6 +69,21 @@ def test_logins_need_a_role_and_the_own_origin_and_end_with_a_revocation(hospita
     expect(page.locator(".login .problem")).to_have_text("Your session has ended.")
 
 
+@pytest.mark.short
+def test_a_second_web_server_has_the_tokens_and_the_provider(hospital, lab):
+    hospital.provider
+    client = hospital.session()
+    made = client.post("tokens", json={"name": "two", "roles": ["reader"], "days": 1}).json()
+    address = f"127.0.0.1:{free_port()}"
+    lab.add_node(hospital.cluster, "web-2", "web", http_listen=address, url=f"http://{address}")
+    second = httpx.Client(base_url=f"http://{address}/api/", trust_env=False, timeout=60,
+                          headers={"Authorization": f"Bearer {made['token']}"})
+    assert second.get("cases").status_code == 200 and second.get("server").json()["provider"]
+    client.delete(f"tokens/{made['id']}").raise_for_status()
+    wait_for("the revocation", lambda: second.get("cases").status_code == 401)
+    hospital.cluster.command("member", "revoke", "web-2")
+
+
 def other_site(hospital, site, **settings):
     """Starts a user and a web server. Returns a reader's configuration and the server's process."""
     user, _ = hospital.lab.add_node(hospital.cluster, f"{site}/mu-1", "mu")
@@ -89,7 +104,7 @@ def test_another_site_sees_only_what_its_grants_allow(hospital):
     command("collection", "add", "research")
     command("grant", "add", "research", "north")
     officer = hospital.cluster.admit("north/olga", "officer")
-    hospital.cluster.sfmedir("grant", "accept", "mo-1:research", "--config", officer)
+    hospital.cluster.sfmedir("grant", "accept", "main:research", "--config", officer)
     hospital.db.upload(write_ct(hospital.folder / "shared.dcm", 91, 0), collection="research")
     command("label", "C91", "diagnosis=C34.1", "report=It stays here.")
     client = hospital.session(hospital.link(config))
@@ -97,10 +112,10 @@ def test_another_site_sees_only_what_its_grants_allow(hospital):
     for answer in [
         *[client.get(f"files/{closed}{end}") for end in ["", "/preview", "/values"]],
         client.get(f"cases/{closed}"), client.post("export", json={"cases": [closed]}),
-        client.patch(f"lists/{made}", json={"put": [{"image": closed}]}),
+        client.patch(f"lists/{made}", json={"put": [{"id": closed}]}),
     ]:
         assert answer.status_code == 404, (answer.url, answer.text)
-    search = client.post("search", json={"queries": [{"image": closed}]}).json()["searches"][0]
+    search = client.post("search", json={"queries": [{"id": closed}]}).json()["searches"][0]
     assert search["problem"]["status"] == 404
     listing = client.get("cases")
     assert listing.json()["total"] == 1 and not any(

@@ -38,7 +38,7 @@ def test_the_work_of_a_day_outlasts_a_restart_and_is_in_the_audit(hospital):
     read_hounsfield_units(page, query)
     draw_box(page)
     page.locator("#from-here").click()
-    expect(page).to_have_url(re.compile(r"image=.*case="))
+    expect(page).to_have_url(re.compile(r"id=.*case="))
     page.go_back()
     expect(page).to_have_url(re.compile(r"region=.*case="))
     settle(page)
@@ -180,7 +180,7 @@ def test_the_first_screen_causes_little_traffic_and_slices_load_once(hospital):
     page = hospital.page()
     searches = {
         f"{largest.modality} of {largest.width} x {largest.height}":
-            f"image={largest.id}&any_kind=true",
+            f"id={largest.id}&any_kind=true",
         "CT": f"series={hospital.series_uid}"}
     for name, parameters in searches.items():
         page.goto("about:blank")

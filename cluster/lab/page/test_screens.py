@@ -104,7 +104,7 @@ class Tour:
     def lists(self):
         client, cases = self.hospital.session(), self.hospital.db.cases(text="synthetic", limit=4)
         made = client.post("lists", json={"name": f"Tumours, seminar {self.width}"}).json()
-        put = [{"image": case.id, "label": case.diagnosis, "note": case.report}
+        put = [{"id": case.id, "label": case.diagnosis, "note": case.report}
                for case in cases.itertuples()]
         client.patch(f"lists/{made['id']}", json={"put": put}).raise_for_status()
         for name, view in [("lists", "lists"), ("list", f"list/{made['id']}")]:
@@ -127,7 +127,7 @@ def test_the_search_for_the_readme_shows_synthetic_cases(encoder, new_hospital):
     hospital.store_phantoms(44)
     page = hospital.page()
     page.set_viewport_size({"width": 1520, "height": 860})
-    page.goto(f"{hospital.url}/#search?image={hospital.db.cases(uid='S1-1002').id[0]}")
+    page.goto(f"{hospital.url}/#search?id={hospital.db.cases(uid='S1-1002').id[0]}")
     expect(page.locator(".report").last).to_contain_text("synthetic")
     settle(page)
     page.screenshot(path=hospital.options.out / "page.png")

@@ -5,22 +5,23 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// The catalogue. A case is a series, and the id of any of its files names it.
+/// The catalogue. A case is a series. The id of any level leads to one.
 struct CaseRoutes {
-  let visit: Visit
+  let context: RequestContext
 
   private static let maximumSeriesOfStudy: UInt32 = 200
 
   func list() async throws -> HTTPResponse {
-    let parameters = try visit.parameters(Parameters.filters + ["limit", "after"])
+    let parameters = try context.parameters(Parameters.filters + ["limit", "after"])
     let after = try parameters.number("after", in: 1...UInt64.max) ?? 0
-    let reply = try await visit.site.list(
+    let reply = try await context.site.list(
       ListSeriesRequest(
         filter: try parameters.filter(),
         limit: UInt32(try parameters.number("limit", in: 1...500) ?? 50),
         after: after, withCounts: after == 0))
     var json: JSONObject = [
-      "cases": .list(reply.series.map { CaseSummary($0).json(at: visit.web) }),
+      "cases": .list(reply.series.map { CaseSummary($0).json(at: context.web) }),
+      "listed": .counts(reply.listed ?? SubjectCounts()),
       "next": reply.next == 0 ? .null : .string("\(reply.next)"),
     ]
     if let counts = reply.counts {
@@ -34,35 +35,37 @@ struct CaseRoutes {
   }
 
   func describe() async throws -> HTTPResponse {
-    let reply = try await visit.site.list(
-      ListSeriesRequest(withFiles: true, fileIDs: [try visit.id()]))
+    var id = try context.id()
+    if [.patient, .study].contains(Subject(id)?.level) {
+      id = try await context.site.mainSeries(of: id).file.seriesID
+    }
+    let reply = try await context.site.list(ListSeriesRequest(withFiles: true, ids: [id]))
     guard let series = reply.series.first else { throw RPCError(.notStored, "") }
     let row = CaseSummary(series)
-    var study = [series]
-    if !row.dicom.studyUid.isEmpty {
-      let filter = SeriesFilter(owners: [row.file.owner], names: [row.dicom.studyUid])
-      // Equal UIDs must not join two patients.
-      study = try await visit.site.list(
-        ListSeriesRequest(filter: filter, limit: Self.maximumSeriesOfStudy)
-      )
-      .series.filter { $0.central?.tags?.patient.id == row.tags.patient.id }.reversed()
-    }
+    let filter = SeriesFilter(sites: [row.site], ids: [row.file.studyID])
+    let study = try await context.site.list(
+      ListSeriesRequest(filter: filter, limit: Self.maximumSeriesOfStudy)
+    ).series.reversed()
+    let widerLabels = series.labels.filter { $0.level != .file && $0.key != Label.report }
     return HTTPResponse(json: [
-      "case": .object(row.json(at: visit.web)),
+      "case": .object(row.json(at: context.web)),
+      "labels": .list(widerLabels.map(\.json)),
       "files": .list(
         reply.files.map {
-          let tags = $0.tags ?? FileMetadata()
+          let metadata = $0.metadata ?? FileMetadata()
           var file: JSONObject = [
             "id": .string($0.fileID.hex),
-            "frames": JSONValue(tags.width == 0 ? 0 : max(1, tags.frames)),
+            "frames": JSONValue(metadata.width == 0 ? 0 : max(1, metadata.frames)),
           ]
-          if let geometry = tags.frameGeometry {
+          let labels = metadata.labels.filter { $0.level == .file }
+          if !labels.isEmpty { file["labels"] = .list(labels.map(\.json)) }
+          if let geometry = metadata.frameGeometry {
             file["frame_order"] = .array(geometry.order.map { JSONValue($0 + 1) })
             file["middle_frame"] = JSONValue(geometry.middles[0] + 1)
           }
           return file
         }),
-      "study": .list(study.map { CaseSummary($0).json(at: visit.web, withReport: false) }),
+      "study": .list(study.map { CaseSummary($0).json(at: context.web, withReport: false) }),
     ])
   }
 }
@@ -70,18 +73,19 @@ struct CaseRoutes {
 extension CaseSummary {
   func json(at web: WebContext, withReport: Bool = true) -> JSONObject {
     let ownSite = web.identity.site
-    let (tags, dicom) = (tags, dicom)
     var json = JSONObject()
     let texts: KeyValuePairs<String, String> = [
-      "id": file.fileID.hex, "site": site, "patient": patient, "age": dicom.age, "sex": dicom.sex,
+      "id": file.seriesID.hex, "file_id": file.fileID.hex, "study_id": file.studyID.hex,
+      "patient_id": file.patientID.hex,
+      "site": site, "patient": patient, "age": dicom.age, "sex": dicom.sex,
       "date": date, "modality": dicom.modality, "plane": dicom.plane, "body_part": dicom.bodyPart,
       "study_description": dicom.studyDescription, "series_description": dicom.seriesDescription,
       "accession": site == ownSite ? dicom.accession : "", "study_uid": dicom.studyUid,
-      "series_uid": dicom.seriesUid, "file_name": tags.fileName, "format": tags.format,
+      "series_uid": dicom.seriesUid, "file_name": metadata.fileName, "format": metadata.format,
     ]
     for (key, text) in texts { json.append(new: key, .string(text)) }
     let numbers: KeyValuePairs<String, UInt64> = [
-      "width": UInt64(tags.width), "height": UInt64(tags.height), "files": series.files,
+      "width": UInt64(metadata.width), "height": UInt64(metadata.height), "files": series.files,
       "slices": series.slices, "bytes": series.bytes,
     ]
     for (key, number) in numbers { json.append(new: key, JSONValue(number)) }

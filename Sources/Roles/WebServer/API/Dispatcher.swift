@@ -7,7 +7,7 @@ import RPC
 struct Route: Sendable {
   enum Handler: Sendable {
     case open(@Sendable (WebContext, HTTPRequest) async throws -> HTTPResponse)
-    case loggedIn(@Sendable (Visit) async throws -> HTTPResponse)
+    case loggedIn(@Sendable (RequestContext) async throws -> HTTPResponse)
   }
 
   /// For example "GET /api/cases/{id}".
@@ -20,7 +20,9 @@ struct Route: Sendable {
     (self.name, handler) = (name, .open(open))
   }
 
-  init(_ name: String, _ loggedIn: @escaping @Sendable (Visit) async throws -> HTTPResponse) {
+  init(
+    _ name: String, _ loggedIn: @escaping @Sendable (RequestContext) async throws -> HTTPResponse
+  ) {
     (self.name, handler) = (name, .loggedIn(loggedIn))
   }
 
@@ -38,41 +40,40 @@ struct Route: Sendable {
   static let all = api + DicomWebRoutes.all
 
   private static let api: [Route] = [
-    Route("GET /api/cases") { try await CaseRoutes(visit: $0).list() },
-    Route("GET /api/cases/{id}") { try await CaseRoutes(visit: $0).describe() },
-    Route("POST /api/search") { try await SearchRoutes(visit: $0).search() },
-    Route("POST /api/queries") { try await SearchRoutes(visit: $0).keep() },
-    Route("POST /api/feedback") { try await SearchRoutes(visit: $0).feedback() },
+    Route("GET /api/cases") { try await CaseRoutes(context: $0).list() },
+    Route("GET /api/cases/{id}") { try await CaseRoutes(context: $0).describe() },
+    Route("POST /api/search") { try await SearchRoutes(context: $0).search() },
+    Route("POST /api/queries") { try await SearchRoutes(context: $0).keep() },
+    Route("POST /api/feedback") { try await SearchRoutes(context: $0).feedback() },
     Route("GET /api/queries/{id}/preview") {
-      try await PictureRoutes(visit: $0).frame(kept: true, values: false)
+      try await PictureRoutes(context: $0).frame(kept: true, values: false)
     },
     Route("GET /api/queries/{id}/values") {
-      try await PictureRoutes(visit: $0).frame(kept: true, values: true)
+      try await PictureRoutes(context: $0).frame(kept: true, values: true)
     },
     Route("GET /api/files/{id}/preview") {
-      try await PictureRoutes(visit: $0).frame(kept: false, values: false)
+      try await PictureRoutes(context: $0).frame(kept: false, values: false)
     },
     Route("GET /api/files/{id}/values") {
-      try await PictureRoutes(visit: $0).frame(kept: false, values: true)
+      try await PictureRoutes(context: $0).frame(kept: false, values: true)
     },
-    Route("GET /api/files/{id}") { try await PictureRoutes(visit: $0).original() },
-    Route("POST /api/files") { try await FileRoutes(visit: $0).store() },
-    Route("POST /api/series") { try await FileRoutes(visit: $0).storeSeries() },
-    Route("POST /api/digests") { try await FileRoutes(visit: $0).check() },
-    Route("PATCH /api/labels") { try await FileRoutes(visit: $0).label() },
-    Route("POST /api/tables") { try await ReadingRoutes(visit: $0).table() },
-    Route("POST /api/middle") { try await ReadingRoutes(visit: $0).middle() },
-    Route("POST /api/export") { try await ExportRoutes(visit: $0).export() },
-    Route("POST /api/downloads") { try await ExportRoutes(visit: $0).makeTicket() },
+    Route("GET /api/files/{id}") { try await PictureRoutes(context: $0).original() },
+    Route("POST /api/files") { try await UploadRoutes(context: $0).store() },
+    Route("POST /api/digests") { try await UploadRoutes(context: $0).check() },
+    Route("PATCH /api/labels") { try await LabelRoutes(context: $0).change() },
+    Route("POST /api/tables") { try await ReadingRoutes(context: $0).table() },
+    Route("POST /api/middle") { try await ReadingRoutes(context: $0).middle() },
+    Route("POST /api/export") { try await ExportRoutes(context: $0).export() },
+    Route("POST /api/downloads") { try await ExportRoutes(context: $0).makeTicket() },
     Route("GET /api/downloads/{id}", open: { try await ExportRoutes.download($1, at: $0) }),
-    Route("GET /api/lists") { try await ListRoutes(visit: $0).all() },
-    Route("POST /api/lists") { try await ListRoutes(visit: $0).make() },
-    Route("GET /api/lists/{id}") { try await ListRoutes(visit: $0).describe() },
-    Route("PATCH /api/lists/{id}") { try await ListRoutes(visit: $0).change() },
-    Route("DELETE /api/lists/{id}") { try await ListRoutes(visit: $0).delete() },
-    Route("GET /api/tokens") { TokenRoutes(visit: $0).list() },
-    Route("POST /api/tokens") { try await TokenRoutes(visit: $0).make() },
-    Route("DELETE /api/tokens/{id}") { try await TokenRoutes(visit: $0).revoke() },
+    Route("GET /api/lists") { try await ListRoutes(context: $0).all() },
+    Route("POST /api/lists") { try await ListRoutes(context: $0).make() },
+    Route("GET /api/lists/{id}") { try await ListRoutes(context: $0).describe() },
+    Route("PATCH /api/lists/{id}") { try await ListRoutes(context: $0).change() },
+    Route("DELETE /api/lists/{id}") { try await ListRoutes(context: $0).delete() },
+    Route("GET /api/tokens") { TokenRoutes(context: $0).list() },
+    Route("POST /api/tokens") { try await TokenRoutes(context: $0).make() },
+    Route("DELETE /api/tokens/{id}") { try await TokenRoutes(context: $0).revoke() },
     Route("GET /api/server", open: { LoginRoutes(web: $0).describe($1) }),
     Route("POST /api/session", open: { try await LoginRoutes(web: $0).logIn($1) }),
     Route("GET /api/session") { LoginRoutes(web: $0.web).session($0) },
@@ -147,33 +148,35 @@ struct Dispatcher {
     case .open(let handler): return try await handler(web, request)
     case .loggedIn(let handler):
       // The page asks for its session to learn that it has ended.
-      let login = try LoginRoutes(web: web).login(
+      let login = try await LoginRoutes(web: web).login(
         of: request, prolongs: route.name != "GET /api/session")
       return try await Self.run(
-        Visit(web: web, login: login, request: request, names: names), handler)
+        RequestContext(web: web, login: login, request: request, names: names), handler)
     }
   }
 
   /// Counts the request until its answer has been produced.
-  static func run(_ visit: Visit, _ handler: (Visit) async throws -> HTTPResponse) async throws
+  static func run(
+    _ context: RequestContext, _ handler: (RequestContext) async throws -> HTTPResponse
+  ) async throws
     -> HTTPResponse
   {
     @Sendable @discardableResult func count(_ step: Int) -> Int {
-      visit.web.running.withLock { running in
-        let count = running[visit.site.person.node, default: 0] + step
-        running[visit.site.person.node] = count == 0 ? nil : count
+      context.web.running.withLock { running in
+        let count = running[context.site.person.node, default: 0] + step
+        running[context.site.person.node] = count == 0 ? nil : count
         return count
       }
     }
     defer {
       count(-1)
-      visit.releaseBody()
+      context.releaseBody()
     }
     guard count(1) <= maximumOfPerson else {
       throw Problem(
         429, "You have \(maximumOfPerson) requests running.", advice: "Send fewer at a time.")
     }
-    var response = try await handler(visit)
+    var response = try await handler(context)
     guard case .stream(let sizeBytes, let produce) = response.body else { return response }
     count(1)
     response.body = .stream(sizeBytes: sizeBytes) { write in

@@ -1,7 +1,9 @@
 import Base
+import ImagePipeline
+import Messages
 import RPC
 
-/// The members of an object in a request. Each getter throws a problem that names the member.
+/// The fields of an object in a request. Each getter throws a problem that names the field.
 struct JSONFields {
   private let object: JSONObject
 
@@ -9,7 +11,7 @@ struct JSONFields {
     guard case .object(let object) = value else { throw Problem(400, "An object is expected.") }
     if let other = object.keys.first(where: { !keys.contains($0) }) {
       throw Problem(
-        400, "The member '\(other.shortened(toBytes: 64))' is unknown.",
+        400, "The field '\(other.shortened(toBytes: 64))' is unknown.",
         advice: "Known are: \(keys.joined(separator: ", ")).")
     }
     self.object = object
@@ -59,17 +61,46 @@ struct JSONFields {
     try values(key, count).map { value throws(Problem) in try JSONFields(value, keys: keys) }
   }
 
-  /// An object whose values are texts.
-  func pairs(_ key: String) throws(Problem) -> [(key: String, value: String)] {
-    guard case .object(let pairs) = object[key] else {
-      throw Problem(400, "'\(key)' must be an object.")
+  /// A missing flag is false.
+  func flag(_ key: String) throws(Problem) -> Bool {
+    guard case .bool(let flag) = object[key] ?? .bool(false) else {
+      throw Problem(400, "'\(key)' must be true or false.")
     }
-    return try pairs.members.map { member throws(Problem) in
-      (
-        try Self.text(.string(member.key), key, 1...1024),
-        try Self.text(member.value, key, 0...1 << 20)
-      )
+    return flag
+  }
+
+  /// The field `labels`: an object with a text or a list of texts for each key, or a list of labels
+  /// with their places. An empty value removes its key.
+  func labels() throws -> [Label] {
+    let labels: [Label]
+    if case .object(let pairs) = object["labels"] {
+      labels = try pairs.members.flatMap { try Self.labels(key: $0.key, $0.value) }
+    } else {
+      labels = try objects(
+        "labels", count: 1...Label.maximumCount, keys: ["key", "value", "frame", "box"]
+      ).map { try $0.label() }
     }
+    try labels.check()
+    return labels
+  }
+
+  private static func labels(key: String, _ given: JSONValue) throws -> [Label] {
+    let key = try text(.string(key), "labels", 1...1024)
+    var values = [given]
+    if case .array(let several) = given { values = several.isEmpty ? [""] : several }
+    return try values.map { Label(writtenKey: key, value: try text($0, "labels", 0...1 << 20)) }
+  }
+
+  private func label() throws(Problem) -> Label {
+    var label = Label(
+      writtenKey: try text("key", bytes: 1...1024), value: try text("value", bytes: 0...1 << 20))
+    label.frameNumber = UInt32(try number("frame", in: 0...1_000_000))
+    guard let box = object["box"] else { return label }
+    label.box = PictureRegion(text: box.text)
+    guard label.box != nil else {
+      throw Problem(400, "'box' must be [x, y, width, height] in pixels.")
+    }
+    return label
   }
 
   private func values(_ key: String, _ count: ClosedRange<Int>) throws(Problem) -> [JSONValue] {

@@ -6,29 +6,29 @@ import RPC
 
 /// Lists of cases. The user's daemon keeps them.
 struct ListRoutes {
-  let visit: Visit
+  let context: RequestContext
 
   func all() async throws -> HTTPResponse {
-    HTTPResponse(json: ["lists": .list(try await visit.site.lists().map(summary))])
+    HTTPResponse(json: ["lists": .list(try await context.site.lists().map(summary))])
   }
 
   func make() async throws -> HTTPResponse {
-    let name = try await visit.body(keys: ["name"]).text("name", bytes: 1...200)
+    let name = try await context.body(keys: ["name"]).text("name", bytes: 1...200)
     let request = ChangeListRequest(listID: Runtime.entropy.bytes(16), create: true, name: name)
     return HTTPResponse(
-      status: 201, json: summary(try await visit.site.call(ImageUserMethods.changeList, request)))
+      status: 201, json: summary(try await context.site.call(ImageUserMethods.changeList, request)))
   }
 
   func describe() async throws -> HTTPResponse {
-    let list = try await visit.site.lists(visit.id()).first ?? CaseList()
-    let series = try await visit.site.series(of: list.entries.map(\.fileID))
+    let list = try await context.site.lists(context.id()).first ?? CaseList()
+    let series = try await context.site.series(of: list.entries.map(\.fileID))
     let known = Dictionary(series.map { ($0.central?.fileID, $0) }) { $1 }
     var json = summary(list)
     json["entries"] = .list(
       list.entries.compactMap { entry in
         known[entry.fileID].map {
           [
-            "case": .object(CaseSummary($0).json(at: visit.web, withReport: false)),
+            "case": .object(CaseSummary($0).json(at: context.web, withReport: false)),
             "frame": JSONValue(entry.frameNumber), "label": .string(entry.label),
             "note": .string(entry.note),
           ]
@@ -39,13 +39,13 @@ struct ListRoutes {
 
   func change() async throws -> HTTPResponse {
     let (id, body) = (
-      try visit.id(),
-      try await visit.body(keys: ["name", "put", "remove"], maximumBytes: 768 << 10)
+      try context.id(),
+      try await context.body(keys: ["name", "put", "remove"], maximumBytes: 768 << 10)
     )
-    let put = try body.objects("put", count: 0...1000, keys: ["image", "frame", "label", "note"])
+    let put = try body.objects("put", count: 0...1000, keys: ["id", "frame", "label", "note"])
       .map {
         CaseListEntry(
-          fileID: try $0.id("image"),
+          fileID: try $0.id("id"),
           frameNumber: UInt32(try $0.number("frame", in: 0...1_000_000)),
           label: try $0.text("label", bytes: 0...200), note: try $0.text("note", bytes: 0...4000))
       }
@@ -53,19 +53,19 @@ struct ListRoutes {
       listID: id, name: try body.text("name", bytes: 0...200), put: put,
       remove: try body.ids("remove", count: 0...1000))
     return HTTPResponse(
-      json: summary(try await visit.site.call(ImageUserMethods.changeList, request)))
+      json: summary(try await context.site.call(ImageUserMethods.changeList, request)))
   }
 
   func delete() async throws -> HTTPResponse {
-    _ = try await visit.site.call(
-      ImageUserMethods.changeList, ChangeListRequest(listID: visit.id(), deleteList: true))
+    _ = try await context.site.call(
+      ImageUserMethods.changeList, ChangeListRequest(listID: context.id(), deleteList: true))
     return HTTPResponse(status: 204)
   }
 
   private func summary(_ list: CaseList) -> JSONObject {
     [
       "id": .string(list.listID.hex), "name": .string(list.name), "author": .string(list.author),
-      "own": .bool(list.author == visit.site.person.node), "cases": JSONValue(list.entries.count),
+      "own": .bool(list.author == context.site.person.node), "cases": JSONValue(list.entries.count),
       "changed_at": .time(list.changedAtMilliseconds),
     ]
   }

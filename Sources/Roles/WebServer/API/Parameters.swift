@@ -10,7 +10,7 @@ struct Parameters: Sendable {
 
   static let filters = [
     "text", "modality", "plane", "body_part", "sex", "age", "since", "until", "label", "site",
-    "collection", "patient", "uid", "searchable",
+    "collection", "patient", "uid", "within", "searchable",
   ]
 
   init(_ pairs: [(name: String, value: String)], known: [String]) throws(Problem) {
@@ -58,14 +58,26 @@ struct Parameters: Sendable {
     }
   }
 
+  /// The command that the request continues, or else a new one.
+  func command() throws(Problem) -> CommandID {
+    guard let text = try text("command") else {
+      return CommandID(marking: Runtime.entropy.bytes(CommandID.byteCount))
+    }
+    guard let command = CommandID(hex: text), command == CommandID(marking: command.bytes) else {
+      throw Problem(400, "'command' needs 32 hexadecimal digits, of which the first one is a.")
+    }
+    return command
+  }
+
   /// Without withheld patients.
   func filter() throws(Problem) -> SeriesFilter {
     SeriesFilter(
       modalities: all("modality"), planes: all("plane"), bodyParts: all("body_part"),
-      sexes: all("sex"), owners: all("site"), collections: all("collection"),
+      sexes: all("sex"), sites: all("site"), collections: all("collection"),
       patients: all("patient"), names: all("uid"), labels: labels, ages: try ages(),
       since: try date("since"), until: try date("until"), text: all("text").joined(separator: " "),
-      consented: true, searchable: try flag("searchable"))
+      consented: true, searchable: try flag("searchable"),
+      ids: try all("within").map { text throws(Problem) in try JSONFields.id(text, "within", 16) })
   }
 
   private func ages() throws(Problem) -> AgeRange? {
@@ -123,15 +135,15 @@ enum SearchParameters {
     let filter = header.filter ?? SeriesFilter()
     let source =
       switch header.stored {
-      case .fileID(let id): ("image", id.hex)
+      case .id(let id): ("id", id.hex)
       case .seriesUid(let uid): ("series", uid)
       case .queryID(let id): ("query", id.hex)
       case nil: ("query", "")
       }
     let lists = [
       ("modality", filter.modalities), ("plane", filter.planes), ("body_part", filter.bodyParts),
-      ("sex", filter.sexes), ("site", filter.owners), ("collection", filter.collections),
-      ("patient", filter.patients), ("uid", filter.names),
+      ("sex", filter.sexes), ("site", filter.sites), ("collection", filter.collections),
+      ("patient", filter.patients), ("uid", filter.names), ("within", filter.ids.map(\.hex)),
       ("label", filter.labels.map { $0.value.isEmpty ? $0.key : "\($0.key)=\($0.value)" }),
     ]
     let numbers = [("frame", header.frameNumber), ("since", filter.since), ("until", filter.until)]

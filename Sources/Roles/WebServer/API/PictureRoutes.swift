@@ -6,19 +6,19 @@ import RPC
 
 /// Previews, values and originals. Their bytes pass through in pieces.
 struct PictureRoutes {
-  let visit: Visit
+  let context: RequestContext
 
   /// - Parameters:
   ///   - kept: the id is that of a query.
   ///   - values: samples instead of a JPEG file.
   func frame(kept: Bool, values: Bool) async throws -> HTTPResponse {
-    let parameters = try visit.parameters(["frame", "size"])
+    let parameters = try context.parameters(["frame", "size"])
     let request = GetFrameRequest(
-      picture: kept ? .queryID(try visit.id(bytes: 8)) : .fileID(try visit.id()),
+      picture: kept ? .queryID(try context.id(bytes: 8)) : .id(try context.id()),
       frameNumber: UInt32(try parameters.number("frame", in: 1...1_000_000) ?? 0),
       side: UInt32(try parameters.number("size", in: 16...4096) ?? (values ? 4096 : 256)),
       withValues: values)
-    let (call, header) = try await visit.site.stream(
+    let (call, header) = try await context.site.stream(
       ImageUserMethods.getFrame, request, seconds: 600
     ) {
       ($0, try await $0.header())
@@ -32,16 +32,15 @@ struct PictureRoutes {
   }
 
   func original() async throws -> HTTPResponse {
-    _ = try visit.parameters([])
-    let id = try visit.id()
-    guard try await !visit.site.series(of: [id]).isEmpty else { throw RPCError(.notStored, "") }
-    let (call, header) = try await visit.site.original(id)
+    _ = try context.parameters([])
+    let id = try await context.site.mainSeries(of: context.id()).file.fileID
+    let (call, header) = try await context.site.original(id)
     var response = HTTPResponse(
       type: "application/octet-stream",
       .stream(sizeBytes: header.fileBytes) { try await call.relay(count: header.fileBytes, to: $0) }
     )
     response.fields["Content-Disposition"] =
-      "attachment; filename=\"\(ExportManifest.safe(header.tags?.fileName ?? "", or: id.hex))\""
+      "attachment; filename=\"\(ExportManifest.safe(header.metadata?.fileName ?? "", or: id.hex))\""
     return response
   }
 

@@ -20,7 +20,7 @@ struct Problem: Error, Equatable {
     413: "Content Too Large", 415: "Unsupported Media Type", 429: "Too Many Requests",
     502: "Bad Gateway", 503: "Service Unavailable",
   ]
-  private static let askAdministrator = "Try again. If it lasts, tell your administrator."
+  static let askAdministrator = "Try again. If it lasts, tell your administrator."
 
   init(_ status: Int, _ detail: String, advice: String = "") {
     precondition(Self.titles[status] != nil, "no title for the status \(status)")
@@ -36,7 +36,7 @@ struct Problem: Error, Equatable {
     }
   }
 
-  private init(_ error: RPCError) {
+  init(_ error: RPCError) {
     let text = error.message.prefix(1).uppercased() + error.message.dropFirst() + "."
     switch error.code {
     case _ where error.reason == .fileTooLarge: self.init(413, text)
@@ -64,7 +64,7 @@ struct Problem: Error, Equatable {
       self.init(429, "The server must look up new keys.", advice: "Try again in ten seconds.")
     case .unavailable where error.reason == .notEnoughShadows:
       self.init(
-        503, "Too many of the servers that store this image are down.",
+        503, "Too many of the servers that store this file are down.",
         advice: Self.askAdministrator)
     case .unavailable, .deadlineExceeded, .cancelled, .aborted, .unauthenticated:
       self.init(
@@ -106,6 +106,13 @@ extension HTTPResponse {
 
 extension JSONValue {
   static func list(_ objects: [JSONObject]) -> JSONValue { .array(objects.map(JSONValue.object)) }
+  static func counts(_ counts: SubjectCounts) -> JSONValue {
+    .object([
+      "patients": JSONValue(counts.patients), "studies": JSONValue(counts.studies),
+      "series": JSONValue(counts.series), "files": JSONValue(counts.files),
+    ])
+  }
+
   static func time(_ milliseconds: UInt64) -> JSONValue {
     .string(timeText(milliseconds: milliseconds))
   }

@@ -6,7 +6,7 @@ import Messages
 
 /// Reads a client's files by the rules of the command line. These routes store nothing.
 struct ReadingRoutes {
-  let visit: Visit
+  let context: RequestContext
 
   private static let maximumBodyBytes = 16 << 20
   private static let maximumCells = 400_000
@@ -16,13 +16,13 @@ struct ReadingRoutes {
 
   /// Answers with one line of JSON for each row of a table of labels.
   func table() async throws -> HTTPResponse {
-    let bytes = try await visit.bodyBytes(maximum: Self.maximumBodyBytes, growth: 1)
+    let bytes = try await context.bodyBytes(maximum: Self.maximumBodyBytes, growth: 1)
     // The rows stay in memory while the client reads them.
-    let memory = try await visit.web.files.enter(
-      sizeBytes: min(128 * bytes.count, 128 << 20), for: visit.site.person)
-    let rows = try await compute {
+    let memory = try await context.web.files.enter(
+      sizeBytes: min(128 * bytes.count, 128 << 20), for: context.site.person)
+    let table = try await compute {
       do throws(TableError) {
-        return try LabelTable(bytes, maximumCells: Self.maximumCells).rows
+        return try LabelTable(bytes, maximumCells: Self.maximumCells)
       } catch {
         throw Problem(400, "Line \(error.line): \(error.rule).", advice: "Correct the table.")
       }
@@ -31,15 +31,16 @@ struct ReadingRoutes {
       type: "application/x-ndjson",
       .stream(sizeBytes: nil) { write in
         defer { memory.leave() }
-        for start in stride(from: 0, to: rows.count, by: 100) {
-          try await write(rows[start...].prefix(100).flatMap { (Self.json($0).line + "\n").utf8 })
+        for start in stride(from: 0, to: table.rows.count, by: 100) {
+          let lines = table.rows[start...].prefix(100).map { Self.json($0, of: table).line + "\n" }
+          try await write(lines.flatMap(\.utf8))
         }
       })
   }
 
   /// Chooses the query among files. The body has the start of each, after its length (BE32).
   func middle() async throws -> HTTPResponse {
-    let bytes = try await visit.bodyBytes(maximum: Self.maximumBodyBytes, growth: 2)
+    let bytes = try await context.bodyBytes(maximum: Self.maximumBodyBytes, growth: 2)
     let ranked = try await compute {
       var files: [QueryCandidate] = []
       var offset = 0
@@ -65,17 +66,19 @@ struct ReadingRoutes {
     return HTTPResponse(json: ["files": .array(ranked.map { JSONValue($0) })])
   }
 
-  private static func json(_ row: LabelTable.Row) -> JSONObject {
+  private static func json(_ row: LabelTable.Row, of table: LabelTable) -> JSONObject {
     let kind =
       switch row.target {
       case .path: "path"
-      case .id: "image"
-      case .series: "case"
+      case .id: "id"
+      case .digest: "digest"
       case .uid: "uid"
       case .accession: "accession"
       }
-    var labels = JSONObject()
-    for label in row.labels { labels.append(new: label.key, .string(label.value)) }
-    return ["kind": .string(kind), "target": .string(row.target.text), "labels": .object(labels)]
+    return [
+      "kind": .string(kind), "target": .string(row.target.text),
+      "level": .string(row.level == .unspecified ? "" : row.level.name),
+      "labels": .list(row.labels.map(\.json)), "verbatim": .bool(table.isVerbatim),
+    ]
   }
 }

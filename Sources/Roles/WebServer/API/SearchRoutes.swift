@@ -7,7 +7,7 @@ import RPC
 
 /// Searches for similar cases.
 struct SearchRoutes: Sendable {
-  let visit: Visit
+  let context: RequestContext
 
   private typealias Call = ClientCall<QueryImagesHeader, QueryReply>
 
@@ -21,15 +21,15 @@ struct SearchRoutes: Sendable {
   ]
 
   func search() async throws -> HTTPResponse {
-    var header = try SearchParameters.header(visit.parameters(SearchParameters.names))
-    guard visit.request.fields["content-type"]?.hasPrefix("application/json") == true else {
-      header.fileBytes = try visit.fileBytes()
-      let answer = try await visit.site.send(
-        ImageUserMethods.queryImages, header, pieces: visit.request.body.next, answer)
+    var header = try SearchParameters.header(context.parameters(SearchParameters.names))
+    guard context.request.fields["content-type"]?.hasPrefix("application/json") == true else {
+      header.fileBytes = try context.fileBytes()
+      let answer = try await context.site.send(
+        ImageUserMethods.queryImages, header, pieces: context.request.body.next, answer)
       return HTTPResponse(json: ["searches": .list([answer])])
     }
-    let keys = ["file", "image", "query", "series"]
-    let queries = try await visit.body(keys: ["queries"], maximumBytes: Self.maximumBodyBytes)
+    let keys = ["file", "id", "query", "series"]
+    let queries = try await context.body(keys: ["queries"], maximumBytes: Self.maximumBodyBytes)
       .objects("queries", count: 1...Self.maximumQueries, keys: keys)
       .map { try Self.request($0, choice: $0.choice(among: keys), header) }
     guard queries.count * Int(header.count) <= Self.maximumResults else {
@@ -40,20 +40,20 @@ struct SearchRoutes: Sendable {
   }
 
   func keep() async throws -> HTTPResponse {
-    _ = try visit.parameters([])
-    let kept = try await visit.site.send(
-      ImageUserMethods.keepQuery, KeepQueryHeader(fileBytes: visit.fileBytes()),
-      pieces: visit.request.body.next
+    _ = try context.parameters([])
+    let kept = try await context.site.send(
+      ImageUserMethods.keepQuery, KeepQueryHeader(fileBytes: context.fileBytes()),
+      pieces: context.request.body.next
     ) { try await $0.receiveOnly() }
     return HTTPResponse(status: 201, json: ["id": .string(kept.queryID.hex)])
   }
 
   func feedback() async throws -> HTTPResponse {
-    let answer = try await visit.body(keys: ["answer"]).text("answer", bytes: 1...16)
+    let answer = try await context.body(keys: ["answer"]).text("answer", bytes: 1...16)
     guard ["useful", "not_useful"].contains(answer) else {
       throw Problem(400, "'answer' must be useful or not_useful.")
     }
-    visit.web.usage.withLock { $0.answers[answer, default: 0] += 1 }
+    context.web.usage.withLock { $0.answers[answer, default: 0] += 1 }
     return HTTPResponse(status: 204)
   }
 
@@ -63,7 +63,7 @@ struct SearchRoutes: Sendable {
   {
     var header = options
     switch choice {
-    case "image": header.stored = .fileID(try query.id(choice))
+    case "id": header.stored = .id(try query.id(choice))
     case "query": header.stored = .queryID(try query.id(choice, bytes: 8))
     case "series": header.stored = .seriesUid(try query.text(choice, bytes: 1...64))
     default:
@@ -91,7 +91,7 @@ struct SearchRoutes: Sendable {
           do {
             let method = ImageUserMethods.queryImages
             return (
-              index, try await visit.site.stream(method, query.header, bulk: query.file, answer)
+              index, try await context.site.stream(method, query.header, bulk: query.file, answer)
             )
           } catch {
             let problem = Problem(error)
@@ -116,19 +116,19 @@ struct SearchRoutes: Sendable {
       case nil: break
       }
     }
-    let (tags, kind) = (summary.query ?? FileMetadata(), summary.ownKind ?? SeriesFilter())
+    let (metadata, kind) = (summary.query ?? FileMetadata(), summary.ownKind ?? SeriesFilter())
     var remarks = summary.remarks.compactMap { Self.remarks[$0] }
-    if summary.imagesToEmbed > 0 { remarks.append("roughly_compared") }
-    if !summary.problem.isEmpty || summary.unreadablePictures > 0 || summary.imagesToRecode > 0
-      || summary.rankedImages < summary.storedImages
+    if summary.filesToEmbed > 0 { remarks.append("roughly_compared") }
+    if !summary.problem.isEmpty || summary.unreadablePictures > 0 || summary.filesToRecode > 0
+      || summary.rankedFiles < summary.storedFiles
     {
       remarks.append("incomplete")
     }
     let query: JSONObject = [
-      "image": .string(summary.fileID.hex), "modality": .string(tags.dicom?.modality ?? ""),
-      "plane": .string(tags.dicom?.plane ?? ""), "age": .string(tags.dicom?.age ?? ""),
-      "sex": .string(tags.dicom?.sex ?? ""), "width": JSONValue(tags.width),
-      "height": JSONValue(tags.height),
+      "file_id": .string(summary.fileID.hex), "modality": .string(metadata.dicom?.modality ?? ""),
+      "plane": .string(metadata.dicom?.plane ?? ""), "age": .string(metadata.dicom?.age ?? ""),
+      "sex": .string(metadata.dicom?.sex ?? ""), "width": JSONValue(metadata.width),
+      "height": JSONValue(metadata.height),
     ]
     return [
       "results": .list(results), "query": .object(query), "compared_with": .string(kind.kind),
@@ -139,8 +139,10 @@ struct SearchRoutes: Sendable {
 
   private func json(of result: QueryResult) -> JSONObject {
     var series = result.series ?? SeriesEntry()
-    series.central = FileEntry(fileID: result.fileID, owner: result.owner, tags: result.tags)
-    var json = CaseSummary(series).json(at: visit.web, withReport: false)
+    series.central = FileEntry(
+      fileID: result.fileID, site: result.site, metadata: result.metadata,
+      seriesID: result.seriesID, studyID: result.studyID, patientID: result.patientID)
+    var json = CaseSummary(series).json(at: context.web, withReport: false)
     json.append(new: "rank", JSONValue(result.rank))
     json.append(new: "likeness", .string(result.likeness.term))
     json.append(new: "similarity", JSONValue(result.similarity))

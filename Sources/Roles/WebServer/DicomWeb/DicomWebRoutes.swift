@@ -10,7 +10,7 @@ enum DicomWebRoutes {
   /// Every request needs a token, and a browser adds none by itself. So any origin may ask.
   static let fields = [
     "Access-Control-Allow-Origin": "*",
-    "Access-Control-Expose-Headers": "Warning, Retry-After",
+    "Access-Control-Expose-Headers": "Warning, Retry-After, Command-Id",
   ]
   static let preflight = [
     "Access-Control-Allow-Methods": "GET, POST",
@@ -32,26 +32,26 @@ enum DicomWebRoutes {
     }
     for path in [study, series, instance] {
       routes += [
-        Route("GET \(path)") { try await Retrieval(visit: $0).instances() },
-        Route("GET \(path)/metadata") { try await Retrieval(visit: $0).metadata() },
+        Route("GET \(path)") { try await Retrieval(context: $0).instances() },
+        Route("GET \(path)/metadata") { try await Retrieval(context: $0).metadata() },
       ]
     }
     for path in [study, series, instance, instance + "/frames/{frames}"] {
       routes += [
-        Route("GET \(path)/rendered") { try await Rendering(visit: $0).picture(side: 4096) },
-        Route("GET \(path)/thumbnail") { try await Rendering(visit: $0).picture(side: 256) },
+        Route("GET \(path)/rendered") { try await Rendering(context: $0).picture(side: 4096) },
+        Route("GET \(path)/thumbnail") { try await Rendering(context: $0).picture(side: 256) },
       ]
     }
     return routes + [
-      Route("GET \(instance)/frames/{frames}") { try await PixelRetrieval(visit: $0).frames() },
-      Route("GET \(instance)/bulk/{path}") { try await PixelRetrieval(visit: $0).bulk() },
+      Route("GET \(instance)/frames/{frames}") { try await PixelRetrieval(context: $0).frames() },
+      Route("GET \(instance)/bulk/{path}") { try await PixelRetrieval(context: $0).bulk() },
       Route("POST \(root)/studies") { try await Storage.run($0) },
       Route("POST \(study)") { try await Storage.run($0) },
     ]
   }
 }
 
-extension Visit {
+extension RequestContext {
   /// The ranges of the parameter `accept`, or else of the field.
   var accepted: [MediaType] {
     MediaType.accepted(

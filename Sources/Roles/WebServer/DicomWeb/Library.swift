@@ -7,22 +7,23 @@ import RPC
 /// A stored DICOM object that has all three UIDs.
 struct Instance: Sendable {
   let id: [UInt8]
-  let tags: FileMetadata
+  let metadata: FileMetadata
 
   init?(_ file: FileEntry?) {
-    guard let file, let tags = file.tags, let dicom = tags.dicom,
+    guard let file, let metadata = file.metadata, let dicom = metadata.dicom,
       ![dicom.studyUid, dicom.seriesUid].contains("")
     else { return nil }
-    (id, self.tags) = (file.fileID, tags)
+    id = file.fileID
+    self.metadata = metadata
   }
 
-  var dicom: DicomAttributes { tags.dicom ?? DicomAttributes() }
+  var dicom: DicomAttributes { metadata.dicom ?? DicomAttributes() }
   var uids: [String] { [dicom.studyUid, dicom.seriesUid, dicom.instanceUid] }
 }
 
 /// Finds series and instances by their UIDs, among those that the person may open.
 struct Library: Sendable {
-  let visit: Visit
+  let context: RequestContext
 
   static let absent = Problem(
     404, "There is no such study, series or instance.",
@@ -40,10 +41,10 @@ struct Library: Sendable {
       let some = uids[start...].prefix(50).filter { $0.utf8.count <= 64 }
       if some.isEmpty { continue }
       var request = ListSeriesRequest(filter: SeriesFilter(names: some), limit: Self.maximumSeries)
-      var reply = try await visit.site.list(request)
+      var reply = try await context.site.list(request)
       if reply.next != 0 {
-        request.filter?.owners = [visit.web.identity.site]
-        reply = try await visit.site.list(request)
+        request.filter?.sites = [context.web.identity.site]
+        reply = try await context.site.list(request)
       }
       for entry in reply.series.reversed() {
         guard let uid = Instance(entry.central)?.dicom.studyUid, some.contains(uid) else {
@@ -57,28 +58,28 @@ struct Library: Sendable {
       let first = zip(series, sites).min {
         $0.0.central?.storedAtMilliseconds ?? 0 < $1.0.central?.storedAtMilliseconds ?? 0
       }
-      let site = sites.first { $0 == visit.web.identity.site } ?? first?.1
+      let site = sites.first { $0 == context.web.identity.site } ?? first?.1
       return zip(series, sites).filter { $1 == site }.map(\.0)
     }
   }
 
   /// The series that the path names. Throws 404 if there is none.
   func series() async throws -> [SeriesEntry] {
-    let (study, series) = (visit.names[0], visit.names.dropFirst().first)
+    let (study, series) = (context.names[0], context.names.dropFirst().first)
     let found = try await self.series(ofStudies: [study])[study]?.filter {
-      series == nil || series == $0.central?.tags?.dicom?.seriesUid
+      series == nil || series == $0.central?.metadata?.dicom?.seriesUid
     }
     guard let found, !found.isEmpty else { throw Self.absent }
     return found
   }
 
-  /// In the order of their instance numbers. Throws 503 if a pack cannot be read.
+  /// In the order of their instance numbers. Throws 503 if a stored object cannot be read.
   func instances(of series: SeriesEntry) async throws -> [Instance] {
-    let request = ListSeriesRequest(withFiles: true, fileIDs: [series.central?.fileID ?? []])
-    let files = try await visit.site.list(request).files
-    guard !files.contains(where: \.packIsUnreadable) else { throw RPCError(.notEnoughShadows, "") }
+    let request = ListSeriesRequest(withFiles: true, ids: [series.central?.seriesID ?? []])
+    let files = try await context.site.list(request).files
+    guard !files.contains(where: \.isUnreadable) else { throw RPCError(.notEnoughShadows, "") }
     let instances = files.compactMap(Instance.init).filter { !$0.dicom.instanceUid.isEmpty }
-    visit.web.instances.withLock { recent in
+    context.web.instances.withLock { recent in
       for instance in instances { recent.keep(instance.id, of: instance.uids) }
     }
     return instances
@@ -86,7 +87,7 @@ struct Library: Sendable {
 
   /// The instances that the path names. Throws 404 if there is none.
   func instances() async throws -> [Instance] {
-    if visit.names.count >= 3 { return [try await instance()] }
+    if context.names.count >= 3 { return [try await instance()] }
     var all: [Instance] = []
     for series in try await series() {
       all += try await instances(of: series)
@@ -100,9 +101,10 @@ struct Library: Sendable {
 
   /// The instance that the path names. Throws 404 unless the person may open it now.
   func instance() async throws -> Instance {
-    let uids = Array(visit.names.prefix(3))
-    if let id = visit.web.instances.withLock({ $0.id(of: uids) }),
-      let known = Instance(try await visit.site.series(of: [id]).first?.central), known.uids == uids
+    let uids = Array(context.names.prefix(3))
+    if let id = context.web.instances.withLock({ $0.id(of: uids) }),
+      let known = Instance(try await context.site.series(of: [id]).first?.central),
+      known.uids == uids
     {
       return known
     }

@@ -8,7 +8,7 @@ import RPC
 
 /// WADO-RS for frames and other large values (PS3.18, section 10.4.1.1.5 and 10.4.1.1.6).
 struct PixelRetrieval {
-  let visit: Visit
+  let context: RequestContext
 
   private static let octets = "application/octet-stream"
   private static let maximumFrames = 1000
@@ -24,31 +24,31 @@ struct PixelRetrieval {
         400, "Frame numbers begin with 1, as in frames/1,2,3.",
         advice: "Name at most \(maximumFrames) frames.")
     }
-    guard instance.tags.damage.isEmpty || instance.tags.frames > 0 else {
-      throw Problem(404, "The instance is damaged: \(instance.tags.damage).")
+    guard instance.metadata.damage.isEmpty || instance.metadata.frames > 0 else {
+      throw Problem(404, "The instance is damaged: \(instance.metadata.damage).")
     }
-    if let number = numbers.first(where: { $0 > instance.tags.frames }) {
-      throw Problem(404, "The instance has no frame \(number); it has \(instance.tags.frames).")
+    if let number = numbers.first(where: { $0 > instance.metadata.frames }) {
+      throw Problem(404, "The instance has no frame \(number); it has \(instance.metadata.frames).")
     }
     return numbers
   }
 
   func frames() async throws -> HTTPResponse {
-    _ = try visit.parameters(["accept"])
-    let instance = try await Library(visit: visit).instance()
-    return try await frames(Self.numbers(visit.names[3], of: instance), of: instance)
+    _ = try context.parameters(["accept"])
+    let instance = try await Library(context: context).instance()
+    return try await frames(Self.numbers(context.names[3], of: instance), of: instance)
   }
 
   private func frames(_ numbers: [UInt32], of instance: Instance) async throws -> HTTPResponse {
     let (type, uncompressed) = try choice(for: instance.dicom.transferSyntax)
     let request = GetPixelsRequest(
       fileID: instance.id, frameNumbers: numbers, uncompressed: uncompressed)
-    let (call, first) = try await visit.site.stream(
+    let (call, first) = try await context.site.stream(
       ImageUserMethods.getPixels, request, seconds: 600
     ) {
       ($0, try await $0.header())
     }
-    let (body, url) = (MultipartWriter(), visit.url(of: instance.uids))
+    let (body, url) = (MultipartWriter(), context.url(of: instance.uids))
     return HTTPResponse(
       type: body.contentType(of: type),
       .stream(sizeBytes: nil) { write in
@@ -77,7 +77,7 @@ struct PixelRetrieval {
       case .jpeg2000: TransferSyntax.codec(of: stored) ?? 0 > 200 ? ["image/jphc"] : ["image/jp2"]
       case .runLength: ["image/dicom-rle", "image/x-dicom-rle"]
       }
-    for range in visit.accepted.compactMap(\.part) where TransferSyntax.isReadable(stored) {
+    for range in context.accepted.compactMap(\.part) where TransferSyntax.isReadable(stored) {
       let syntax = range.parameters["transfer-syntax"]
       let takesStored = syntax == "*" || syntax == stored
       if let name = names.first(where: range.includes), takesStored || syntax == nil {
@@ -95,29 +95,31 @@ struct PixelRetrieval {
   }
 
   func bulk() async throws -> HTTPResponse {
-    _ = try visit.parameters(["accept"])
-    let (instance, path) = (try await Library(visit: visit).instance(), visit.names[3])
+    _ = try context.parameters(["accept"])
+    let (instance, path) = (try await Library(context: context).instance(), context.names[3])
     let stored = instance.dicom.transferSyntax
-    if path == DicomTag.pixelData.hex, FrameCodec(stored) != nil, instance.tags.frames > 0,
+    if path == DicomTag.pixelData.hex, FrameCodec(stored) != nil, instance.metadata.frames > 0,
       try !choice(for: stored).uncompressed
     {
-      guard instance.tags.frames <= Self.maximumFrames else {
+      guard instance.metadata.frames <= Self.maximumFrames else {
         throw Problem(
           413, "The instance has too many frames.", advice: "Fetch it whole, or by frames.")
       }
-      return try await frames(Array(1...instance.tags.frames), of: instance)
+      return try await frames(Array(1...instance.metadata.frames), of: instance)
     }
-    guard instance.tags.fileBytes <= Self.largestFileBytes else {
+    guard instance.metadata.fileBytes <= Self.largestFileBytes else {
       throw Problem(413, "The instance is too large.", advice: "Fetch it whole, or by frames.")
     }
-    let isMultipart = visit.accepted.contains { $0.name == "multipart/related" || $0.name == "*/*" }
+    let isMultipart = context.accepted.contains {
+      $0.name == "multipart/related" || $0.name == "*/*"
+    }
     let isPixels = path == DicomTag.pixelData.hex && FrameCodec(stored) != nil
     let request = GetFileRequest(fileID: instance.id, uncompressed: isPixels)
-    let (memory, file) = try await visit.site.stream(ImageUserMethods.getFile, request) { call in
+    let (memory, file) = try await context.site.stream(ImageUserMethods.getFile, request) { call in
       let count = try await call.header().fileBytes
       guard count <= Self.largestFileBytes else { throw Problem(413, "The pixels are too large.") }
-      let memory = try await visit.web.files.enter(
-        sizeBytes: 3 * Int(count), for: visit.site.person)
+      let memory = try await context.web.files.enter(
+        sizeBytes: 3 * Int(count), for: context.site.person)
       let file = try await call.receiveBulk(count: count, maximum: Self.largestFileBytes)
       _ = try await call.receive()
       return (memory, file)
@@ -126,7 +128,7 @@ struct PixelRetrieval {
       let value = DicomJSON.bulk(at: path, in: set.littleEndian())
     else { throw Problem(404, "The instance has no such value.") }
     let (body, location) = (
-      MultipartWriter(), "\(visit.url(of: instance.uids))/bulk/\(path.percentEncoded)"
+      MultipartWriter(), "\(context.url(of: instance.uids))/bulk/\(path.percentEncoded)"
     )
     return HTTPResponse(
       type: isMultipart ? body.contentType(of: Self.octets) : Self.octets,

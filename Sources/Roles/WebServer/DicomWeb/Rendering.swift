@@ -6,26 +6,28 @@ import RPC
 
 /// WADO-RS for pictures that a browser can show (PS3.18, section 8.3.5).
 struct Rendering {
-  let visit: Visit
+  let context: RequestContext
 
   /// A study or a series is shown by the central slice of its largest series.
   ///
   /// - Parameter side: the largest one, unless the request has a viewport.
   func picture(side: UInt32) async throws -> HTTPResponse {
-    let parameters = try visit.parameters([
+    let parameters = try context.parameters([
       "accept", "charset", "viewport", "window", "quality", "annotation", "iccprofile",
     ])
-    let types = visit.accepted.compactMap { ["image/jpeg", "image/png"].first(where: $0.includes) }
+    let types = context.accepted.compactMap {
+      ["image/jpeg", "image/png"].first(where: $0.includes)
+    }
     guard let type = types.first else {
       throw Problem(406, "Pictures exist only as image/jpeg and image/png.")
     }
     let instance = try await instance()
     var request = GetFrameRequest(
-      picture: .fileID(instance.id), side: try self.side(parameters, instance.tags) ?? side,
+      picture: .id(instance.id), side: try self.side(parameters, instance.metadata) ?? side,
       asPng: type == "image/png",
       quality: UInt32(try parameters.number("quality", in: 1...100) ?? 0))
-    if visit.names.count > 3 {
-      let numbers = try PixelRetrieval.numbers(visit.names[3], of: instance)
+    if context.names.count > 3 {
+      let numbers = try PixelRetrieval.numbers(context.names[3], of: instance)
       guard numbers.count == 1 else { throw Problem(406, "A picture shows one frame.") }
       request.frameNumber = numbers[0]
     }
@@ -36,7 +38,7 @@ struct Rendering {
       else { throw Problem(400, "'window' must be like 40,400,linear.") }
       (request.windowCenter, request.windowWidth) = (numbers[0].bitPattern, numbers[1].bitPattern)
     }
-    let (call, header) = try await visit.site.stream(
+    let (call, header) = try await context.site.stream(
       ImageUserMethods.getFrame, request, seconds: 600
     ) {
       ($0, try await $0.header())
@@ -52,25 +54,29 @@ struct Rendering {
   }
 
   private func instance() async throws -> Instance {
-    let library = Library(visit: visit)
+    let library = Library(context: context)
     let found =
-      visit.names.count >= 3
+      context.names.count >= 3
       ? try await library.instance()
       : Instance(
         try await library.series().max {
-          ($0.slices, $0.central?.tags?.width ?? 0) < ($1.slices, $1.central?.tags?.width ?? 0)
+          ($0.slices, $0.central?.metadata?.width ?? 0) < (
+            $1.slices, $1.central?.metadata?.width ?? 0
+          )
         }?.central)
-    guard let found, found.tags.width > 0 else { throw Problem(406, "This object has no picture.") }
+    guard let found, found.metadata.width > 0 else {
+      throw Problem(406, "This object has no picture.")
+    }
     return found
   }
 
   /// The longer side of the picture in the viewport.
-  private func side(_ parameters: Parameters, _ tags: FileMetadata) throws(Problem) -> UInt32? {
+  private func side(_ parameters: Parameters, _ metadata: FileMetadata) throws(Problem) -> UInt32? {
     guard let parts = try parameters.text("viewport")?.split(separator: ",") else { return nil }
     guard case let box = parts.compactMap({ UInt16($0).map(Double.init) }), parts.count == 2,
       box.count == 2, !box.contains(0)
     else { throw Problem(400, "'viewport' must be a width and a height, like 512,512.") }
-    let (width, height) = (Double(tags.width), Double(max(1, tags.height)))
+    let (width, height) = (Double(metadata.width), Double(max(1, metadata.height)))
     return UInt32(min(4096, max(16, min(box[0] / width, box[1] / height) * max(width, height))))
   }
 }

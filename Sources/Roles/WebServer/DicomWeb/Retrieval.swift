@@ -8,7 +8,7 @@ import RPC
 
 /// WADO-RS for whole objects and their metadata (PS3.18, section 10.4).
 struct Retrieval {
-  let visit: Visit
+  let context: RequestContext
 
   private static let type = "application/dicom"
   private static let explicit = TransferSyntax.explicitLittleEndian
@@ -16,14 +16,14 @@ struct Retrieval {
   private static let largestConverted: UInt64 = 256 << 20
 
   func instances() async throws -> HTTPResponse {
-    _ = try visit.parameters(["accept", "charset"])
-    let ranges = visit.accepted.compactMap(\.part).filter { $0.includes(Self.type) }
-    let singles = visit.accepted.filter { $0.name == Self.type && visit.names.count == 3 }
+    _ = try context.parameters(["accept", "charset"])
+    let ranges = context.accepted.compactMap(\.part).filter { $0.includes(Self.type) }
+    let singles = context.accepted.filter { $0.name == Self.type && context.names.count == 3 }
     guard !ranges.isEmpty || !singles.isEmpty else {
       throw Problem(406, "Objects exist only as multipart/related; type=\"\(Self.type)\".")
     }
     let wanted = (ranges.isEmpty ? singles : ranges).map { $0.parameters["transfer-syntax"] }
-    let files = try await Library(visit: visit).instances().map {
+    let files = try await Library(context: context).instances().map {
       (instance: $0, converts: try Self.converts($0, for: wanted))
     }
     // An error of the first file still gets its status.
@@ -51,8 +51,8 @@ struct Retrieval {
   {
     let stored = instance.dicom.transferSyntax
     let canConvert =
-      TransferSyntax.isReadable(stored) && instance.tags.damage.isEmpty
-      && instance.tags.fileBytes <= largestConverted
+      TransferSyntax.isReadable(stored) && instance.metadata.damage.isEmpty
+      && instance.metadata.fileBytes <= largestConverted
     for syntax in wanted {
       if syntax == "*" || syntax == stored { return false }
       // By default, an object that has lost information may keep its syntax.
@@ -73,12 +73,12 @@ struct Retrieval {
 
   /// Asks for the first files in one call.
   private func open(_ files: ArraySlice<File>) async throws -> Opened {
-    guard visit.web.logins.lasts(visit.login) else { throw Problem(401, "The login has ended.") }
+    try context.requireLogin()
     let converts = files.first?.converts == true
     let ids = files.prefix(500).prefix { $0.converts == converts }.map(\.instance.id)
     let request = GetFileRequest(
       fileID: ids[0], furtherIDs: Array(ids.dropFirst()), uncompressed: converts)
-    return try await visit.site.stream(ImageUserMethods.getFile, request, seconds: 3600) {
+    return try await context.site.stream(ImageUserMethods.getFile, request, seconds: 3600) {
       ($0, try await $0.header())
     }
   }
@@ -92,7 +92,7 @@ struct Retrieval {
     while let file = rest.popFirst() {
       try await write(
         body.start(
-          type: Self.type(of: file), location: visit.url(of: file.instance.uids),
+          type: Self.type(of: file), location: context.url(of: file.instance.uids),
           sizeBytes: header.fileBytes))
       try await call.copy(count: header.fileBytes, to: write)
       try await write(body.separator)
@@ -108,28 +108,28 @@ struct Retrieval {
   // MARK: Metadata
 
   func metadata() async throws -> HTTPResponse {
-    _ = try visit.parameters(["accept", "charset"])
-    try visit.requireJSON()
-    let (library, isWhole) = (Library(visit: visit), visit.names.count < 3)
+    _ = try context.parameters(["accept", "charset"])
+    try context.requireJSON()
+    let (library, isWhole) = (Library(context: context), context.names.count < 3)
     let ids =
       isWhole
       ? try await library.series().compactMap(\.central?.fileID)
       : [try await library.instance().id]
     // An error of the first file still gets its status.
-    let heads = try await Heads(of: ids, wholeSeries: isWhole, visit)
-    guard !heads.isEmpty else { throw Library.absent }
+    let headers = try await HeaderReader(of: ids, wholeSeries: isWhole, context)
+    guard !headers.isEmpty else { throw Library.absent }
     return HTTPResponse(
-      type: Visit.json,
+      type: RequestContext.json,
       .stream(sizeBytes: nil) { write in
         var (text, separator) = (Array("[".utf8), "")
-        try await heads.read { id, head in
-          var set = head.dataSet.explicit
+        try await headers.read { id, object in
+          var set = object.dataSet.explicit
           let uids = [DicomTag.studyUID, .seriesUID, .instanceUID].compactMap(set.string)
           guard uids.count == 3 else { return }
-          visit.web.instances.withLock { $0.keep(id, of: uids) }
-          set.set(.availableSyntax, head.transferSyntax)
+          context.web.instances.withLock { $0.keep(id, of: uids) }
+          set.set(.availableSyntax, object.transferSyntax)
           text += exchange(&separator, with: ",\n").utf8
-          JSONValue.object(DicomJSON(bulkURL: visit.url(of: uids) + "/bulk").object(set))
+          JSONValue.object(DicomJSON(bulkURL: context.url(of: uids) + "/bulk").object(set))
             .write(to: &text)
           if text.count >= 256 << 10 { try await write(exchange(&text, with: [])) }
         }

@@ -9,7 +9,7 @@ import Messages
 /// The catalogue narrows the series. Each candidate is then matched as a data set. Attributes that
 /// the catalogue lacks come from the object itself, or from the central one of a series or study.
 struct Search {
-  private let visit: Visit
+  private let context: RequestContext
   private let level: Level
   private let query: SearchQuery
   private var results: [JSONObject] = []
@@ -26,10 +26,10 @@ struct Search {
   private static let maximumOpened = 5000
   private static let maximumScanned = 200_000
 
-  init(_ visit: Visit, for level: Level) throws {
-    try visit.requireJSON()
-    (self.visit, self.level) = (visit, level)
-    query = try SearchQuery(visit.request.query, below: visit.names)
+  init(_ context: RequestContext, for level: Level) throws {
+    try context.requireJSON()
+    (self.context, self.level) = (context, level)
+    query = try SearchQuery(context.request.query, below: context.names)
   }
 
   /// One more match shows that there are more.
@@ -42,17 +42,17 @@ struct Search {
 
   func run() async throws -> HTTPResponse {
     var search = self
-    if visit.names.isEmpty {
+    if context.names.isEmpty {
       try await search.scan()
     } else {
-      let library = Library(visit: visit)
-      let study = try await library.series(ofStudies: [visit.names[0]])[visit.names[0]] ?? []
-      try await search.add(study, of: [visit.names[0]: study])
+      let library = Library(context: context)
+      let study = try await library.series(ofStudies: [context.names[0]])[context.names[0]] ?? []
+      try await search.add(study, of: [context.names[0]: study])
     }
     var response =
       search.results.isEmpty
       ? HTTPResponse(status: 204)
-      : HTTPResponse(type: Visit.json, text: JSONValue.list(search.results).text)
+      : HTTPResponse(type: RequestContext.json, text: JSONValue.list(search.results).text)
     let warnings = [
       search.hasMore ? "There are additional results that can be requested." : nil,
       search.unreadable > 0
@@ -71,11 +71,11 @@ struct Search {
     var request = ListSeriesRequest(filter: query.filter, limit: rows)
     var (seen, scanned) = (Set<String>(), 0)
     repeat {
-      let page = try await visit.site.list(request)
+      let page = try await context.site.list(request)
       let uids = page.series.compactMap { Instance($0.central)?.dicom.studyUid }.filter {
         seen.insert($0).inserted
       }
-      let studies = try await Library(visit: visit).series(ofStudies: uids)
+      let studies = try await Library(context: context).series(ofStudies: uids)
       try await add(
         uids.flatMap { studies[$0] ?? [] }, of: studies)
       (request.after, scanned) = (page.next, scanned + page.series.count)
@@ -105,7 +105,7 @@ struct Search {
         continue
       }
       try count(opened: 10)
-      let instances = try await Library(visit: visit).instances(of: entry)
+      let instances = try await Library(context: context).instances(of: entry)
       try await add(instances.map { (set.adding(instance: $0), $0) })
     }
     try await add(rows)
@@ -132,7 +132,7 @@ struct Search {
     }
     results += page.map { row in
       var set = row.set
-      set.set(.retrieveURL, visit.url(of: Array(row.instance.uids.prefix(level.rawValue))))
+      set.set(.retrieveURL, context.url(of: Array(row.instance.uids.prefix(level.rawValue))))
       return DicomJSON().object(set)
     }
   }
@@ -142,8 +142,9 @@ struct Search {
     try count(opened: rows.count)
     var found: [[UInt8]: DataSet] = [:]
     let takesAll = query.includesAll && level == .instance
-    unreadable += try await Heads.readIntact(of: rows.map(\.instance.id), visit) { id, head in
-      let set = head.dataSet.explicit
+    unreadable += try await HeaderReader.readIntact(of: rows.map(\.instance.id), context) {
+      id, object in
+      let set = object.dataSet.explicit
       // Private attributes and sequences can have megabytes.
       let all = set.elements.filter { takesAll && $0.tag.group % 2 == 0 && $0.tag.vr != .sq }
       found[id] = set.copyInUTF8(of: tags + all.map(\.tag))
@@ -176,7 +177,9 @@ enum Level: Int, Comparable {
 extension DataSet {
   fileprivate init(study series: [SeriesEntry], _ central: Instance) {
     let dicom = central.dicom
-    let modalities = Set(series.compactMap { $0.central?.tags?.dicom?.modality }).subtracting([""])
+    let modalities = Set(series.compactMap { $0.central?.metadata?.dicom?.modality }).subtracting([
+      ""
+    ])
     self.init([
       .characterSet: "ISO_IR 192", .studyDate: dicom.studyDate, .studyTime: dicom.studyTime,
       .accession: dicom.accession, DicomTag(0x0008, 0x0056, .cs): "ONLINE",
@@ -202,16 +205,18 @@ extension DataSet {
   }
 
   fileprivate func adding(instance: Instance) -> DataSet {
-    var (set, dicom, tags) = (self, instance.dicom, instance.tags)
+    var set = self
+    let dicom = instance.dicom
+    let metadata = instance.metadata
     let texts: KeyValuePairs<DicomTag, String> = [
       .classUID: dicom.classUid, .instanceUID: dicom.instanceUid,
       .availableSyntax: dicom.transferSyntax, .instanceNumber: "\(dicom.instanceNumber)",
     ]
     for (tag, text) in texts { set.set(tag, text) }
     for (tag, number) in [
-      DicomTag.rows: tags.height, .columns: tags.width, .numberOfFrames: tags.frames,
+      DicomTag.rows: metadata.height, .columns: metadata.width, .numberOfFrames: metadata.frames,
     ] {
-      if tags.width > 0 { set.set(tag, Int(number)) } else { set.set(tag, "") }
+      if metadata.width > 0 { set.set(tag, Int(number)) } else { set.set(tag, "") }
     }
     return set
   }

@@ -52,7 +52,7 @@ struct SearchQuery {
     guard !path.contains(nil), path.dropLast().allSatisfy({ $0?.vr == .sq }) else {
       throw Problem(
         400, "'\(name.shortened(toBytes: 64))' is neither a parameter nor an attribute.",
-        advice: "Name attributes by their keywords or tags, like PatientID or 00100020.")
+        advice: "Name attributes by their keywords or metadata, like PatientID or 00100020.")
     }
     return path.compactMap { $0 }
   }

@@ -1,177 +1,168 @@
 import Base
 import Dicom
 import DicomWeb
+import Enrollment
 import HTTP
+import ImagePipeline
 import Messages
 import RPC
 
 /// STOW-RS (PS3.18, section 10.5). Each object is stored when it has arrived whole.
 struct Storage {
-  private let visit: Visit
-  /// Small objects that may share a pack.
-  private var batch: [Part] = []
-  private var stored: [DataSet] = []
-  private var failed: [DataSet] = []
-  /// The last problem that more attempts may overcome, or that the person has with all objects.
-  private var refusal: Problem?
+  private let context: RequestContext
+  private let owner: StoreClient<PartName>
+  /// Has collection and command of all parts.
+  private let common: StoreHeader
+  private let results = Locked(StorageResults())
 
   private static let type = "application/dicom"
-  private static let batchBytes = 32 << 20
   private static let maximumParts = 100_000
 
-  private init(visit: Visit) { self.visit = visit }
-
-  static func run(_ visit: Visit) async throws -> HTTPResponse {
-    _ = try visit.parameters(["collection", "accept"])
-    try visit.requireJSON()
-    let content = MediaType(visit.request.fields["content-type"] ?? "")
+  static func run(_ context: RequestContext) async throws -> HTTPResponse {
+    let parameters = try context.parameters(["collection", "command", "accept"])
+    let command = try parameters.command()
+    let common = StoreHeader(
+      collection: try parameters.text("collection") ?? "", onlyIntact: true, command: command.bytes)
+    try context.requireJSON()
+    let content = MediaType(context.request.fields["content-type"] ?? "")
     guard content.name == "multipart/related", content.part?.includes(type) == true else {
       throw Problem(415, "The body must be multipart/related; type=\"\(type)\".")
     }
     guard let reader = MultipartReader(boundary: content.parameters["boundary"] ?? "") else {
       throw Problem(400, "The field Content-Type has no boundary.")
     }
-    // The owner refuses a person without the role before the body arrives.
-    _ = try await visit.site.call(ImageOwnerMethods.checkFiles, CheckFilesRequest())
-    let size = visit.request.body.sizeBytes ?? .max
-    let memory = try await visit.web.files.enter(
-      sizeBytes: Int(min(size, UInt64(batchBytes + 2 * ObjectLimits.fileBytes))),
-      for: visit.site.person)
+    let size = context.request.body.sizeBytes ?? .max
+    let memory = try await context.web.files.enter(
+      sizeBytes: Int(min(size, UInt64(3 * Part.memoryBytes))),
+      for: context.site.person)
     defer { memory.leave() }
-    var storage = Storage(visit: visit)
-    do { try await storage.receive(with: reader) } catch let defect as MultipartReader.Defect {
-      let text = "The multipart body is broken: \(defect.rule)."
-      guard !storage.stored.isEmpty else { throw Problem(400, text, advice: "Nothing was stored.") }
-      for part in storage.batch { storage.fail(part, .cannotUnderstand, text) }
-      storage.fail(Part(), .cannotUnderstand, text)
-    }
-    return try storage.response()
+    let storage = Storage(context: context, owner: try await context.site.store(), common: common)
+    var response = try await storage.store(with: reader).response(to: context)
+    response.fields["Command-Id"] = "\(command)"
+    return response
   }
 
-  private mutating func receive(with reader: MultipartReader) async throws {
-    var (reader, part) = (reader, Part())
-    while let piece = try await visit.request.body.next() {
+  private func store(with reader: MultipartReader) async throws -> StorageResults {
+    var problem: Problem?
+    do {
+      try await owner.run {
+        try await receive(with: reader)
+      } answered: { [results] part, reply in
+        if reply.innerPath.isEmpty { results.withLock { $0.add(reply, for: part) } }
+      }
+    } catch let defect as MultipartReader.Defect {
+      problem = Problem(400, "The multipart body is broken: \(defect.rule).")
+    } catch { problem = Problem(error) }
+    var results = results.withLock { $0 }
+    guard let problem else { return results }
+    // The parts that were not read have no item, so after an outage the client must send all again.
+    guard problem.status == 400, !results.stored.isEmpty, owner.unanswered.isEmpty else {
+      throw problem
+    }
+    results.fail(PartName(number: .max), .cannotUnderstand, problem.detail)
+    return results
+  }
+
+  private func receive(with reader: MultipartReader) async throws {
+    var reader = reader
+    var part = Part()
+    var count = 0
+    while let piece = try await context.request.body.next() {
       reader.add(piece)
       while let event = try reader.next() {
         switch event {
         case .start(let type):
-          guard stored.count + failed.count < Self.maximumParts else {
+          count += 1
+          guard count <= Self.maximumParts else {
             throw MultipartReader.Defect(rule: "it has more than \(Self.maximumParts) parts")
           }
           part = Part(isDicom: type?.name ?? Self.type == Self.type)
-        case .bytes(let bytes): try await part.append(bytes, spoolingIn: visit.web.stateDirectory)
-        case .end: try await add(exchange(&part, with: Part()))
+        case .bytes(let bytes): try await part.append(bytes, spoolingIn: context.web.stateDirectory)
+        case .end: try await send(exchange(&part, with: Part()), number: count)
         }
       }
     }
     try reader.finish()
-    guard stored.count + failed.count + batch.count > 0 else {
-      throw MultipartReader.Defect(rule: "it has no part")
-    }
-    try await flush()
+    guard count > 0 else { throw MultipartReader.Defect(rule: "it has no part") }
   }
 
-  private mutating func add(_ arrived: Part) async throws {
-    var part = arrived
-    part.readUIDs()
-    guard part.isDicom, !part.uids.contains("") else {
-      return fail(part, .cannotUnderstand, "The part is no DICOM object with all its UIDs.")
-    }
-    guard visit.names.first ?? part.uids[0] == part.uids[0] else {
-      return fail(part, .processing, "The object belongs to another study than the URL names.")
-    }
-    guard part.spool == nil else { return try await store(part) }
-    batch.append(part)
-    if batch.count == ObjectLimits.files
-      || batch.reduce(0, { $0 + $1.bytes.count }) >= Self.batchBytes
-    {
-      try await flush()
-    }
-  }
-
-  private var collection: String {
-    visit.request.query.first { $0.name == "collection" }?.value ?? ""
-  }
-
-  /// The objects that the owner does not take into a pack go alone, and get their own errors.
-  private mutating func flush() async throws {
-    let parts = exchange(&batch, with: [])
-    var packed: Set<Int> = []
-    if parts.count > 1 {
-      let header = StoreSeriesHeader(
-        files: parts.map { SeriesFile(fileName: $0.fileName, fileBytes: $0.sizeBytes) },
-        collection: collection)
-      var rest = parts[...]
-      try? await visit.site.send(ImageOwnerMethods.storeSeries, header) {
-        rest.popFirst()?.bytes
-      } _: {
-        while let file = try await $0.receiveMessage() { packed.insert(Int(file.index)) }
+  private func send(_ part: Part, number: Int) async throws {
+    try context.requireLogin()
+    let name = part.name(number: number)
+    guard part.isDicom, !name.uids.contains("") else {
+      return results.withLock {
+        $0.fail(name, .cannotUnderstand, "The part is no DICOM object with all its UIDs.")
       }
     }
-    for (index, part) in parts.enumerated() {
-      if packed.contains(index) { succeed(part) } else { try await store(part) }
+    guard context.names.first ?? name.uids[0] == name.uids[0] else {
+      return results.withLock {
+        $0.fail(name, .processing, "The object belongs to another study than the URL names.")
+      }
     }
-  }
-
-  private mutating func store(_ part: Part) async throws {
-    try Task.checkCancellation()
-    // Each further object would wait as long.
-    if let refusal, refusal.status == 503 { return fail(part, .outOfResources, refusal.detail) }
-    let header = StoreImageHeader(
-      fileName: part.fileName, fileBytes: part.sizeBytes, collection: collection, onlyIntact: true)
+    var header = common
+    header.fileName = name.fileName
+    header.fileBytes = part.sizeBytes
     var offset: UInt64 = 0
-    do {
-      let reply = try await visit.site.send(ImageOwnerMethods.storeImage, header) {
-        let piece = try await part.piece(at: offset)
-        offset += UInt64(piece?.count ?? 0)
-        return piece
-      } _: {
-        try await $0.receiveOnly()
-      }
-      guard reply.dropped.isEmpty else {
-        return fail(part, .processing, "Dropped: \(reply.dropped).")
-      }
-      succeed(part)
-    } catch {
-      let problem = Problem(error)
-      if problem.endsRequest { refusal = problem }
-      let failure: Failure =
-        switch problem.reason {
-        case .damagedObject, .notAnImage, .undecodableImage: .cannotUnderstand
-        case .instanceConflict, .lossyCorrection: .duplicate
-        default:
-          problem.endsRequest || problem.reason == .quotaExceeded ? .outOfResources : .processing
-        }
-      fail(part, failure, problem.detail)
+    try await owner.send(name, header) { limit in
+      let piece = try await part.read(at: offset, limit: limit)
+      offset += UInt64(piece.count)
+      return piece
     }
   }
+}
 
-  // MARK: Results
+/// What has become of the parts of a request.
+private struct StorageResults {
+  private(set) var stored: [PartName] = []
+  private var failed: [(part: PartName, failure: Failure, reason: String)] = []
+  /// The last problem that more attempts may overcome, or that the person has with all objects.
+  private var refusal: Problem?
 
   /// PS3.18, table I.2-2.
-  private enum Failure: Int {
+  enum Failure: Int {
     case processing = 0x0110
     case duplicate = 0x0111
     case outOfResources = 0xA700
     case cannotUnderstand = 0xC000
   }
 
-  private mutating func succeed(_ part: Part) {
-    var item = part.reference
-    item.set(.retrieveURL, visit.url(of: part.uids))
-    stored.append(item)
+  mutating func add(_ reply: StoreReply, for part: PartName) {
+    guard let error = reply.failure?.error else {
+      guard reply.dropped.isEmpty else {
+        return fail(part, .processing, "Dropped: \(reply.dropped).")
+      }
+      return stored.append(part)
+    }
+    let problem = Problem(error)
+    if problem.endsRequest { refusal = problem }
+    let failure: Failure =
+      switch problem.reason {
+      case .damagedObject, .notAnImage, .undecodableImage: .cannotUnderstand
+      case .instanceConflict, .lossyCorrection: .duplicate
+      default:
+        problem.endsRequest || problem.reason == .quotaExceeded ? .outOfResources : .processing
+      }
+    fail(part, failure, problem.detail)
   }
 
-  private mutating func fail(_ part: Part, _ failure: Failure, _ reason: String) {
-    var item = part.reference
-    item.set(.failureReason, failure.rawValue)
-    item.set(DicomTag(0x0040, 0xA160, .ut), reason)
-    failed.append(item)
+  mutating func fail(_ part: PartName, _ failure: Failure, _ reason: String) {
+    failed.append((part, failure, reason))
   }
 
-  private func response() throws(Problem) -> HTTPResponse {
+  func response(to context: RequestContext) throws(Problem) -> HTTPResponse {
     if stored.isEmpty, let refusal { throw refusal }
-    var set = DataSet([.retrieveURL: visit.names.isEmpty ? "" : visit.url(of: visit.names)])
+    let stored = stored.sorted { $0.number < $1.number }.map { part in
+      var item = part.reference
+      item.set(.retrieveURL, context.url(of: part.uids))
+      return item
+    }
+    let failed = failed.sorted { $0.part.number < $1.part.number }.map { part, failure, reason in
+      var item = part.reference
+      item.set(.failureReason, failure.rawValue)
+      item.set(DicomTag(0x0040, 0xA160, .ut), reason)
+      return item
+    }
+    var set = DataSet([.retrieveURL: context.names.isEmpty ? "" : context.url(of: context.names)])
     let isNamed: (DataSet) -> Bool = { $0.string(.referencedInstanceUID) != nil }
     let lists = [
       DicomTag.referencedInstances: stored, .failedInstances: failed.filter(isNamed),
@@ -179,7 +170,7 @@ struct Storage {
     ]
     for (tag, items) in lists where !items.isEmpty { set.set(tag, items: items) }
     return HTTPResponse(
-      status: failed.isEmpty ? 200 : stored.isEmpty ? 409 : 202, type: Visit.json,
+      status: failed.isEmpty ? 200 : stored.isEmpty ? 409 : 202, type: RequestContext.json,
       text: DicomJSON().object(set).line)
   }
 }
@@ -192,25 +183,18 @@ private struct Part {
   private(set) var bytes: [UInt8] = []
   private(set) var spool: (any DiskFile)?
   private(set) var sizeBytes: UInt64 = 0
-  /// Of study, series and instance.
-  private(set) var uids = ["", "", ""]
-  private var classUID = ""
+
+  /// A larger part waits in a file.
+  static let memoryBytes = 4 << 20
 
   /// Space that stays for the audit journal and the logins.
   private static let reserveBytes: UInt64 = 512 << 20
 
   init(isDicom: Bool = true) { self.isDicom = isDicom }
 
-  var fileName: String { "\(uids[2].filter { $0.isASCII && ($0.isNumber || $0 == ".") }).dcm" }
-
-  var reference: DataSet {
-    uids[2].isEmpty
-      ? DataSet() : DataSet([.referencedClassUID: classUID, .referencedInstanceUID: uids[2]])
-  }
-
   mutating func append(_ piece: ArraySlice<UInt8>, spoolingIn folder: String) async throws {
     defer { sizeBytes += UInt64(piece.count) }
-    guard spool != nil || bytes.count + piece.count > ObjectLimits.fileBytes else {
+    guard spool != nil || bytes.count + piece.count > Self.memoryBytes else {
       bytes += piece
       return
     }
@@ -230,19 +214,36 @@ private struct Part {
     }
   }
 
-  mutating func readUIDs() {
-    guard let set = try? DicomObject(prefix: bytes).dataSet else { return }
-    uids = [DicomTag.studyUID, .seriesUID, .instanceUID].map {
-      String(set.string($0)?.prefix(64) ?? "")
-    }
-    classUID = String(set.string(.classUID)?.prefix(64) ?? "")
+  /// Has no UIDs unless the owner will read the part as DICOM, and not as an archive.
+  func name(number: Int) -> PartName {
+    let start = Array(bytes.prefix(FolderRule.startBytes))
+    guard FolderRule.verdict(name: "", start: start, isOnMedium: true) == .store,
+      let set = try? DicomObject(prefix: bytes).dataSet
+    else { return PartName(number: number) }
+    func uid(_ tag: DicomTag) -> String { String(set.string(tag)?.prefix(64) ?? "") }
+    return PartName(
+      number: number, uids: [.studyUID, .seriesUID, .instanceUID].map(uid), classUID: uid(.classUID)
+    )
   }
 
-  /// Nil at the end.
-  func piece(at offset: UInt64) async throws -> [UInt8]? {
-    guard offset < sizeBytes else { return nil }
-    guard let spool else { return bytes }
-    let piece = try await blocking { try spool.read(at: offset, count: 512 << 10) }
-    return piece.isEmpty ? nil : piece
+  func read(at offset: UInt64, limit: Int) async throws -> [UInt8] {
+    guard let spool else { return Array(bytes[Int(offset)...].prefix(limit)) }
+    return try await blocking { try spool.read(at: offset, count: limit) }
+  }
+}
+
+/// Names a part in the answer.
+private struct PartName {
+  /// The place in the request.
+  let number: Int
+  /// Of study, series and instance.
+  var uids = ["", "", ""]
+  var classUID = ""
+
+  var fileName: String { "\(uids[2].filter { $0.isASCII && ($0.isNumber || $0 == ".") }).dcm" }
+
+  var reference: DataSet {
+    uids[2].isEmpty
+      ? DataSet() : DataSet([.referencedClassUID: classUID, .referencedInstanceUID: uids[2]])
   }
 }

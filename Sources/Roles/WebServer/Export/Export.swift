@@ -6,9 +6,12 @@ import RPC
 
 /// The originals of some cases as a ZIP file: patient/study/series/file, and manifest.csv.
 struct Export: Sendable {
-  private let visit: Visit
-  /// A file of each series.
+  private let context: RequestContext
+  /// One id for each series: its own, or that of the file which a list has.
   private var cases: [[UInt8]] = []
+  private var wholeSeries: Set<[UInt8]> = []
+  /// The named files of those series that are not exported as a whole.
+  private var namedFiles: [[UInt8]: Set<[UInt8]>] = [:]
   private var files: UInt64 = 0
   private var entries: [CaseListEntry] = []
   private var name = "cases"
@@ -18,29 +21,36 @@ struct Export: Sendable {
   private static let maximumManifestBytes = 128 << 20
   private static let pageRows = 200
 
-  /// Finds the cases: the named ones, those of a list, or those that match the filters.
-  init(_ visit: Visit, named: [[UInt8]]? = nil) async throws {
-    self.visit = visit
-    var named = named
-    let parameters = try visit.parameters(named == nil ? Parameters.filters + ["list"] : [])
+  /// Finds the cases of a list, or those that match the filters.
+  ///
+  /// - Parameter named: ids of any level instead. The id of a file means only that file.
+  init(_ context: RequestContext, named: [[UInt8]]? = nil) async throws {
+    self.context = context
+    let parameters = try context.parameters(named == nil ? Parameters.filters + ["list"] : [])
     if let id = try parameters.text("list") {
-      _ = try visit.parameters(["list"])
-      let list = try await visit.site.lists(JSONFields.id(id, "list", 16)).first ?? CaseList()
-      (named, name) = (list.entries.map(\.fileID), ExportManifest.safe(list.name, or: name))
+      _ = try context.parameters(["list"])
+      let list = try await context.site.lists(JSONFields.id(id, "list", 16)).first ?? CaseList()
+      name = ExportManifest.safe(list.name, or: name)
       entries = list.entries
+      for page in Self.pages(of: entries.map(\.fileID)) {
+        for row in try await rows(of: page) { try add(row, by: row.file.fileID) }
+      }
+      return
     }
     if let named {
-      for page in Self.pages(of: named) {
-        let found = try await visit.site.series(of: page)
-        guard found.count == page.count else { throw RPCError(.notStored, "") }
-        try add(found)
+      let fileIDs = named.filter { Subject($0)?.level == .file }
+      for page in Self.pages(of: named.filter { Subject($0)?.level != .file }) {
+        for row in try await rows(of: page) { try add(row, by: row.file.seriesID) }
+      }
+      for page in Self.pages(of: fileIDs) {
+        for row in try await rows(of: page) { try add(onlyFileOf: row) }
       }
       return
     }
     var request = ListSeriesRequest(filter: try parameters.filter(), limit: UInt32(Self.pageRows))
     repeat {
-      let reply = try await visit.site.list(request)
-      try add(reply.series)
+      let reply = try await context.site.list(request)
+      for row in reply.series.map(CaseSummary.init) { try add(row, by: row.file.seriesID) }
       request.after = reply.next
     } while request.after != 0
   }
@@ -52,9 +62,30 @@ struct Export: Sendable {
     return response
   }
 
-  private mutating func add(_ series: [SeriesEntry]) throws {
-    cases += series.compactMap(\.central?.fileID)
-    files = series.reduce(files) { $0.addingClamped($1.files) }
+  /// Throws unless each id names something that the person may open.
+  private func rows(of ids: [[UInt8]]) async throws -> [CaseSummary] {
+    let rows = try await context.site.series(of: ids).map(CaseSummary.init)
+    guard Set(ids).isSubset(of: rows.flatMap(\.ids)) else { throw RPCError(.notStored, "") }
+    return rows
+  }
+
+  private mutating func add(_ row: CaseSummary, by id: [UInt8]) throws {
+    guard wholeSeries.insert(row.file.seriesID).inserted else { return }
+    cases.append(id)
+    try count(files: row.series.files)
+  }
+
+  /// Call it after all whole series have been added.
+  private mutating func add(onlyFileOf row: CaseSummary) throws {
+    let series = row.file.seriesID
+    if wholeSeries.contains(series) { return }
+    if namedFiles[series] == nil { cases.append(series) }
+    namedFiles[series, default: []].insert(row.file.fileID)
+    try count(files: 1)
+  }
+
+  private mutating func count(files more: UInt64) throws {
+    files = files.addingClamped(more)
     guard files <= Self.maximumFiles else {
       throw Problem(
         413, "An export can have \(Self.maximumFiles) files.", advice: "Export it in parts.")
@@ -69,21 +100,25 @@ struct Export: Sendable {
     let zip = try ZipWriter()
     var manifest = ExportManifest(entries: entries)
     for page in Self.pages(of: cases) {
-      let rows = try await visit.site.series(of: page).map(CaseSummary.init)
-      for id in Set(page).subtracting(rows.map(\.file.fileID)) {
-        let gone = CaseSummary(SeriesEntry(central: FileEntry(fileID: id)))
-        manifest.add(gone.file, in: gone, path: "", problem: "This case is no longer available.")
-      }
-      for row in rows where !manifest.contains(row.file) {
+      let rows = try await context.site.series(of: page).map(CaseSummary.init)
+      var missing = Set(page).subtracting(rows.flatMap(\.ids))
+      for row in rows {
         guard manifest.bytes.count <= Self.maximumManifestBytes else {
           throw Problem(413, "The labels are too long for one export.")
         }
-        let request = ListSeriesRequest(withFiles: true, fileIDs: [row.file.fileID])
-        for file in row.series.files == 1 ? [row.file] : try await visit.site.list(request).files {
+        let request = ListSeriesRequest(withFiles: true, ids: [row.file.seriesID])
+        let all = row.series.files == 1 ? [row.file] : try await context.site.list(request).files
+        let named = namedFiles[row.file.seriesID]
+        missing.formUnion((named ?? [row.file.fileID]).subtracting(all.map(\.fileID)))
+        for file in all where named?.contains(file.fileID) ?? true {
           let path = manifest.path(of: file, in: row)
           manifest.add(
             file, in: row, path: path, problem: try await copy(file, as: path, zip, write))
         }
+      }
+      for id in missing {
+        let gone = CaseSummary(SeriesEntry(central: FileEntry(fileID: id)))
+        manifest.add(gone.file, in: gone, path: "", problem: "This is no longer available.")
       }
     }
     try await write(zip.begin(ExportManifest.fileName, sizeBytes: UInt64(manifest.bytes.count)))
@@ -99,9 +134,9 @@ struct Export: Sendable {
   )
     async throws -> String
   {
-    guard visit.web.logins.lasts(visit.login) else { throw Problem(401, "The login has ended.") }
+    try context.requireLogin()
     let (call, header): (ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader)
-    do { (call, header) = try await visit.site.original(file.fileID) } catch {
+    do { (call, header) = try await context.site.original(file.fileID) } catch {
       let problem = Problem(error)
       if problem.endsRequest { throw problem }
       return problem.detail
@@ -111,4 +146,8 @@ struct Export: Sendable {
     try await call.relay(count: header.fileBytes) { try await write(zip.append($0)) }
     return ""
   }
+}
+
+extension CaseSummary {
+  fileprivate var ids: [[UInt8]] { [file.patientID, file.studyID, file.seriesID, file.fileID] }
 }

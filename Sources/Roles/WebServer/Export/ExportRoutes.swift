@@ -3,23 +3,24 @@ import HTTP
 import Messages
 
 struct ExportRoutes {
-  let visit: Visit
+  let context: RequestContext
 
   func export() async throws -> HTTPResponse {
-    guard visit.request.body.sizeBytes != 0 else { return try await Export(visit).response }
-    let cases = try await visit.body(keys: ["cases"], maximumBytes: 4 << 20)
+    guard context.request.body.sizeBytes != 0 else { return try await Export(context).response }
+    let cases = try await context.body(keys: ["cases"], maximumBytes: 4 << 20)
       .ids("cases", count: 1...Int(Export.maximumFiles))
-    return try await Export(visit, named: cases).response
+    return try await Export(context, named: cases).response
   }
 
   /// A browser can save a stream only from a link, and a link has no field Authorization.
   func makeTicket() async throws -> HTTPResponse {
     // The page can show a problem now, but not during the download.
-    _ = try await Export(visit)
+    _ = try await Export(context)
     let ticket = DownloadTickets.Ticket(
-      login: visit.login, cookie: LoginRoutes(web: visit.web).sessionCookie(of: visit.request),
-      query: visit.request.query)
-    let secret = visit.web.downloads.withLock { $0.add(ticket) }
+      login: context.login,
+      cookie: LoginRoutes(web: context.web).sessionCookie(of: context.request),
+      query: context.request.query)
+    let secret = context.web.downloads.withLock { $0.add(ticket) }
     return HTTPResponse(status: 201, json: ["url": .string("/api/downloads/\(secret)")])
   }
 
@@ -32,7 +33,7 @@ struct ExportRoutes {
     var request = request
     request.query = ticket.query
     return try await Dispatcher.run(
-      Visit(web: web, login: ticket.login, request: request, names: [])
+      RequestContext(web: web, login: ticket.login, request: request, names: [])
     ) {
       try await Export($0).response
     }

@@ -3,7 +3,7 @@ import CArchive
 import Glibc
 import RPC
 
-/// Writes a ZIP file as a stream, with libarchive. Most images are compressed, so it only stores.
+/// Writes a ZIP file as a stream, with libarchive. Most files are compressed, so it only stores.
 final class ZipWriter {
   private let archive = archive_write_new()
   /// The bytes that no call has returned yet.

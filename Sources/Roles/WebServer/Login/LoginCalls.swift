@@ -33,7 +33,8 @@ struct LoginCalls {
   private func admit(_ provider: IdentityProvider, _ context: CallContext) async throws
     -> WebStatusReply
   {
-    guard provider.encoded().count <= 16 << 10, !provider.clientID.isEmpty,
+    let setting = SiteSetting(provider: provider)
+    guard setting.value.count <= SiteSetting.maximumBytes, !provider.clientID.isEmpty,
       !provider.rolesClaim.isEmpty, !(provider.readers + provider.uploaders).isEmpty
     else {
       throw RPCError(.invalidArgument, "name the client, a claim, and a value that gives a role")
@@ -42,37 +43,31 @@ struct LoginCalls {
       detail: "\(provider.issuer), client \(provider.clientID), \(provider.rolesClaim): readers "
         + "\(provider.readers), uploaders \(provider.uploaders)")
     try await web.provider.check(provider)
-    try await web.logins.change { logins, _ in
-      // If only the client secret changes, the provider's logins stay valid.
-      var before = logins.provider
-      before?.clientSecret = provider.clientSecret
-      if before != provider { logins.remove(where: \.keyDigest.isEmpty) }
-      logins.provider = provider
-    }
+    try await SiteClient.retrying { try await web.siteLogins.sync() }
+    let isOther = web.logins.provider?.withoutSecret != provider.withoutSecret
+    try await web.siteLogins.end(committing: [setting]) { isOther && $0.keyDigest.isEmpty }
     return status
   }
 
   private func end(_ request: EndLoginsRequest, _ context: CallContext) async throws
     -> EndLoginsReply
   {
-    let count = try await web.logins.change { logins, _ in
-      switch request.target {
-      case .person(let name):
-        context.audit(detail: name.shortened(toBytes: 100))
-        return logins.remove { $0.identity?.name == name }
-      case .provider:
-        context.audit(detail: "the provider")
-        logins.provider = nil
-        return logins.remove(where: \.keyDigest.isEmpty)
-      case nil: throw RPCError(.invalidArgument, "name a person or the provider")
-      }
+    let count: Int
+    switch request.target {
+    case .person(let name):
+      context.audit(detail: name.shortened(toBytes: 100))
+      count = try await web.siteLogins.end(person: name)
+    case .provider:
+      context.audit(detail: "the provider")
+      count = try await web.siteLogins.end(
+        committing: [SiteSetting(provider: nil)], where: \.keyDigest.isEmpty)
+    case nil: throw RPCError(.invalidArgument, "name a person or the provider")
     }
     return EndLoginsReply(logins: UInt32(count))
   }
 
   private var status: WebStatusReply {
-    var provider = web.logins.provider
-    provider?.clientSecret = []
+    let provider = web.logins.provider?.withoutSecret
     let logins = web.logins.all.filter { $0.kind != .link }
     let byPerson = Dictionary(grouping: logins, by: \.node)
     let people = byPerson.values.map { own -> PersonLogins in

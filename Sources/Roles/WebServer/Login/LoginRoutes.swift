@@ -15,11 +15,11 @@ struct LoginRoutes {
   private static let halfLength = 32
 
   /// The login of a request to the API.
-  func login(of request: HTTPRequest, prolongs: Bool) throws(Problem) -> WebLogin {
+  func login(of request: HTTPRequest, prolongs: Bool) async throws(Problem) -> WebLogin {
     let bearer = Self.bearer(of: request)
     let login =
       bearer.hasPrefix(Logins.tokenPrefix)
-      ? web.logins.find(.token, secret: bearer)
+      ? try await web.siteLogins.token(secret: bearer)
       : bearer.utf8.count == Self.halfLength
         ? web.logins.find(.session, secret: sessionCookie(of: request) + bearer, prolongs: prolongs)
         : nil
@@ -71,24 +71,25 @@ struct LoginRoutes {
     return response
   }
 
-  func logOut(_ visit: Visit) async throws -> HTTPResponse {
-    guard visit.login.kind == .session else {
+  func logOut(_ context: RequestContext) async throws -> HTTPResponse {
+    guard context.login.kind == .session else {
       throw Problem(403, "A token has no session.", advice: "Revoke it on the page.")
     }
-    _ = try await web.logins.change { logins, _ in logins.remove { $0.digest == visit.login.digest }
+    _ = try await web.logins.change { logins, _ in
+      logins.remove { $0.digest == context.login.digest }
     }
-    try? await record("logged out", visit.login)
+    try? await record("logged out", context.login)
     var response = HTTPResponse(status: 204)
     response.fields["Set-Cookie"] = cookie("session", "", "Strict") + "; Max-Age=0"
     return response
   }
 
-  func session(_ visit: Visit) -> HTTPResponse {
+  func session(_ context: RequestContext) -> HTTPResponse {
     HTTPResponse(json: [
-      "name": .string(visit.site.person.name), "title": .string(visit.login.title),
+      "name": .string(context.site.person.name), "title": .string(context.login.title),
       "site": .string(web.identity.site),
-      "roles": JSONValue(visit.site.person.roles.map(\.rawValue)),
-      "ends_at": .time(visit.login.endsAt),
+      "roles": JSONValue(context.site.person.roles.map(\.rawValue)),
+      "ends_at": .time(context.login.endsAt),
     ])
   }
 

@@ -2,7 +2,7 @@ import Base
 import Messages
 import RPC
 
-/// Keeps the logins over restarts.
+/// Keeps links, sessions and revocations over restarts, and a copy of the site's tokens and provider.
 final class LoginStore: Sendable {
   /// Signalled after a change that has not waited for the disk.
   let changes = Wakeup()
@@ -11,6 +11,7 @@ final class LoginStore: Sendable {
   private let logins: Locked<Logins>
   private let writing = AdmissionGate(name: "logins", places: 1, bytes: 1, queueLimit: 256)
   private let written: Locked<WebState>
+  private let revokedKeys = Locked<Set<[UInt8]>>([])
 
   /// Blocks on the disk.
   init(path: String, idleMilliseconds: UInt64, clock: any Clock) throws {
@@ -18,7 +19,7 @@ final class LoginStore: Sendable {
     let bytes =
       try Runtime.disk.contains(path) ? Runtime.disk.readSecret(path, maximumBytes: 64 << 20) : []
     guard let state = try? WebState(decoding: bytes) else {
-      throw RPCError(.dataLoss, "\(path) is damaged; delete it, and admit the provider again")
+      throw RPCError(.dataLoss, "\(path) is damaged; delete it; people then log in again")
     }
     (logins, written) = (Locked(Logins(state, idleMilliseconds: idleMilliseconds)), Locked(state))
   }
@@ -48,7 +49,15 @@ final class LoginStore: Sendable {
   /// Ends the logins of people whose certificates have these keys.
   func revoke(keys: [[UInt8]]) {
     let keys = Set(keys)
+    revokedKeys.withLock { $0 = keys }
     if logins.withLock({ $0.remove { keys.contains($0.keyDigest) } }) > 0 { changes.signal() }
+  }
+
+  /// Returns the ids of the settings that have ended.
+  func adopt(_ settings: [SiteSetting]) -> [[UInt8]] {
+    logins.withLock { logins in
+      logins.adopt(settings, revokedKeys: revokedKeys.withLock { $0 }, at: now)
+    }
   }
 
   func save() async throws {

@@ -14,19 +14,65 @@ struct Logins {
   static let maximumOfPerson = 32
   private static let maximumLogins = 20_000
 
-  var provider: IdentityProvider?
+  private(set) var provider: IdentityProvider?
   private let idleMilliseconds: UInt64
   private var entries: [[UInt8]: WebLogin] = [:]
+  /// The revocations that this server has made or applied, by their digests. They keep a token
+  /// invalid even if the site's settings return to an earlier state.
+  private var revocations: [[UInt8]: WebLogin] = [:]
 
   init(_ state: WebState = WebState(), idleMilliseconds: UInt64) {
-    (provider, self.idleMilliseconds) = (state.provider, idleMilliseconds)
-    entries = Dictionary(state.logins.map { ($0.digest, $0) }) { $1 }
+    provider = state.provider
+    self.idleMilliseconds = idleMilliseconds
+    for login in state.logins {
+      if login.kind == .revocation {
+        revocations[login.digest] = login
+      } else {
+        entries[login.digest] = login
+      }
+    }
   }
 
   var state: WebState {
     WebState(
       provider: provider,
-      logins: entries.values.sorted { $0.digest.lexicographicallyPrecedes($1.digest) })
+      logins: (Array(entries.values) + revocations.values).sorted {
+        $0.digest.lexicographicallyPrecedes($1.digest)
+      })
+  }
+
+  /// Takes tokens and provider from the site's settings, and applies their new revocations.
+  ///
+  /// - Parameter revokedKeys: the keys of revoked certificates.
+  /// - Returns: the ids of the settings that have ended.
+  mutating func adopt(_ settings: [SiteSetting], revokedKeys: Set<[UInt8]>, at now: UInt64)
+    -> [[UInt8]]
+  {
+    let cached = entries
+    entries = entries.filter { $1.kind != .token }
+    var admitted: IdentityProvider?
+    var ended: [[UInt8]] = []
+    for setting in settings {
+      guard let state = try? WebState(decoding: setting.value) else { continue }
+      if setting.id == SiteSetting.providerID { admitted = state.provider }
+      guard var login = state.logins.first else { continue }
+      let isRevoked = revocations[login.digest] != nil || revokedKeys.contains(login.keyDigest)
+      if login.endsAt <= now || login.kind == .token && isRevoked {
+        ended.append(setting.id)
+      } else if login.kind == .token {
+        login.usedAt = cached[login.digest]?.usedAt ?? login.usedAt
+        entries[login.digest] = login
+      } else if login.kind == .revocation, !isRevoked {
+        revocations[login.digest] = login
+        // The revoking server deletes the tokens. Tokens that the person makes later must stay.
+        remove { $0.kind != .token && $0.identity?.name == login.name }
+      }
+    }
+    if admitted?.withoutSecret != provider?.withoutSecret {
+      remove { $0.kind != .token && $0.keyDigest.isEmpty }
+    }
+    provider = admitted
+    return ended
   }
 
   /// Adds a login with a new secret, and returns that. If the person has too many links or
@@ -53,7 +99,7 @@ struct Logins {
   /// Lets secret scanners find a token.
   static let tokenPrefix = "sfmedir_"
 
-  /// Nil unless the secret is that of a valid login of this kind.
+  /// Returns nil unless the secret is that of a valid login of this kind.
   /// - Parameter prolongs: whether this counts as a use.
   mutating func find(_ kind: LoginKind, secret: String, at now: UInt64, prolongs: Bool) -> WebLogin?
   {
@@ -69,13 +115,24 @@ struct Logins {
 
   /// Returns the number of logins that have ended.
   @discardableResult mutating func remove(where ends: (WebLogin) -> Bool) -> Int {
-    let before = entries.count
-    entries = entries.filter { !ends($0.value) }
-    return before - entries.count
+    let ended = entries.values.filter(ends)
+    for login in ended {
+      entries[login.digest] = nil
+      guard login.kind == .token else { continue }
+      if revocations.count >= Self.maximumLogins,
+        let first = revocations.values.min(by: { $0.endsAt < $1.endsAt })
+      {
+        revocations[first.digest] = nil
+      }
+      revocations[login.digest] = WebLogin(
+        kind: .revocation, digest: login.digest, endsAt: login.endsAt)
+    }
+    return ended.count
   }
 
   mutating func removeEnded(at now: UInt64) {
     entries = entries.filter { isValid($0.value, at: now) }
+    revocations = revocations.filter { now < $1.endsAt }
   }
 
   func isValid(_ login: WebLogin, at now: UInt64) -> Bool {
@@ -85,6 +142,15 @@ struct Logins {
     case .session: return now < login.usedAt + idleMilliseconds
     default: return true
     }
+  }
+}
+
+extension IdentityProvider {
+  /// If only the client secret changes, the provider's logins stay valid.
+  var withoutSecret: IdentityProvider {
+    var provider = self
+    provider.clientSecret = []
+    return provider
   }
 }
 

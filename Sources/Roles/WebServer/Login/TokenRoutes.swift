@@ -5,11 +5,11 @@ import RPC
 
 /// The tokens that a person makes for scripts.
 struct TokenRoutes {
-  let visit: Visit
+  let context: RequestContext
 
-  private var logins: LoginStore { visit.web.logins }
+  private var logins: LoginStore { context.web.logins }
   private var own: [WebLogin] {
-    logins.all.filter { $0.kind == .token && $0.node == visit.login.node }
+    logins.all.filter { $0.kind == .token && $0.node == context.login.node }
   }
 
   func list() -> HTTPResponse {
@@ -17,13 +17,13 @@ struct TokenRoutes {
   }
 
   func make() async throws -> HTTPResponse {
-    let (session, person) = (visit.login, visit.site.person)
+    let (session, person) = (context.login, context.site.person)
     // Emergency access lasts one hour, and must not be prolonged. Clocks may differ.
     guard session.kind == .session, session.endsAt > session.createdAt + 2 * 3_600_000 else {
       throw Problem(
         403, "Only a new session on the page can make a token.", advice: "Log in again.")
     }
-    let body = try await visit.body(keys: ["name", "roles", "days"])
+    let body = try await context.body(keys: ["name", "roles", "days"])
     let (name, days) = (
       try body.text("name", bytes: 1...100),
       try body.number("days", in: 1...Logins.maximumTokenDays)
@@ -37,30 +37,34 @@ struct TokenRoutes {
     var token = session
     (token.kind, token.person, token.name) = (.token, holder.uri, name)
     (token.endsAt, token.purpose) = (logins.now + days * 86_400_000, "token \(name)")
-    try await LoginRoutes(web: visit.web).record(
+    try await LoginRoutes(web: context.web).record(
       "made a web token", token, detail: "\(name), \(days) days")
-    let secret = try await logins.change { logins, now in
-      // An officer may have ended the session while its request arrived.
-      guard logins.isValid(session, at: session.usedAt) else {
-        throw Problem(401, "The login has ended.")
+    let secret = try await logins.change { logins, now in try logins.add(token, at: now) }
+    token.digest = sha256(Array(secret.utf8))
+    token.createdAt = logins.now
+    token.usedAt = token.createdAt
+    do {
+      try await SiteClient.retrying {
+        try await context.web.siteLogins.sync([SiteSetting(login: token)])
       }
-      return try logins.add(token, at: now)
+      // An officer may have ended the session meanwhile, also at another server.
+      try context.requireLogin()
+    } catch {
+      _ = try await logins.change { logins, _ in logins.remove { $0.digest == token.digest } }
+      throw error
     }
-    (token.digest, token.createdAt, token.usedAt) = (
-      sha256(Array(secret.utf8)), logins.now, logins.now
-    )
     var json = Self.json(token)
     json["token"] = .string(secret)
     return HTTPResponse(status: 201, json: json)
   }
 
   func revoke() async throws -> HTTPResponse {
-    guard let token = own.first(where: { $0.id == visit.names[0] }) else {
+    guard let token = own.first(where: { $0.id == context.names[0] }) else {
       throw Problem(404, "You have no such token.")
     }
-    _ = try await logins.change { logins, _ in logins.remove { $0.digest == token.digest } }
-    try? await LoginRoutes(web: visit.web).record(
-      "revoked a web token", visit.login, detail: token.name)
+    try? await LoginRoutes(web: context.web).record(
+      "revoked a web token", context.login, detail: token.name)
+    try await context.web.siteLogins.end { $0.digest == token.digest }
     return HTTPResponse(status: 204)
   }
 

@@ -38,7 +38,9 @@ export async function request(method, path, { json, file, signal, token, read } 
     const body = json ? JSON.stringify(json) : file;
     response = await fetch(`/api/${path}`, { method, headers, body, signal });
     if (response.status === 204) return null;
-    if (response.ok) return await (read ? read(response) : response.json());
+    // An upload with a failed file has the status 422, and the outcome of each file.
+    if (response.ok || response.status === 422)
+      return await (read ? read(response) : response.json());
   } catch (error) {
     throw signal?.aborted ? error : unreachable();
   }

@@ -29,7 +29,7 @@ let loginProblem = "";
 
 function setPerson(person) {
   session.person = person;
-  for (const node of document.querySelectorAll(".member")) node.hidden = !person;
+  for (const node of document.querySelectorAll(".logged-in")) node.hidden = !person;
   $("#person").textContent = person?.title ?? "";
   $("#person").title = person ? `${person.name} at the site ${person.site}` : "";
 }

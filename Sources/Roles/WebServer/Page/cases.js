@@ -14,9 +14,14 @@ const SPECIAL_LABELS = [
   "diagnosis_withdrawn",
 ];
 
-export const diagnosis = ({ labels }) => labels.diagnosis_text || labels.diagnosis || "";
+// A key with several values has a list.
+export const valuesOf = (value) => [value ?? []].flat();
+export const labelText = (value) => valuesOf(value).join(", ");
+export const diagnosis = ({ labels }) => labelText(labels.diagnosis_text || labels.diagnosis);
 export const otherLabels = ({ labels }) =>
-  Object.entries(labels).filter(([key]) => !SPECIAL_LABELS.includes(key));
+  Object.entries(labels)
+    .filter(([key]) => !SPECIAL_LABELS.includes(key))
+    .map(([key, value]) => [key, labelText(value)]);
 export const kind = ({ modality, plane, format = "" }) =>
   [modality, plane].filter(Boolean).join(" ") || format.toUpperCase();
 export const description = (found) =>
@@ -29,7 +34,7 @@ export function ageAndSex({ age, sex }) {
   return [years, sex].filter(Boolean).join(" ");
 }
 
-export const sliceOf = (found) => ({ source: `files/${found.id}`, frame: found.frame ?? 0 });
+export const sliceOf = (found) => ({ source: `files/${found.file_id}`, frame: found.frame ?? 0 });
 
 // The thumbnails that have come into view. Few load at a time, so that the viewer does not wait.
 const waiting = [];

@@ -37,7 +37,7 @@ function searchFrom({ source, frame }, box, kept) {
   return link(
     "search",
     changed(kept, {
-      [folder === "files" ? "image" : "query"]: id,
+      [folder === "files" ? "id" : "query"]: id,
       frame: frame || null,
       region: box && [box.x, box.y, box.width, box.height].join(),
     }),
@@ -122,7 +122,7 @@ class Reading {
 
   async refresh() {
     const found = this.shown;
-    const series = await get(`cases/${found.id}`, this.signal);
+    const series = await get(`cases/${found.file_id}`, this.signal);
     Object.assign(found, series.case);
     if (this.shown !== found) return series;
     this.study = series.study.filter((other) => other.width > 0);
@@ -138,7 +138,7 @@ class Reading {
         item.isHidden ? `Series ${at + 1}` : description(series) || kind(series),
         counted(series.slices || series.files, "slice"),
       );
-    const own = (series) => (series.series_uid === item.found.series_uid ? item.found : series);
+    const own = (series) => (series.id === item.found.id ? item.found : series);
     const picker = h(
       "select",
       {
@@ -147,7 +147,7 @@ class Reading {
         onchange: () => this.open(own(study[picker.selectedIndex])),
       },
       study.map((series, at) =>
-        h("option", { selected: series.series_uid === shown.series_uid }, name(series, at)),
+        h("option", { selected: series.id === shown.id }, name(series, at)),
       ),
     );
     fill(
@@ -192,7 +192,7 @@ export function single({ id, parameters, signal }) {
     fill(body, loading("Loading the case"));
     try {
       const items = list ? await ofList() : [];
-      const item = items.find(({ found }) => found.id === id) ?? {
+      const item = items.find(({ found }) => found.file_id === id) ?? {
         found: (await get(`cases/${encodeURIComponent(id)}`, signal)).case,
         href: location.hash,
         title: "Case",
@@ -217,7 +217,7 @@ export function single({ id, parameters, signal }) {
       found: { ...entry.case, frame: entry.frame },
       entry,
       isHidden,
-      href: link(`case/${entry.case.id}`, parameters),
+      href: link(`case/${entry.case.file_id}`, parameters),
       title: `Case ${at + 1} of ${entries.length}`,
     }));
   }
@@ -232,7 +232,7 @@ export function single({ id, parameters, signal }) {
   return { title: "Case", element: h("div.compare", bar, body), ready: load() };
 }
 
-// #search?image=ID, ?query=ID or ?series=UID, with filters and options.
+// #search?id=ID, ?query=ID or ?series=UID, with filters and options.
 export function search({ parameters, signal }) {
   const view = new Search(parameters, signal);
   return { title: "Compare", element: view.element, ready: view.load() };
@@ -263,7 +263,8 @@ class Search {
         this.notes,
       ),
     );
-    if (parameters.has("image")) this.showQuery(`files/${parameters.get("image")}`);
+    // The id of a file begins with f. For a wider level, the search names the file.
+    if (parameters.get("id")?.startsWith("f")) this.showQuery(`files/${parameters.get("id")}`);
     if (parameters.has("query")) this.showQuery(`queries/${parameters.get("query")}`);
   }
 
@@ -315,7 +316,7 @@ class Search {
     const { parameters, signal } = this;
     const options = only(parameters, [...Object.keys(FILTERS), ...OPTIONS]);
     options.set(parameters.has("same_patient") ? "every_series" : "other_patients", true);
-    const json = { queries: [Object.fromEntries(only(parameters, ["image", "query", "series"]))] };
+    const json = { queries: [Object.fromEntries(only(parameters, ["id", "query", "series"]))] };
     fill(this.right, loading("Searching"));
     try {
       const { searches } = await patiently(
@@ -338,7 +339,7 @@ class Search {
 
   async show({ query, results, remarks, compared_with: compared, head }) {
     const { parameters, reading } = this;
-    if (!this.query.slice) this.showQuery(`files/${query.image}`);
+    if (!this.query.slice) this.showQuery(`files/${query.file_id}`);
     this.query.isCT = query.modality === "CT";
     this.query.describe();
     fill(this.query.caption, h("b", "Query"), h("span", joined(kind(query), ageAndSex(query))));

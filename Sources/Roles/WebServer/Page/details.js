@@ -1,6 +1,6 @@
 // What is known about a case, and what a reader can do with it.
 import { request, session } from "/api.js";
-import { ageAndSex, diagnosis, kind, otherLabels } from "/cases.js";
+import { ageAndSex, diagnosis, kind, labelText, otherLabels, valuesOf } from "/cases.js";
 import { ask, button, field, fill, h, joined, notify } from "/dom.js";
 import { askToSave } from "/lists.js";
 
@@ -18,7 +18,7 @@ export function details(found, { viewer, entry, isHidden, onReveal, onChange }) 
     ["Site", !found.own && found.site],
     ...(isHidden ? [] : otherLabels(found)),
   ].filter(([, text]) => text);
-  const code = [labels.diagnosis_system, labels.diagnosis_text && labels.diagnosis];
+  const code = [labels.diagnosis_system, labels.diagnosis_text && labelText(labels.diagnosis)];
   const evidence = joined(
     code.filter(Boolean).join(" "),
     labels.diagnosis_withdrawn && "withdrawn",
@@ -87,25 +87,41 @@ function feedback(found) {
 }
 
 function askLabels(found, onChange) {
-  const known = [["diagnosis", found.labels.diagnosis ?? ""], ...otherLabels(found)];
-  const inputs = known.map(([name, value]) => h("input", { name, value, maxLength: 500 }));
+  // A field for each value.
+  const names = ["diagnosis", ...otherLabels(found).map(([name]) => name)];
+  const inputs = names.flatMap((name) =>
+    valuesOf(found.labels[name] ?? "").map((value) => h("input", { name, value, maxLength: 500 })),
+  );
+  const before = inputs.map((input) => input.value);
   const key = h("input", { maxLength: 64, placeholder: "for example grade" });
   const value = h("input", { maxLength: 500, oninput: () => (key.required = !!value.value) });
   const fields = [
     inputs.map((input) => field(input.name === "diagnosis" ? "Diagnosis" : input.name, input)),
     h("div.pair", field("New label", key), field("Its value", value)),
-    h("p.muted", "Labels describe the whole series. An empty value removes a label."),
+    h(
+      "p.muted",
+      "Labels describe the whole series. An empty value removes a label. " +
+        "A new label with a known name adds a value.",
+    ),
   ];
   ask("Label the case", fields, "Save", async () => {
-    const edits = inputs
-      .filter((input, at) => input.value.trim() !== known[at][1])
-      .map((input) => [input.name, input.value.trim()]);
-    if (key.value.trim()) edits.push([key.value.trim(), value.value.trim()]);
+    const added = { name: key.value.trim().toLowerCase().replace(/\s+/g, "_"), value: value.value };
+    const all = [...inputs, added].filter(({ name }) => name);
+    const valuesNamed = (name) =>
+      all.flatMap((one) => (one.name === name && one.value.trim()) || []);
+    const edits = all
+      .filter((one, at) => one.value !== before[at])
+      .map(({ name }) => [name, valuesNamed(name)]);
     if (!edits.length) return;
-    const changes = [{ case: found.id, labels: Object.fromEntries(edits) }];
-    const [{ problem, files }] = (await request("PATCH", "labels", { json: { changes } })).results;
-    if (problem || !files) throw new Error(problem?.detail ?? "This case is no longer stored.");
-    notify("The labels are saved.");
-    onChange();
+    const changes = [{ id: found.id, labels: Object.fromEntries(edits) }];
+    const answer = await request("PATCH", "labels", { json: { changes } });
+    const [{ problem, remark }] = answer.results;
+    if (problem) throw new Error(problem.detail);
+    await onChange();
+    const sorted = (values) => `${[...new Set(valuesOf(values))].sort()}`;
+    const isOverridden = edits.some(([name, all]) => sorted(found.labels[name]) !== sorted(all));
+    const note = remark || (isOverridden && "a label of the file, study or patient still applies");
+    const command = answer.command_id.slice(0, 12);
+    notify(`The labels are saved as the command ${command}${note ? `; ${note}` : ""}.`, !!note);
   });
 }

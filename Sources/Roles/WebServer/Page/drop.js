@@ -14,9 +14,9 @@ import {
   sentences,
 } from "/dom.js";
 
-const UPLOADS_AT_ONCE = 4;
-// The limits of a pack.
-const PACK = { files: 512, bytes: 64 << 20, fileBytes: 3 << 20 };
+// Progress is shown, and work is repeated, request by request. A request ends with a folder once
+// it has this size, and inside a folder at ten times the size.
+const REQUEST = { files: 200, bytes: 64e6 };
 const MAXIMUM_FILES = 100_000;
 // So many files of a series are tried as the query.
 const QUERY_ATTEMPTS = 5;
@@ -27,27 +27,27 @@ const GROUP_ROWS = 100;
 const OUTCOMES = {
   stored: "stored",
   already_stored: "already stored",
+  unpacked: "unpacked",
   dropped: "dropped",
-  skipped: "not an image",
+  skipped: "no picture",
   damaged: "damaged",
   failed: "failed",
 };
 
+const LEVELS = [
+  ["patient_id", "patient"],
+  ["study_id", "study", "studies"],
+  ["series_id", "series", "series"],
+  ["id", "file"],
+];
+
 const isHidden = (path) => path.split("/").some((part) => part.startsWith("."));
 
 const nameOf = (file) => file.path.split("/").pop();
-const byName = new Intl.Collator("en", { numeric: true }).compare;
+const folderOf = ({ path }) => path.slice(0, path.lastIndexOf("/") + 1);
 
-// The content of a DICOM file that fits into a pack, or null.
-async function slice(file) {
-  try {
-    const body = await file.open();
-    const isDicom = body.size <= PACK.fileBytes && (await body.slice(128, 132).text()) === "DICM";
-    return isDicom ? body : null;
-  } catch {
-    return null;
-  }
-}
+// The id of a command begins with a.
+const newCommand = () => `a${crypto.randomUUID().replaceAll("-", "").slice(1)}`;
 
 export function followDrops() {
   const hasFiles = (event) => session.person && event.dataTransfer.types.includes("Files");
@@ -194,10 +194,12 @@ async function searchWith(files, node, body) {
 class Upload {
   constructor(files, diagnosis, node, body) {
     Object.assign(this, { files, diagnosis, node, counts: {}, unshown: [] });
+    this.command = newCommand();
+    // The ids of all levels that the stored files have.
+    this.subjects = LEVELS.map(() => new Set());
+    this.totals = h("p.totals.muted");
     // The folders that have a DICOMDIR.
-    this.media = files
-      .filter((file) => nameOf(file).toUpperCase() === "DICOMDIR")
-      .map(({ path }) => path.slice(0, path.lastIndexOf("/") + 1));
+    this.media = files.filter((file) => nameOf(file).toUpperCase() === "DICOMDIR").map(folderOf);
     this.progress = h("progress", { max: files.length, value: 0, "aria-label": "Progress" });
     [this.summary, this.actions] = [h("p.summary", { role: "status" }), h("div.row")];
     this.table = h("div.outcomes", {
@@ -206,7 +208,7 @@ class Upload {
       "aria-live": "off",
       "aria-label": "Files",
     });
-    fill(body, this.progress, this.summary, this.table, this.actions);
+    fill(body, this.progress, this.summary, this.table, this.totals, this.actions);
     node.oncancel = (event) => this.isRunning && event.preventDefault();
     node.addEventListener("close", () => {
       this.stop.abort();
@@ -225,13 +227,7 @@ class Upload {
     ).firstChild.focus();
     this.show();
     const redraw = setInterval(() => this.show(), REDRAW_MILLISECONDS);
-    await this.sendSlices(files);
-    const queue = files.filter((file) => !file.outcome).reverse();
-    await Promise.all(
-      Array.from({ length: UPLOADS_AT_ONCE }, async () => {
-        while (queue.length && !this.stop.signal.aborted) await this.send(queue.pop());
-      }),
-    );
+    await this.sendAll(files);
     clearInterval(redraw);
     removeEventListener("beforeunload", warn);
     this.isRunning = false;
@@ -244,63 +240,60 @@ class Upload {
     ).lastChild.focus();
   }
 
-  get labels() {
-    return this.diagnosis ? { label: `diagnosis=${this.diagnosis}` } : {};
-  }
-
-  // Sends neighbouring DICOM files together. The owner sorts them by series.
-  async sendSlices(files) {
-    let [batch, room] = [[], PACK.bytes];
-    for (const file of files.toSorted((one, other) => byName(one.path, other.path))) {
+  async sendAll(files) {
+    let parts = [];
+    let bytes = 0;
+    for (const [at, file] of files.entries()) {
       if (this.stop.signal.aborted) return;
-      const body = await slice(file);
-      if (!body) continue;
-      if (batch.length === PACK.files || body.size > room) {
-        if (!(await this.sendTogether(batch))) return;
-        [batch, room] = [[], PACK.bytes];
+      try {
+        const body = await file.open();
+        // A file that cannot be read would look like a broken network.
+        await body.slice(0, 1).arrayBuffer();
+        parts.push({ file, body });
+        bytes += body.size;
+      } catch (error) {
+        this.finish(file, "failed", sentences(error));
       }
-      batch.push({ file, body });
-      room -= body.size;
-    }
-    if (batch.length > 1) await this.sendTogether(batch);
-  }
-
-  // Returns false after an error. Each file is then sent alone, and gets its own.
-  async sendTogether(batch) {
-    const { signal } = this.stop;
-    const list = batch.map(({ file, body }) => ({ name: nameOf(file), bytes: body.size }));
-    const all = new Blob([JSON.stringify({ files: list }), "\n", ...batch.map(({ body }) => body)]);
-    const path = `series?${new URLSearchParams(this.labels)}`;
-    try {
-      const { files } = await patiently(() => request("POST", path, { file: all, signal }), signal);
-      for (const [at, stored] of files.entries())
-        if (stored) this.finish(batch[at].file, stored.outcome, stored.remarks.join("; "));
-      return true;
-    } catch {
-      return false;
+      const next = files[at + 1];
+      const size = Math.max(parts.length / REQUEST.files, bytes / REQUEST.bytes);
+      if (next && size < (folderOf(next) === folderOf(file) ? 10 : 1)) continue;
+      if (parts.length) await this.send(parts);
+      parts = [];
+      bytes = 0;
     }
   }
 
-  async send(file) {
+  async send(parts) {
     const { signal } = this.stop;
-    const query = new URLSearchParams({ name: nameOf(file), ...this.labels });
-    if (this.media.some((folder) => file.path.startsWith(folder))) query.set("on_medium", true);
+    const query = new URLSearchParams({ command: this.command });
+    if (this.diagnosis) query.set("label", `diagnosis=${this.diagnosis}`);
+    const pieces = parts.flatMap(({ file, body }) => {
+      const isOnMedium = this.media.some((folder) => file.path.startsWith(folder));
+      const line = { name: nameOf(file), bytes: body.size, on_medium: isOnMedium };
+      return [`${JSON.stringify(line)}\n`, body];
+    });
     try {
-      const body = await file.open();
-      // A file that cannot be read would look like a broken network.
-      await body.slice(0, 1).arrayBuffer();
-      const { outcome, remarks } = await patiently(
-        () => request("POST", `files?${query}`, { file: body, signal }),
-        signal,
-      );
-      this.finish(file, outcome, remarks.join("; "));
+      const options = { file: new Blob(pieces), signal };
+      const { files } = await patiently(() => request("POST", `files?${query}`, options), signal);
+      for (const answer of files) this.take(answer, parts[answer.index].file);
     } catch (error) {
       if (signal.aborted) return;
-      file.isTemporary = error.isTemporary || error.status === 401;
-      this.finish(file, error.reason === "NotAnImage" ? "skipped" : "failed", sentences(error));
+      for (const { file } of parts) {
+        file.isTemporary = error.isTemporary || error.status === 401;
+        this.finish(file, "failed", sentences(error));
+      }
       // The next files would wait and fail in the same way.
-      if (file.isTemporary && error.status !== 502) this.stop.abort();
+      if (parts[0].file.isTemporary && error.status !== 502) this.stop.abort();
     }
+  }
+
+  take(answer, sent) {
+    const { inner_path: inner, outcome, problem, remarks } = answer;
+    const file = inner ? { path: `${sent.path}/${inner}` } : sent;
+    const text = problem ? `${problem.detail} ${problem.advice}` : remarks.join("; ");
+    file.isTemporary = problem?.status >= 500;
+    this.finish(file, outcome, text);
+    LEVELS.forEach(([key], level) => answer[key] && this.subjects[level].add(answer[key]));
   }
 
   // An outcome of null forgets the earlier one.
@@ -322,7 +315,12 @@ class Upload {
       else if (this.group?.children.length < GROUP_ROWS) this.group.append(row);
       else table.append((this.group = h("div", row)));
     }
-    const rest = Object.values(counts).reduce((left, count) => left - count, this.files.length);
+    if (this.subjects[0].size) {
+      const all = LEVELS.map(([, ...words], level) => counted(this.subjects[level].size, ...words));
+      const undo = `To take it back: sfmedir undo ${this.command.slice(0, 12)}`;
+      this.totals.textContent = `${all.join(", ")}. ${undo}`;
+    }
+    const rest = this.files.filter((file) => !file.outcome).length;
     this.progress.value = this.files.length - rest;
     this.summary.textContent = joined(
       ...Object.entries(OUTCOMES).map(

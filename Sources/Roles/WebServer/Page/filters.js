@@ -15,6 +15,7 @@ export const FILTERS = {
   patient: "Patient",
   uid: "Accession or UID",
   collection: "Collection",
+  within: "Id",
 };
 // These have no list of values.
 const TYPED = {

@@ -67,7 +67,7 @@ function empty(chosen) {
   return state(
     "The library is empty",
     session.has("uploader")
-      ? "Drop DICOM files, pictures or whole folders on this page to store them."
+      ? "Drop DICOM files, pictures, archives or whole folders on this page to store them."
       : "A person with the role uploader, or the PACS, can store cases.",
   );
 }

@@ -37,7 +37,7 @@ function noteFields(label, note) {
 }
 
 export async function askToSave({ source, frame }, label) {
-  const [image, { lists }] = [source.split("/")[1], await get("lists")];
+  const [file, { lists }] = [source.split("/")[1], await get("lists")];
   const name = nameInput();
   const nameField = field("Name of the new list", name);
   const { fields, read, write } = noteFields(label.slice(0, 60), "");
@@ -46,11 +46,12 @@ export async function askToSave({ source, frame }, label) {
     { hidden: true },
     "This list has the case already. Saving changes its entry.",
   );
-  // A list has each image once, so the reader must see the note that is replaced.
+  // A list has each file once, so the reader must see the note that is replaced.
   async function update() {
     const id = choice.value;
     nameField.hidden = name.disabled = id !== "";
-    const entry = id && (await get(`lists/${id}`)).entries.find((entry) => entry.case.id === image);
+    const entries = id ? (await get(`lists/${id}`)).entries : [];
+    const entry = entries.find((entry) => entry.case.file_id === file);
     if (id !== choice.value) return;
     warning.hidden = !entry;
     if (entry) write(entry);
@@ -68,7 +69,7 @@ export async function askToSave({ source, frame }, label) {
     // A second attempt must not make a second list.
     if (!choice.value)
       made ??= await request("POST", "lists", { json: { name: name.value.trim() } });
-    const put = [{ image, frame, ...read() }];
+    const put = [{ id: file, frame, ...read() }];
     notify(`Saved to ${(await change(choice.value || made.id, { put })).name}.`);
   });
 }
@@ -153,12 +154,12 @@ export function list({ id, parameters, signal }) {
 
 function row(owner, entry, at, isHidden, reload) {
   const found = { ...entry.case, frame: entry.frame };
-  const href = link(`case/${found.id}`, { list: owner.id, ...(isHidden && { hide: true }) });
+  const href = link(`case/${found.file_id}`, { list: owner.id, ...(isHidden && { hide: true }) });
   const title = (!isHidden && (entry.label || diagnosis(found))) || `Case ${at + 1}`;
   const edit = () => {
     const { fields, read } = noteFields(entry.label, entry.note);
     ask("Edit the note", fields, "Save", async () => {
-      await change(owner.id, { put: [{ image: found.id, frame: entry.frame, ...read() }] });
+      await change(owner.id, { put: [{ id: found.file_id, frame: entry.frame, ...read() }] });
       await reload();
     });
   };
@@ -168,7 +169,7 @@ function row(owner, entry, at, isHidden, reload) {
       h("p", "Its note is deleted. The case stays in the library."),
       "Remove",
       async () => {
-        await change(owner.id, { remove: [found.id] });
+        await change(owner.id, { remove: [found.file_id] });
         await reload();
       },
     );

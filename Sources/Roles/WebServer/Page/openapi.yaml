@@ -5,10 +5,12 @@ info:
   description: |
     The HTTP API of a site. The page uses nothing else.
 
-    A **case** is a series. The id of any of its files names it. Withheld patients never appear.
+    A **case** is a series. Patients, studies, series and files have stable ids, whose first digits are
+    c, d, e and f. Every route takes each of them. If a route needs one series, it takes the largest one of
+    the latest study; if it needs one file, the central one. Withheld patients never appear.
     Each call is in the audit under the name of the person whose token it has.
 
-    Errors follow RFC 9457. An unknown parameter or member is an error. After 429 and 503 a request
+    Errors follow RFC 9457. An unknown parameter or field is an error. After 429 and 503 a request
     can be repeated; only `POST /api/lists` and `POST /api/tokens` may then make a second object.
 security: [{bearer: []}]
 
@@ -26,16 +28,18 @@ x-shared:
     - &since {name: since, in: query, schema: {type: string, format: date}, description: The first study date.}
     - &until {name: until, in: query, schema: {type: string, format: date}, description: The last study date.}
     - &label {name: label, in: query, schema: *texts, description: "key=value, or a key with any value."}
-    - &site {name: site, in: query, schema: *texts, description: A site or an owner.}
+    - &site {name: site, in: query, schema: *texts, description: The name of a site.}
     - &collection {name: collection, in: query, schema: *texts}
-    - &patient {name: patient, in: query, schema: *texts, description: A patient's id.}
+    - &patient {name: patient, in: query, schema: *texts, description: A Patient ID.}
     - &uid {name: uid, in: query, schema: *texts, description: "A study or series UID, or an accession number."}
+    - &within {name: within, in: query, schema: {type: array, items: &id {type: string, pattern: "^[0-9a-f]{32}$"}},
+               description: "The id of a patient, a study or a series. A file stands for its series."}
     - &searchable {name: searchable, in: query, schema: {type: boolean},
                    description: "Omit series that no search finds, such as reports and localizers."}
   selection: &selection
     [*text, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
-     *patient, *uid, *searchable,
-     {name: list, in: query, schema: &id {type: string, pattern: "^[0-9a-f]{32}$"},
+     *patient, *uid, *within, *searchable,
+     {name: list, in: query, schema: *id,
       description: The cases of this list. It excludes the filters.}]
   id: &path_id {name: id, in: path, required: true, schema: *id}
   short_id: &path_short_id
@@ -45,6 +49,18 @@ x-shared:
   size: &size {name: size, in: query, schema: {type: integer, minimum: 16, maximum: 4096},
                description: "The longest side in pixels. Default: 256 for previews, 4096 for values."}
   file: &file {application/octet-stream: {schema: {type: string, format: binary}}}
+  command: &command
+    {name: command, in: query, schema: {type: string, pattern: "^a[0-9a-f]{31}$"},
+     description: "A random id, equal for all requests that one `sfmedir undo` shall take back. Default: a new one."}
+  counts: &counts
+    {type: object, required: [patients, studies, series, files],
+     properties: {patients: {type: integer}, studies: {type: integer}, series: {type: integer}, files: {type: integer}}}
+  level: &level {enum: [patient, study, series, file]}
+  label_values: &label_values
+    {type: object, additionalProperties: {type: [string, array], items: {type: string}},
+     description: "For each key its value, or a list if it has several."}
+  label_list: &label_list {type: array, items: {$ref: "#/components/schemas/Label"}}
+  problem: &problem {$ref: "#/components/schemas/Problem"}
   problems: &problems
     4XX: {$ref: "#/components/responses/Problem"}
     "502": {$ref: "#/components/responses/Problem"}
@@ -83,7 +99,7 @@ paths:
       summary: List cases, the latest studies first
       parameters:
         [*text, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
-         *patient, *uid, *searchable,
+         *patient, *uid, *within, *searchable,
          {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50}},
          {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
           description: The `next` of the previous page.}]
@@ -95,10 +111,11 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [cases, next]
+                required: [cases, listed, next]
                 properties:
                   cases: &cases {type: array, items: &case {$ref: "#/components/schemas/Case"}}
                   next: {type: [string, "null"]}
+                  listed: {<<: *counts, description: What this page covers.}
                   total: {type: integer}
                   total_is_partial: {type: boolean, description: "Only the latest 50,000 were counted."}
                   counts:
@@ -121,10 +138,11 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [case, files, study]
+                required: [case, labels, files, study]
                 properties:
                   case: *case
                   study: *cases
+                  labels: {<<: *label_list, description: "The labels of patient, study and series, with their levels."}
                   files:
                     type: array
                     items:
@@ -135,6 +153,7 @@ paths:
                         frames: {type: integer}
                         frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
                         middle_frame: {type: integer}
+                        labels: {<<: *label_list, description: The file's own labels.}
   /api/search:
     post:
       operationId: search
@@ -144,7 +163,7 @@ paths:
         request can have 2,000 results. Each result is a series at its most similar slice.
       parameters:
         [*text, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
-         *patient, *uid, *searchable, *frame,
+         *patient, *uid, *within, *searchable, *frame,
          {name: k, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 10}},
          {name: region, in: query, schema: {type: string, pattern: "^[0-9]{1,4}(,[0-9]{1,4}){3}$"},
           description: "x,y,width,height in displayed pixels. The order follows this part."},
@@ -177,7 +196,7 @@ paths:
                     additionalProperties: false
                     properties:
                       file: {type: string, minLength: 1, contentEncoding: base64}
-                      image: *id
+                      id: *id
                       query: *short_id
                       series: {type: string, minLength: 1, maxLength: 64, description: A Series Instance UID.}
       responses:
@@ -219,50 +238,54 @@ paths:
       responses: *done
   /api/files:
     post:
-      operationId: storeFile
-      summary: Store a file
-      description: It needs the role uploader and the field Content-Length. The answer comes when the file is durable.
+      operationId: storeFiles
+      summary: Store any files, and the files in archives
+      description: |
+        It needs the role uploader. The answer comes when the files are durable.
+
+        With `name`, the body is one file, and needs the field Content-Length. Otherwise the body has any
+        number of files, each after a line of JSON such as `{"name": "1.dcm", "bytes": 526000}`. The line may
+        have `labels`, as in a change of labels, and `on_medium`: a folder above the file has a DICOMDIR, so a
+        PNG or JPEG file is only a copy. The files of a series take less time and space in one request.
+
+        After a problem, some files may be stored. Repeat the request; no file is stored twice.
       parameters:
-        - {name: name, in: query, required: true, schema: {type: string, minLength: 1}}
-        - {name: on_medium, in: query, schema: {type: boolean},
-           description: "A folder above the file has a DICOMDIR, so a PNG or JPEG file is only a copy."}
-        - &new_label {name: label, in: query, schema: *texts, description: key=value}
-        - &new_collection {name: collection, in: query, schema: {type: string, minLength: 1},
-           description: "Default: the owner's rules decide."}
-      requestBody: {required: true, content: *file}
-      responses:
-        <<: *problems
-        "201": &stored
-          description: 201 if the file is new.
-          content:
-            application/json:
-              schema: &outcome
-                type: object
-                required: [id, outcome, remarks]
-                properties:
-                  id: {type: string, description: Empty if the file was dropped.}
-                  outcome: {enum: [stored, already_stored, dropped, damaged]}
-                  remarks: &strings {type: array, items: {type: string}}
-        "200": *stored
-  /api/series:
-    post:
-      operationId: storeSeries
-      summary: Store slices together, which takes far less time and space
-      description: >-
-        The body is one line of JSON, such as {"files": [{"name": "1.dcm", "bytes": 526000}]}, followed by the bytes of these files.
-        It may have 512 DICOM files of up to 3 MiB, and 64 MiB in all. The answer comes when the files are durable.
-      parameters: [*new_label, *new_collection]
+        - {name: name, in: query, schema: {type: string, minLength: 1}}
+        - {name: label, in: query, schema: *texts,
+           description: "key=value, for the series. If that has another value, the file gets the label."}
+        - {name: collection, in: query, schema: {type: string, minLength: 1},
+           description: "For new series. Default: the owner's rules decide."}
+        - *command
       requestBody: {required: true, content: *file}
       responses:
         <<: *problems
         "200":
-          description: The outcome of each file. Send those with null to /api/files.
-          content:
+          description: No picture is damaged or missing.
+          content: &upload
             application/json:
               schema:
                 type: object
-                required: [files]
-                properties: {files: {type: array, items: {oneOf: [*outcome, {type: "null"}]}}}
+                required: [command_id, counts, files]
+                properties:
+                  command_id: *id
+                  counts: *counts
+                  files:
+                    type: array
+                    description: In the order of the request. An archive follows its own files.
+                    items:
+                      type: object
+                      required: [index, name, inner_path, outcome, remarks, id, series_id, study_id, patient_id]
+                      properties:
+                        <<: &file_ids
+                          {id: {type: string, description: The ids are empty unless the file is stored.},
+                           series_id: {type: string}, study_id: {type: string}, patient_id: {type: string}}
+                        index: {type: integer, description: "The place in the request, from 0."}
+                        name: {type: string}
+                        inner_path: {type: string, description: "The path in the archive, or empty."}
+                        outcome: {enum: [stored, already_stored, unpacked, dropped, skipped, damaged, failed]}
+                        remarks: {type: array, items: {type: string}}
+                        problem: *problem
+        "422": {description: "A file is damaged or has failed, or all were skipped. The others are stored.", content: *upload}
   /api/files/{id}:
     get:
       operationId: getFile
@@ -290,10 +313,11 @@ paths:
       responses:
         <<: *problems
         "200":
-          description: The id of each file, or null.
+          description: The ids of each file, or null.
           content:
             application/json:
-              schema: {type: object, required: [ids], properties: {ids: {type: array, items: {type: [string, "null"]}}}}
+              schema: {type: object, required: [files],
+                       properties: {files: {type: array, items: {type: [object, "null"], properties: *file_ids}}}}
   /api/middle:
     post:
       operationId: chooseQuery
@@ -318,13 +342,16 @@ paths:
       responses:
         <<: *problems
         "200":
-          description: A line of JSON for each row, with target, labels and kind (path, image, case, uid or accession).
+          description: A line of JSON for each target, with kind (path, id, digest, uid or accession), target, level, labels and verbatim.
           content: {application/x-ndjson: {}}
   /api/labels:
     patch:
       operationId: changeLabels
       summary: Set and remove labels
-      description: It needs the role uploader. Each change names exactly one target.
+      description: It needs the role uploader. Each change names exactly one target. They apply in order.
+      parameters:
+        - *command
+        - {name: verbatim, in: query, schema: {type: boolean}, description: "The labels come from an export, so their diagnoses are not ranked."}
       requestBody:
         required: true
         content:
@@ -337,20 +364,22 @@ paths:
                 changes:
                   type: array
                   minItems: 1
-                  maxItems: 200
+                  maxItems: 10000
                   items:
                     type: object
                     required: [labels]
                     minProperties: 2
-                    maxProperties: 2
+                    maxProperties: 3
                     additionalProperties: false
                     properties:
-                      case: *id
-                      image: *id
+                      id: {<<: *id, description: Exactly its level gets the labels.}
+                      case: {<<: *id, description: The id of a file stands for its series.}
+                      patient: {type: string, minLength: 1, description: A Patient ID.}
+                      level: {<<: *level, description: A target of a narrower level stands for its subject of this one.}
                       digest: *digest
                       uid: {type: string, minLength: 1, maxLength: 64, description: "Of a study, a series or an instance."}
                       accession: {type: string, minLength: 1, maxLength: 64}
-                      labels: {type: object, additionalProperties: {type: string}, description: An empty value removes its key.}
+                      labels: {oneOf: [*label_values, *label_list], description: They replace all values of their keys. An empty value removes its key.}
       responses:
         <<: *problems
         "200":
@@ -359,23 +388,24 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [results]
+                required: [command_id, results]
                 properties:
+                  command_id: *id
                   results:
                     type: array
                     items:
                       type: object
-                      required: [files, changed, outranked]
+                      required: [counts, changed, remark]
                       properties:
-                        files: {type: integer, description: The files of the target.}
-                        changed: {type: integer}
-                        outranked: {type: integer, description: Those that keep a diagnosis with stronger evidence.}
-                        problem: &problem {$ref: "#/components/schemas/Problem"}
+                        counts: {<<: *counts, description: What the target covers.}
+                        changed: {type: boolean}
+                        remark: {type: string, description: "What has not become as requested, or empty."}
+                        problem: *problem
   /api/export:
     post:
       operationId: export
       summary: The originals of cases as a ZIP file, at most 100,000
-      description: The parameters select the cases, or else the body names them.
+      description: The parameters select the cases, or else the body has ids. The id of a file means only that file.
       parameters: *selection
       requestBody:
         content:
@@ -442,13 +472,13 @@ paths:
                 put:
                   type: array
                   maxItems: 1000
-                  description: Each replaces the entry of its image, or is appended.
+                  description: Each replaces the entry of its file, or is appended. A wider id stands for the central file of each of its series.
                   items:
                     type: object
-                    required: [image]
+                    required: [id]
                     additionalProperties: false
                     properties:
-                      image: *id
+                      id: *id
                       frame: {type: integer, minimum: 0, maximum: 1000000, description: "From 1. 0: the middle one."}
                       label: {type: string, maxLength: 200}
                       note: {type: string, maxLength: 4000}
@@ -545,11 +575,15 @@ components:
     Case:
       type: object
       description: A series. Texts are empty if they are unknown. Those of other sites are pseudonymised.
-      required: [id, site, own, patient, age, sex, date, modality, plane, body_part, study_description,
+      required: [id, file_id, study_id, patient_id,
+                 site, own, patient, age, sex, date, modality, plane, body_part, study_description,
                  series_description, accession, study_uid, series_uid, file_name, format, width, height,
                  files, slices, bytes, labels]
       properties:
-        id: {<<: *id, description: "The central file, or the one that was named or found."}
+        id: {<<: *id, description: Of the series.}
+        study_id: *id
+        patient_id: *id
+        file_id: {<<: *id, description: "The central file, or the one that was named or found."}
         site: {type: string}
         own: {type: boolean, description: It is of this site.}
         patient: {type: string}
@@ -571,8 +605,17 @@ components:
         files: {type: integer}
         slices: {type: integer, description: The frames that searches find.}
         bytes: {type: integer}
-        labels: {type: object, additionalProperties: {type: string}}
+        labels: *label_values
         report: {type: string, description: Not in results and lists.}
+    Label:
+      type: object
+      required: [key, value]
+      properties:
+        key: {type: string}
+        value: {type: string}
+        level: {<<: *level, readOnly: true}
+        frame: {type: integer, description: "Only for a label of a file, from 1."}
+        box: {type: array, items: {type: integer}, minItems: 4, maxItems: 4, description: "x, y, width and height in displayed pixels."}
     Search:
       type: object
       required: [results]
@@ -593,7 +636,7 @@ components:
                   slice: {type: integer, description: "Of the series, from 1."}
         query:
           type: object
-          properties: {image: {type: string, description: Empty unless it is stored.}, modality: {type: string},
+          properties: {file_id: {type: string, description: Empty unless it is stored.}, modality: {type: string},
                        plane: {type: string}, age: {type: string}, sex: {type: string},
                        width: {type: integer}, height: {type: integer}}
         compared_with: {type: string, description: "The query's own kind, such as axial CT, or empty."}

@@ -4,7 +4,7 @@ import Messages
 import RPC
 
 /// A request of a person who is logged in.
-final class Visit: Sendable {
+final class RequestContext: Sendable {
   let web: WebContext
   let login: WebLogin
   let request: HTTPRequest
@@ -15,13 +15,21 @@ final class Visit: Sendable {
 
   init(web: WebContext, login: WebLogin, request: HTTPRequest, names: [String]) throws(Problem) {
     guard let person = login.identity else { throw Problem(401, "The login names nobody.") }
-    (self.web, self.login, self.request, self.names) = (web, login, request, names)
+    self.web = web
+    self.login = login
+    self.request = request
+    self.names = names
     site = web.site.client(for: person, purpose: login.purpose)
   }
 
   /// The query of the URL. An unknown name is an error, because a mistyped filter would select all.
   func parameters(_ known: [String]) throws(Problem) -> Parameters {
     try Parameters(request.query, known: known)
+  }
+
+  /// Stops a long request whose login has been revoked.
+  func requireLogin() throws(Problem) {
+    guard web.logins.lasts(login) else { throw Problem(401, "The login has ended.") }
   }
 
   /// The id in the path.
@@ -56,7 +64,7 @@ final class Visit: Sendable {
     }
   }
 
-  private static let largestFileBytes: UInt64 = 1 << 40
+  static let largestFileBytes: UInt64 = 1 << 40
   private static let largestQueryBytes = 448 << 20
   private static let maximumValues = 110_000
 

@@ -4,8 +4,8 @@ import Messages
 import RPC
 
 /// Reads the attributes before the pixels of many files. It skips files that are gone or withheld.
-struct Heads: Sendable {
-  private let visit: Visit
+struct HeaderReader: Sendable {
+  private let context: RequestContext
   private let wholeSeries: Bool
   private var ids: ArraySlice<[UInt8]>
   private var call: ClientCall<GetHeadersRequest, GetFileHeader>?
@@ -20,8 +20,10 @@ struct Heads: Sendable {
   /// Waits for the first file.
   ///
   /// - Parameter wholeSeries: each id stands for all files of its series.
-  init(of ids: [[UInt8]], wholeSeries: Bool = false, _ visit: Visit) async throws {
-    (self.visit, self.wholeSeries, self.ids) = (visit, wholeSeries, ids[...])
+  init(of ids: [[UInt8]], wholeSeries: Bool = false, _ context: RequestContext) async throws {
+    self.context = context
+    self.wholeSeries = wholeSeries
+    self.ids = ids[...]
     try await advance()
   }
 
@@ -30,19 +32,19 @@ struct Heads: Sendable {
     defer { rest.call?.cancel() }
     while let header = rest.next, let call = rest.call {
       // Parsed attributes and their JSON take far more memory than their bytes.
-      let memory = try await visit.web.files.enter(
-        sizeBytes: 16 * Int(min(header.fileBytes, 16 << 20)), for: visit.site.person)
+      let memory = try await context.web.files.enter(
+        sizeBytes: 16 * Int(min(header.fileBytes, 16 << 20)), for: context.site.person)
       defer { memory.leave() }
       let bytes = try await call.receiveBulk(
-        count: header.fileBytes, maximum: ImageOpener.maximumHeadBytes)
-      if let head = try? DicomObject(prefix: bytes) { try await take(header.fileID, head) }
+        count: header.fileBytes, maximum: OpenedFile.maximumHeaderBytes)
+      if let object = try? DicomObject(prefix: bytes) { try await take(header.fileID, object) }
       try await rest.advance()
     }
   }
 
   /// Reads all files that can be read, and returns the number of the others.
   static func readIntact(
-    of ids: [[UInt8]], _ visit: Visit, _ take: (_ id: [UInt8], DicomObject) -> Void
+    of ids: [[UInt8]], _ context: RequestContext, _ take: (_ id: [UInt8], DicomObject) -> Void
   ) async throws -> Int {
     var rest = ids[...]
     var unreadable = 0
@@ -51,8 +53,8 @@ struct Heads: Sendable {
     while !rest.isEmpty {
       let asked = rest.prefix(isSearching ? 1 : rest.count)
       do {
-        try await Heads(of: Array(asked), visit).read { id, head in
-          take(id, head)
+        try await HeaderReader(of: Array(asked), context).read { id, object in
+          take(id, object)
           if let at = rest.firstIndex(of: id) { rest = rest[(at + 1)...] }
         }
         rest = ids[asked.endIndex...]
@@ -72,8 +74,9 @@ struct Heads: Sendable {
       let request = GetHeadersRequest(
         fileIDs: Array(ids.prefix(Self.idsPerCall)), wholeSeries: wholeSeries)
       ids = ids.dropFirst(Self.idsPerCall)
-      (call, next) = try await visit.site.stream(ImageUserMethods.getHeaders, request, seconds: 600)
-      {
+      (call, next) = try await context.site.stream(
+        ImageUserMethods.getHeaders, request, seconds: 600
+      ) {
         ($0, try await $0.receiveMessage())
       }
     }

@@ -1,0 +1,107 @@
+import Base
+import Enrollment
+import HTTP
+import ImagePipeline
+import Messages
+
+/// Collects the outcomes of the files of one upload.
+struct UploadAnswer {
+  struct File {
+    /// The place in the request, from 0.
+    let index: Int
+    let name: String
+  }
+
+  private enum Outcome: String {
+    case stored
+    case alreadyStored = "already_stored"
+    case unpacked, dropped, skipped, damaged, failed
+
+    init(_ reply: StoreReply) {
+      if let failure = reply.failure {
+        self = failure.error.reason == .notAnImage ? .skipped : .failed
+      } else if !reply.dropped.isEmpty {
+        self = .dropped
+      } else if reply.unpacked {
+        self = .unpacked
+      } else if reply.damageNote != nil {
+        self = .damaged
+      } else {
+        self = reply.existed ? .alreadyStored : .stored
+      }
+    }
+  }
+
+  static let maximumBytes = 48 << 20
+
+  /// As text, which takes far less memory than values.
+  private var rows: [(index: Int, json: String)] = []
+  private var sizeBytes = 0
+  private var outcomes: Set<Outcome> = []
+  private var subjects: Set<Subject> = []
+  /// A failure that is not the fault of its file.
+  private var refusal: Problem?
+
+  mutating func add(_ reply: StoreReply, for file: File) throws(Problem) {
+    let outcome = Outcome(reply)
+    var json = Self.ids(of: reply)
+    json["index"] = JSONValue(file.index)
+    json["name"] = .string(file.name)
+    json["inner_path"] = .string(reply.innerPath)
+    json["outcome"] = .string(outcome.rawValue)
+    json["remarks"] = JSONValue(Self.remarks(on: reply))
+    if let failure = reply.failure {
+      let problem = Problem(failure.error)
+      json["problem"] = .object(problem.json)
+      if problem.endsRequest { refusal = problem }
+    } else {
+      subjects.formUnion(
+        [reply.patientID, reply.studyID, reply.seriesID, reply.fileID].compactMap(Subject.init))
+    }
+    outcomes.insert(outcome)
+    let text = json.line
+    rows.append((file.index, text))
+    sizeBytes += text.utf8.count
+    guard sizeBytes <= Self.maximumBytes else {
+      throw Problem(413, "The request has too many files.", advice: "Send them in parts.")
+    }
+  }
+
+  /// The status is 422 if a picture is damaged or missing, or if there was no picture at all.
+  func response(command: CommandID) throws(Problem) -> HTTPResponse {
+    if let refusal { throw refusal }
+    let hasSucceeded =
+      outcomes.isDisjoint(with: [.damaged, .failed])
+      && !outcomes.isSubset(of: [.skipped, .unpacked])
+    let counts = SubjectCounts(
+      patients: count(.patient), studies: count(.study), series: count(.series), files: count(.file)
+    )
+    let files = rows.sorted { $0.index < $1.index }.map(\.json).joined(separator: ",\n")
+    return HTTPResponse(
+      status: hasSucceeded ? 200 : 422, type: "application/json",
+      text: #"{"command_id":"\#(command)","counts":\#(JSONValue.counts(counts).text),"#
+        + #""files":[\#(files)]}"#)
+  }
+
+  static func ids(of reply: StoreReply) -> JSONObject {
+    [
+      "id": .string(reply.fileID.hex), "series_id": .string(reply.seriesID.hex),
+      "study_id": .string(reply.studyID.hex), "patient_id": .string(reply.patientID.hex),
+    ]
+  }
+
+  private func count(_ level: SubjectLevel) -> UInt64 {
+    UInt64(subjects.count { $0.level == level })
+  }
+
+  private static func remarks(on reply: StoreReply) -> [String] {
+    let noCase = reply.metadata?.noCase ?? ""
+    return [
+      reply.dropped, reply.damageNote ?? "", reply.staysAtSite,
+      reply.removedIDs.isEmpty
+        ? "" : "it replaces or rejects another copy, which 'sfmedir undo' restores",
+      noCase.isEmpty || reply.damageNote != nil
+        ? "" : "\(noCase), so library and searches leave it out",
+    ].filter { !$0.isEmpty }
+  }
+}

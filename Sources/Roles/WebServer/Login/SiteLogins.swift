@@ -1,0 +1,103 @@
+import Base
+import Messages
+import RPC
+
+/// Keeps tokens, the provider and revocations in the settings of the site, so that all its web
+/// servers have them. The ``LoginStore`` is their cache (docs/design/web.md#logins).
+final class SiteLogins: Sendable {
+  static let refreshInterval = Duration.seconds(5)
+  /// An older cache admits no token, because another server may have revoked it.
+  static let maximumAgeSeconds: UInt64 = 15
+
+  private let cache: LoginStore
+  private let site: SiteChannels
+  private let clock: any Clock
+  /// One call at a time, so that an old answer never replaces a newer one.
+  private let gate = AdmissionGate(name: "settings", places: 1, bytes: 1, queueLimit: 256)
+  /// A time of the monotonic clock, in nanoseconds.
+  private let freshUntil = Locked<UInt64>(0)
+  /// Limits the calls that requests with unknown tokens cause.
+  private let lookups: Locked<TokenBucket>
+
+  private static let changesPerCall = 100
+
+  init(cache: LoginStore, site: SiteChannels, clock: any Clock) {
+    self.cache = cache
+    self.site = site
+    self.clock = clock
+    lookups = Locked(TokenBucket(capacity: 4, perSecond: 1, at: clock.monotonicNanoseconds()))
+  }
+
+  private var isFresh: Bool { clock.monotonicNanoseconds() < freshUntil.withLock { $0 } }
+
+  /// Returns nil unless the secret is that of a valid token. Throws 503 if that is not known.
+  func token(secret: String) async throws(Problem) -> WebLogin? {
+    if isFresh, let token = cache.find(.token, secret: secret) { return token }
+    if lookups.withLock({ $0.take(at: clock.monotonicNanoseconds()) }) { try? await sync() }
+    guard isFresh else {
+      throw Problem(
+        503, "The token cannot be checked, because a server of SFMedIR does not answer.",
+        advice: Problem.askAdministrator)
+    }
+    return cache.find(.token, secret: secret)
+  }
+
+  /// Commits the changes, refreshes the cache, and deletes the settings that have ended.
+  func sync(_ changes: [SiteSetting] = []) async throws {
+    let place = try await gate.enter()
+    defer { place.leave() }
+    let ended = try await exchange(changes)
+    for start in stride(from: 0, to: ended.count, by: Self.changesPerCall) {
+      _ = try await exchange(
+        ended[start...].prefix(Self.changesPerCall).map { SiteSetting(id: $0) })
+    }
+  }
+
+  /// Ends logins at all servers. If the site does not answer, this throws; the logins that this
+  /// server knows have ended all the same, and a later ``sync(_:)`` deletes their settings.
+  ///
+  /// - Returns: the number of ended logins, without the sessions of other servers.
+  @discardableResult func end(
+    committing changes: [SiteSetting] = [], where ends: (WebLogin) -> Bool
+  )
+    async throws -> Int
+  {
+    let known = try await cache.change { logins, _ in logins.remove(where: ends) }
+    try await SiteClient.retrying { try await sync(changes) }
+    // The answer may have brought tokens that another server has just made.
+    let further = try await cache.change { logins, _ in logins.remove(where: ends) }
+    if further > 0 { try await SiteClient.retrying { try await sync() } }
+    return known + further
+  }
+
+  /// Also tells the other servers to end the sessions of the person.
+  func end(person name: String) async throws -> Int {
+    let revocation = WebLogin(
+      kind: .revocation, digest: Runtime.entropy.bytes(32), name: name.shortened(toBytes: 200),
+      endsAt: cache.now + Logins.sessionMilliseconds)
+    return try await end(committing: [SiteSetting(login: revocation)]) { $0.identity?.name == name }
+  }
+
+  /// Returns the ids of the settings that have ended.
+  private func exchange(_ changes: [SiteSetting]) async throws -> [[UInt8]] {
+    let start = clock.monotonicNanoseconds()
+    let ended = cache.adopt(try await site.syncSettings(changes))
+    freshUntil.withLock { $0 = start + Self.maximumAgeSeconds * 1_000_000_000 }
+    return ended
+  }
+}
+
+extension SiteSetting {
+  static let maximumBytes = 8 << 10
+  static let providerID = Array("login provider 1".utf8)
+
+  /// - Parameter login: a token or a revocation.
+  init(login: WebLogin) {
+    self.init(id: Array(login.digest.prefix(16)), value: WebState(logins: [login]).encoded())
+  }
+
+  /// - Parameter provider: nil deletes the setting.
+  init(provider: IdentityProvider?) {
+    self.init(id: Self.providerID, value: WebState(provider: provider).encoded())
+  }
+}
