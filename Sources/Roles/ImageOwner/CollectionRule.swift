@@ -3,7 +3,7 @@ import ImagePipeline
 import Keys
 import Messages
 
-/// Sends new images that meet all its conditions to a collection.
+/// Sends new files that meet all its conditions to a collection.
 public struct CollectionRule: Sendable {
   private let label: Label?
   private let modality: String?
@@ -24,31 +24,33 @@ public struct CollectionRule: Sendable {
     self.allowsFaces = allowsFaces
   }
 
-  fileprivate func matches(_ image: FileMetadata) -> Bool {
-    if let label, image.labels[label.key] != label.value { return false }
-    if let modality, modality != image.dicom?.modality.uppercased() { return false }
-    return bodyPart == nil || bodyPart == image.dicom?.bodyPart.uppercased()
+  fileprivate func matches(_ file: FileMetadata) -> Bool {
+    if let label, !file.labels.values(of: label.key).contains(label.value) { return false }
+    if let modality, modality != file.dicom?.modality.uppercased() { return false }
+    return bodyPart == nil || bodyPart == file.dicom?.bodyPart.uppercased()
   }
 }
 
 extension [CollectionRule] {
   /// The first rule that matches decides.
-  func collection(for image: FileMetadata) -> String {
-    first { $0.matches(image) }?.collection ?? CollectionName.defaultName
+  func collection(for file: FileMetadata) -> String {
+    first { $0.matches(file) }?.collection ?? CollectionName.defaultName
   }
 
-  /// Why the image must not be in the collection; nil if it may.
-  func objection(to image: FileMetadata, in collection: String) -> String? {
-    if collection == CollectionName.defaultName { return nil }
-    if !image.staysAtSite.isEmpty { return image.staysAtSite }
-    let rules = filter { $0.collection == collection && $0.matches(image) }
+  /// Why the file must not be in the collection; nil if it may.
+  ///
+  /// - Parameter collection: as rows state it.
+  func objection(to file: FileMetadata, in collection: String) -> String? {
+    if collection.isEmpty { return nil }
+    if !file.staysAtSite.isEmpty { return file.staysAtSite }
+    let rules = filter { $0.collection == collection && $0.matches(file) }
     func advice(_ setting: String) -> String {
       "to share it, add a rule for '\(collection)' with \(setting) = true to the owner's file"
     }
-    if image.burntInText, !rules.contains(where: \.allowsBurntInText) {
+    if file.burntInText, !rules.contains(where: \.allowsBurntInText) {
       return "its pixels may show text; \(advice("allow_burnt_in_text"))"
     }
-    if image.mayShowFace, !rules.contains(where: \.allowsFaces) {
+    if file.mayShowFace, !rules.contains(where: \.allowsFaces) {
       return "a face may be rebuilt from its series; \(advice("allow_faces"))"
     }
     return nil

@@ -28,27 +28,22 @@ struct HeadExamples: Sendable {
     // Ids are random, so the first pictures are a fair sample.
     let most = min(Int(head.maximumPictures), Head.maximumPictures)
     for coding in try await owner.countCodes() where coding.encoder == encoder.id {
-      var request = ListRecordsRequest(selection: .coding(coding), abridged: true)
-      while pictures.count < most {
-        let page = try await owner.ask(MasterCloudMethods.listRecords, request, .background())
-        for record in page.records
-        where record.removedAtMilliseconds == 0 && seen.insert(record.fileID).inserted {
-          var record = record
-          record.pictures = record.visiblePictures
-          let value = try? await owner.opened(record).tags.labels(sharedBy: record.pictures)[
-            head.label]
-          guard let label = value.flatMap({ numbers[$0.lowercased()] }) else {
-            report.unlabelled += 1
+      let request = ListRecordsRequest(selection: .coding(coding), withoutRegions: true)
+      try await owner.forEachPage(request) { records in
+        for record in records where seen.insert(record.objectID).inserted {
+          let view = try? await CaseView(record, keys: owner.keys)
+          let found = view?.labelledPictures(by: head.label, encoder: encoder.id) {
+            numbers[$0.lowercased()]
+          }
+          guard let view, let found, !found.isEmpty else {
+            if record.pictures.contains(where: { !$0.sealedEmbedding.isEmpty }) {
+              report.unlabelled += 1
+            }
             continue
           }
-          let found = record.labelledPictures(
-            as: label, encoder: encoder.id, opener: DescriptorOpener(owner.keys.ring))
-          if record.withheld { report.withheld += UInt64(found.count) } else { pictures += found }
+          if view.isWithheld { report.withheld += UInt64(found.count) } else { pictures += found }
         }
-        guard page.more, let last = page.records.last,
-          request.after.lexicographicallyPrecedes(last.fileID)
-        else { break }
-        request.after = last.fileID
+        return pictures.count < most
       }
     }
     pictures = Array(pictures.prefix(most))

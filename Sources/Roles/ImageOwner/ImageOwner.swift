@@ -20,34 +20,31 @@ public final class ImageOwner: Sendable {
   let pseudonymises: Bool
   let headApproval: HeadApproval?
   let entropy: any Entropy
-  let audit: (any AuditTrail)?
   let logger: Logger
   let uploads = UploadActivity()
-  let gatewayRemovals = Locked(GatewayRemovals())
-  /// Limits the uploads from the first byte of a file to the master's reply.
-  let imagesInWork: AdmissionGate
+  let rows: SiteRows
+  let alarms: ChangeAlarms
+  /// Limits the files that arrive or are prepared.
+  let filesInWork: AdmissionGate
   /// Limits the deflated files that are sealed at the same time.
   let inflating: AdmissionGate
-  /// Changes for single files of packs take turns, because they replace the same records.
-  let packEdits = AdmissionGate(name: "changes of packs", places: 1, bytes: 1, queueLimit: 256)
+  /// Limits the prepared files until the masters have them.
+  let waitingFiles: AdmissionGate
+  let unpacker: Unpacker
+  /// Limits the calls that hold many rows in memory.
+  private let changes = AdmissionGate(name: "changes", places: 8, bytes: 1, queueLimit: 256)
   /// Questions about a pooled head take turns, because each holds thousands of embeddings.
   let headQuestions = AdmissionGate(name: "sums for heads", places: 1, bytes: 1, queueLimit: 4)
   let readers: ReaderPool
-  /// Signalled when there may be images to embed.
-  let newImages = Wakeup()
+  /// Signalled when there may be objects to embed.
+  let newObjects = Wakeup()
   /// According to the masters' last count.
   let backlog = Locked(Backlog())
-  /// The images that re-coding does not try again.
+  /// The objects that re-coding does not try again.
   let unreadable = Locked<Set<[UInt8]>>([])
-  /// Counts the passes that spread labels, so that a concurrent upload notices them.
-  let labelPasses = Locked<UInt64>(0)
-  /// Identifies this process in requests to the masters, which detect repeated requests.
-  private let requests: [UInt8]
-  private let nextRequest = Locked<UInt64>(1)
+  private let knownNaming = Locked<SiteNaming?>(nil)
   private let status: NodeStatus
-  let listing: FileListing
-
-  static let idsPerQuestion = 1000
+  private let listing: FileListing
 
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
@@ -66,17 +63,23 @@ public final class ImageOwner: Sendable {
     self.rules = rules
     self.pseudonymises = pseudonymises
     self.headApproval = headApproval
-    self.audit = audit
+    alarms = ChangeAlarms(audit: audit)
     self.entropy = entropy
     self.logger = logger
-    requests = entropy.bytes(16)
-    imagesInWork = AdmissionGate(
-      name: "images in work", places: limits.imagesInWork, bytes: limits.memoryBytes,
+    var unpacker = Unpacker(spoolFolder: limits.spoolFolder, wholeFileBytes: limits.wholeFileBytes)
+    unpacker.program = readers.program
+    self.unpacker = unpacker
+    rows = SiteRows(site: identity.site, keys: keys, master: master)
+    waitingFiles = AdmissionGate(
+      name: "waiting files", places: 16_384, bytes: limits.waitingBytes,
+      queueLimit: 2 * limits.filesInWork)
+    filesInWork = AdmissionGate(
+      name: "files in work", places: limits.filesInWork, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
-    // Every waiting image already has a place in `imagesInWork`, which limits the queue.
+    // Every waiting file already has a place in `filesInWork`, which limits the queue.
     inflating = AdmissionGate(
       name: "deflated files", places: min(limits.workers, 4) + 1, bytes: 1,
-      queueLimit: limits.imagesInWork)
+      queueLimit: limits.filesInWork)
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
       models: models, keys: keys, master: master)
@@ -89,36 +92,24 @@ public final class ImageOwner: Sendable {
   /// The server must use them.
   public var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }
 
-  /// Rewraps records under closed keys and re-codes images in the background.
+  /// Rewraps rows under closed keys and re-codes objects in the background.
   public func start(on workers: Workers) {
-    startRewrapping(on: workers)
+    Rewrapping(owner: self).start(on: workers)
     startRecoding(on: workers)
   }
 
   public func register(on router: inout Router) {
-    router.streaming(ImageOwnerMethods.storeImage) { [self] in try await storeImage($0) }
-    router.streaming(ImageOwnerMethods.storeSeries) { [self] in
-      try await SeriesUpload(owner: self, call: $0).run()
+    router.streaming(ImageOwnerMethods.store) { [self] in try await StoreStream.answer($0, at: self)
     }
-    router.unary(ImageOwnerMethods.checkFiles) { [self] in try await checkFiles($0, $1) }
-    router.unary(ImageOwnerMethods.checkInstances) { [self] in try await checkInstances($0, $1) }
-    router.unary(ImageOwnerMethods.labelImages) { [self] in
-      try await Labelling(owner: self, context: $1).run($0)
+    router.unary(ImageOwnerMethods.checkFiles) { [self] request, context in
+      try await admitted(context) { try await StoredCheck(at: self, context).files(request) }
     }
-    router.unary(ImageOwnerMethods.removeImage) { [self] in
-      try await change($0.fileID, by: MasterCloudMethods.deleteImage, $1)
+    router.unary(ImageOwnerMethods.checkInstances) { [self] request, context in
+      try await admitted(context) { try await StoredCheck(at: self, context).instances(request) }
     }
-    router.unary(ImageOwnerMethods.restoreImage) { [self] in
-      var reply = try await change($0.fileID, by: MasterCloudMethods.restoreImage, $1)
-      if try await repair($0.fileID, $1) { reply.existed = true }
-      return reply
-    }
+    registerChanges(on: &router)
     router.streaming(ImageOwnerMethods.supportTraining) { [self] in try await supportTraining($0) }
-    router.unary(ImageOwnerMethods.moveImage) { [self] in try await moveImage($0, $1) }
-    router.unary(ImageOwnerMethods.withholdPatient) { [self] in try await withholdPatient($0, $1) }
-    router.unary(ImageOwnerMethods.listEntries) { [self] request, context in
-      try await listing.page(request, owner: identity.node, context)
-    }
+    router.unary(ImageOwnerMethods.listEntries) { [self] in try await listEntries($0, $1) }
     router.unary(ImageOwnerMethods.completeID) { [self] in try await listing.complete($0, $1) }
     router.unary(ImageOwnerMethods.ownerStatus) { [self] _, context in
       var reply = await status.reply(context)
@@ -129,80 +120,93 @@ public final class ImageOwner: Sendable {
         if let counts { updateBacklog(counts.counts) } else { reply.master = "" }
       }
       let left = backlog.withLock { $0 }
-      reply.imagesToRecode = left.imagesToRecode
-      reply.imagesToEmbed = left.imagesToEmbed
+      reply.filesToRecode = left.filesToRecode
+      reply.filesToEmbed = left.filesToEmbed
       return reply
     }
   }
 
-  private func checkFiles(
-    _ request: CheckFilesRequest, _ context: CallContext
-  ) async throws -> CheckFilesReply {
-    for digest in request.fileDigests where digest.count != 32 {
-      throw RPCError(.invalidArgument, "a file digest has 32 bytes, not \(digest.count)")
+  private func registerChanges(on router: inout Router) {
+    router.unary(ImageOwnerMethods.setLabels) { [self] request, context in
+      try await admitted(context) { try await Labelling.answer(request, at: self, context) }
     }
-    let naming = try naming
-    let ids = request.fileDigests.map { naming.fileID(fileDigest: $0).bytes }
-    return CheckFilesReply(
-      stored: try await areStored(ids, as: \.fileIDs, context), fileIDs: ids)
-  }
-
-  var naming: SiteNaming {
-    get throws { try SiteNaming(owner: identity.node, keys: keys.ring) }
-  }
-
-  func opened(_ record: ObjectRecord) async throws -> OpenedRecord {
-    try await ImageOpener(for: record, keys: keys).open(record)
-  }
-
-  /// Asks the leader about image ids or instance tokens.
-  func areStored(
-    _ names: [[UInt8]], as field: WritableKeyPath<HasFilesRequest, [[UInt8]]>,
-    _ context: CallContext
-  ) async throws -> [Bool] {
-    var answers: [Bool] = []
-    for start in stride(from: 0, to: names.count, by: Self.idsPerQuestion) {
-      let asked = Array(names[start...].prefix(Self.idsPerQuestion))
-      var question = HasFilesRequest()
-      question[keyPath: field] = asked
-      let stored = try await context.retrying(attempts: 4) { [question] in
-        try await master.unary(
-          MasterCloudMethods.hasFiles, question, CallOptions(within: context))
-      }.stored
-      guard stored.count == asked.count else {
-        throw RPCError(
-          .internalError,
-          "the master answered for \(stored.count) images instead of \(asked.count)")
+    router.unary(ImageOwnerMethods.remove) { [self] request, context in
+      try await admitted(context) { try await Removal.answer(request, at: self, context) }
+    }
+    router.unary(ImageOwnerMethods.move) { [self] request, context in
+      try await admitted(context) { try await Sharing.answer(request, at: self, context) }
+    }
+    router.unary(ImageOwnerMethods.withhold) { [self] request, context in
+      try await admitted(context) { try await Withholding(request, at: self, context).answer() }
+    }
+    router.streaming(ImageOwnerMethods.listObjections) { [self] call in
+      _ = try await call.receiveMessage()
+      for patients in try await Withholding.objections(at: self, call.context).parts(of: 500) {
+        try await call.send(Objections(patients: patients))
       }
-      answers += stored
     }
-    return answers
+    router.streaming(ImageOwnerMethods.history) { [self] call in
+      try await admitted(call.context) { try await HistoryReport.answer(call, at: self) }
+    }
+    router.streaming(ImageOwnerMethods.undo) { [self] call in
+      try await admitted(call.context) { try await UndoPlan.answer(call, at: self) }
+    }
   }
 
-  /// Removes or restores an image.
-  ///
-  /// - Parameter replaced: for an upload, the id of the copy that it has compared, or empty.
-  func change(
-    _ id: [UInt8], by method: Method<DeleteImageRequest, DeleteImageReply>,
-    replacing replaced: [UInt8]? = nil, _ context: CallContext
-  ) async throws -> RemoveImageReply {
-    guard let fileID = FileID(id) else {
-      throw RPCError(.invalidArgument, "an image id has 16 bytes, but \(id.count) were given")
+  /// Runs work on many rows, which would delay an event loop.
+  private func admitted<Value: Sendable>(
+    _ context: CallContext, _ body: @Sendable () async throws -> Value
+  ) async throws -> Value {
+    try await changes.run(for: context.caller) { try await computeStream(body) }
+  }
+
+  private func listEntries(_ request: ListEntriesRequest, _ context: CallContext) async throws
+    -> ListEntriesReply
+  {
+    var names: [[UInt8]] = []
+    if let target = request.target {
+      switch try await TargetResolver(Draft(at: self, context)).resolve([target], .samples)[0] {
+      case .success(let subjects): names = subjects.map(\.bytes)
+      case .failure(let error) where error.reason == .notStored: return ListEntriesReply()
+      case .failure(let error): throw error
+      }
     }
-    context.audit(images: [id])
-    let sequence = nextRequest.withLock { number in
-      defer { number += 1 }
-      return number
+    return try await listing.page(request, of: names, at: identity.site, context)
+  }
+
+  /// The id secret is never rotated, so its keys are derived once.
+  var naming: SiteNaming {
+    get throws {
+      if let known = knownNaming.withLock({ $0 }) { return known }
+      let naming = try SiteNaming(site: identity.site, keys: keys.ring)
+      knownNaming.withLock { $0 = naming }
+      return naming
     }
-    // Identify the request, so that a new leader answers a retry like the first attempt. The reply
-    // says whether the image existed.
-    let command = DeleteImageRequest(
-      fileID: fileID.bytes, client: requests, sequence: sequence, forUpload: replaced != nil,
-      replaces: replaced ?? [])
-    let answer = try await ask(method, command, context)
-    if !answer.existed { context.audit(detail: "no such image") }
-    return RemoveImageReply(
-      existed: answer.existed, undoDays: answer.undoDays, packedFiles: answer.packedFiles)
+  }
+
+  /// Seals all rows and codes under closed keys anew, and returns their number.
+  func rewrap() async throws -> Int {
+    let rewrapping = Rewrapping(owner: self)
+    let codes: Int
+    do { codes = try await rewrapping.codes() } catch {
+      _ = try await rewrapping.rows()
+      throw error
+    }
+    return try await codes + rewrapping.rows()
+  }
+
+  /// Lists records for background work, as long as `take` returns true.
+  func forEachPage(_ first: ListRecordsRequest, _ take: ([ObjectRecord]) async throws -> Bool)
+    async throws
+  {
+    var request = first
+    while true {
+      let page = try await ask(MasterCloudMethods.listRecords, request, .background())
+      guard try await take(page.records), page.more, let last = page.records.last,
+        request.after.lexicographicallyPrecedes(last.objectID)
+      else { return }
+      request.after = last.objectID
+    }
   }
 
   /// Calls the leader, and retries until the deadline.

@@ -10,19 +10,23 @@ public struct ImageOwnerLimits: Sendable {
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   /// Number of uploads that may wait. Further uploads are refused.
   public var queueLimit = 256
-  /// Number of images that all gateways together may remove or replace in a day.
-  public var gatewayRemovalsPerDay = 2000
-  /// Number of images that re-coding may fetch from the masters in a second.
+  /// Number of files that a gateway, or a person through the web server, may remove or replace in
+  /// a day.
+  public var removalsPerDay = 2000
+  /// Number of files that re-coding may fetch from the masters in a second.
   public var recodePerSecond = 50
 
   public init() {}
 
   /// Number of uploads in progress. While some are encrypted, others are transferred.
   /// The minimum leaves places beside a gateway and an uploader that each send four bombs.
-  var imagesInWork: Int { max(16, workers * 4) }
+  var filesInWork: Int { max(16, workers * 4) }
 
-  /// Limit for files and encrypted images in memory. Decoded pictures are in the readers.
+  /// Limit for files that arrive or are prepared. Decoded pictures are in the readers.
   var memoryBytes: Int { max(1 << 30, Self.memoryBytes(ofFile: wholeFileBytes)) }
+
+  /// Limit for the files that wait for their object, and for its encrypted form.
+  var waitingBytes: Int { max(768 << 20, 3 * wholeFileBytes) }
 
   /// Memory for the file, its pseudonymised form and its encrypted form during an upload.
   static func memoryBytes(ofFile sizeBytes: Int) -> Int { 3 * sizeBytes + (1 << 20) }

@@ -77,8 +77,8 @@ extension ImageOwnerLimits {
     workers = try file.integer("workers", default: workers, in: 1...1024)
     recodePerSecond = try file.integer(
       "recode_per_second", default: recodePerSecond, in: 1...10_000)
-    gatewayRemovalsPerDay = try file.integer(
-      "gateway_removals_per_day", default: gatewayRemovalsPerDay, in: 0...1_000_000)
+    removalsPerDay = try file.integer(
+      "removals_per_day", default: removalsPerDay, in: 0...1_000_000)
   }
 }
 

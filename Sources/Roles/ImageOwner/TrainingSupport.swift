@@ -20,12 +20,12 @@ extension ImageOwner {
     _ question: ExclusionQuestion, _ context: CallContext
   ) async throws -> TrainingAnswer {
     let count = question.patients.count + question.instances.count + question.fileDigests.count
-    guard count <= Self.idsPerQuestion, question.fileDigests.allSatisfy({ $0.count == 32 }) else {
+    guard count <= RowLimits.targets, question.fileDigests.allSatisfy({ $0.count == 32 }) else {
       throw RPCError(.invalidArgument, "too many names, or a file digest without 32 bytes")
     }
     if count > 0 { context.audit(detail: "whether \(count) names are withheld or erased") }
     let naming = try naming
-    var names = question.patients.map { naming.patientToken(String(decoding: $0, as: UTF8.self)) }
+    var names = question.patients.map { naming.consentToken(String(decoding: $0, as: UTF8.self)) }
     names += question.instances.map { naming.token(.instance, String(decoding: $0, as: UTF8.self)) }
     names += question.fileDigests.map { naming.fileID(fileDigest: $0).bytes }
     // Sorted, so that masters do not see which names belong together.

@@ -7,9 +7,21 @@ final class UploadActivity: Sendable {
 
   init(clock: any Clock = Runtime.clock) { self.clock = clock }
 
-  func begin() { state.withLock { $0.running += 1 } }
+  /// An upload lasts until its token is released.
+  final class Token: Sendable {
+    private let activity: UploadActivity
 
-  func end() {
+    fileprivate init(_ activity: UploadActivity) { self.activity = activity }
+
+    deinit { activity.end() }
+  }
+
+  func begin() -> Token {
+    state.withLock { $0.running += 1 }
+    return Token(self)
+  }
+
+  private func end() {
     let now = clock.monotonicNanoseconds()
     state.withLock { $0 = ($0.running - 1, now) }
   }

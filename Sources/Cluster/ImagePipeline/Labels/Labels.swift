@@ -25,6 +25,9 @@ extension Label {
   /// The masters accept 64 KiB for the padded labels of a subject.
   static let maximumTotalBytes = 52 << 10
 
+  /// The keys of a diagnosis with its evidence, which change together.
+  public static var statementKeys: [String] { Statement.keys }
+
   /// The keys that cannot have several values.
   public static let singleValued = Set([patient, study, report, system, source, date, withdrawn])
 

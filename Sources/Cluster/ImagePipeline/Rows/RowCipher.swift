@@ -70,6 +70,12 @@ public struct RowCipher: Sendable {
     return commit
   }
 
+  /// An upper bound for the size of a row in a commit.
+  public static func maximumBytes(of row: PlainRow) -> Int {
+    let diagnoses = row.content.labels.count { $0.key == Label.diagnosis }
+    return paddedBytes(of: row) + row.facts.encoded().count + 48 * diagnoses + 340
+  }
+
   /// Opens a row of this daemon's own site.
   public func open(_ row: SealedRow) throws(PipelineError) -> PlainRow {
     let key = try key(of: CollectionName(site: site), for: row.sealed)

@@ -7,40 +7,39 @@ import Logging
 import Messages
 import RPC
 
-/// Embeds the key slices of some stored images, and of the other files of their series
+/// Embeds the key slices of some stored objects, and of the other files of their series
 /// (docs/design/search.md).
 struct EmbeddingPass: Sendable {
   private struct Work: Sendable {
-    let record: ObjectRecord
-    /// Its key frames.
-    let frames: [UInt32]
+    let view: CaseView
+    let keySlices: [PictureIndex]
   }
 
   let owner: ImageOwner
   let encoder: EncoderModel
 
-  /// The longest series of a scanner has a few thousand files. Further ones are no key slices.
-  private static let maximumSeriesFiles = 20_000
   /// A restart loses at most this many embeddings for each reader.
   private static let framesBetweenCommits = 8
 
   /// Each reader holds a copy of the encoder.
   private var readers: Int { min(owner.limits.workers, 8) }
 
-  /// Returns how many images the masters have taken. An image that fails does not stop the others.
+  /// Returns how many objects the masters have taken. An object that fails does not stop the others.
   func run(_ records: [ObjectRecord]) async throws -> Int {
-    var (seen, queue, done): (Set<[UInt8]>, ArraySlice<Work>, Int) = ([], [], 0)
+    var seen: Set<SeriesID> = []
+    var queue: ArraySlice<Work> = []
+    var done = 0
     for (number, record) in records.enumerated() {
-      let series = record.tokens?.series ?? []
-      if series.isEmpty || seen.insert(series).inserted {
-        queue += await plan(series.isEmpty ? [record] : try await files(ofSeries: series))
+      if let view = await open(record), seen.insert(view.lineage.series).inserted {
+        queue += plan(
+          view.common.isSeriesOfItsOwn ? [view] : try await objects(of: view.lineage.series))
       }
       let isLast = number == records.count - 1
       while !queue.isEmpty, isLast || queue.count >= readers * Self.framesBetweenCommits {
         var frames = 0
         let step = queue.prefix(1000).prefix {
           [limit = readers * Self.framesBetweenCommits] work in
-          defer { frames += work.frames.count }
+          defer { frames += work.keySlices.count }
           return frames < limit
         }
         queue.removeFirst(step.count)
@@ -50,58 +49,48 @@ struct EmbeddingPass: Sendable {
     return done
   }
 
-  private func files(ofSeries token: [UInt8]) async throws -> [ObjectRecord] {
-    var request = ListRecordsRequest(selection: .token(token), abridged: true)
-    var files: [ObjectRecord] = []
-    while true {
-      let page = try await owner.ask(MasterCloudMethods.listRecords, request, .background())
-      files += page.records.filter {
-        $0.removedAtMilliseconds == 0
-          && (files.count < Self.maximumSeriesFiles || $0.coding.encoder != encoder.id)
-      }
-      guard page.more, let last = page.records.last, files.count < 2 * Self.maximumSeriesFiles,
-        request.after.lexicographicallyPrecedes(last.fileID)
-      else { return files }
-      request.after = last.fileID
+  private func open(_ record: ObjectRecord) async -> CaseView? {
+    do { return try await CaseView(record, keys: owner.keys) } catch {
+      logFailure(error, record)
+      return nil
     }
   }
 
-  /// The files whose key slices differ from what they should be.
-  private func plan(_ records: [ObjectRecord]) async -> [Work] {
-    var files: [KeySlices.File] = []
-    for record in records where !record.pictures.isEmpty {
-      do { files.append(KeySlices.File(record, tags: try await owner.opened(record).tags)) } catch {
-        logFailure(error, record)
-      }
+  private func objects(of series: SeriesID) async throws -> [CaseView] {
+    let request = LookupRequest(names: [series.bytes], withPictures: true)
+    let replies = try await owner.rows.collect(MasterCloudMethods.lookup, request, .background())
+    var views: [CaseView] = []
+    for record in replies.flatMap(\.records) where !record.pictures.isEmpty {
+      if let view = await open(record), view.visibleFiles > 0 { views.append(view) }
     }
-    return zip(files.map(\.record), KeySlices.frames(of: files, encoder: encoder.id)).compactMap {
-      record, frames in
-      let present = record.pictures.filter { !$0.sealedEmbedding.isEmpty }.map(\.frame)
-      return record.coding.encoder == encoder.id && present == frames
-        ? nil : Work(record: record, frames: frames)
+    return views
+  }
+
+  /// The objects whose key slices differ from what they should be.
+  private func plan(_ views: [CaseView]) -> [Work] {
+    zip(views, KeySlices.chosen(among: views, encoder: encoder.id)).compactMap { view, chosen in
+      let present = view.record.pictures.filter { !$0.sealedEmbedding.isEmpty }.map(\.index)
+      return view.record.coding.encoder == encoder.id && present.sorted() == chosen
+        ? nil : Work(view: view, keySlices: chosen)
     }
   }
 
   private func perform(_ step: ArraySlice<Work>) async throws -> [RecodedObject] {
-    let embedder = RecordEmbedder(encoder: encoder, keys: owner.keys.ring, entropy: owner.entropy)
-    var results = step.filter(\.frames.isEmpty).map { embedder.skipped($0.record) }
+    var results: [RecodedObject] = []
     try await withThrowingTaskGroup(of: RecodedObject?.self) { group in
-      for (number, work) in step.filter({ !$0.frames.isEmpty }).enumerated() {
-        if number >= readers, let image = try await group.next() ?? nil { results.append(image) }
-        try await owner.yieldToUploads()
+      for (number, work) in step.enumerated() {
+        if number >= readers, let object = try await group.next() ?? nil { results.append(object) }
+        if !work.keySlices.isEmpty { try await owner.yieldToUploads() }
         group.addTask {
           do {
-            return try await embedder.embedded(
-              work.record, frames: work.frames, from: owner.pictures(of: work.record),
-              by: owner.readers
-            )
+            return try await owner.coder(of: work.view).embedded(work.keySlices, by: encoder)
           } catch {
-            logFailure(error, work.record)
+            logFailure(error, work.view.record)
             return nil
           }
         }
       }
-      for try await case let image? in group { results.append(image) }
+      for try await case let object? in group { results.append(object) }
     }
     return results
   }
@@ -109,7 +98,7 @@ struct EmbeddingPass: Sendable {
   private func logFailure(_ error: any Error, _ record: ObjectRecord) {
     if Task.isCancelled || RPCError(answering: error).reason == .notStored { return }
     owner.logger.warning(
-      "an image cannot be embedded",
-      metadata: ["image": "\(record.fileID.hex.prefix(32))", "reason": "\(error)"])
+      "an object cannot be embedded",
+      metadata: ["object": "\(record.objectID.hex.prefix(32))", "reason": "\(error)"])
   }
 }

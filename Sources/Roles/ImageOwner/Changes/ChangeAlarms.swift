@@ -1,0 +1,127 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// Raises alarms about callers who change much. The masters keep the sums, so neither a restart nor
+/// a second owner resets them.
+final class ChangeAlarms: Sendable {
+  private struct Raised: Hashable {
+    let person: String
+    /// The start of the 24 hours.
+    let since: UInt64
+    /// Counts how often the sums have doubled. 0 stands for a refusal.
+    let step: Int
+  }
+
+  private static let seriesLimit: UInt64 = 25
+  private static let fileLimit: UInt64 = 1000
+  private static let dayMilliseconds: UInt64 = 86_400_000
+  private let audit: (any AuditTrail)?
+  private let raised = Locked<Set<Raised>>([])
+
+  init(audit: (any AuditTrail)?) { self.audit = audit }
+
+  /// Raises an alarm when a sum reaches its limit, and again whenever it has doubled.
+  func note(_ reply: CommitReply, of command: PlainRow.Command) async throws {
+    guard let sums = reply.sums else { return }
+    let multiple = max(sums.series / Self.seriesLimit, sums.files / Self.fileLimit)
+    guard multiple > 0 else { return }
+    let step = UInt64.bitWidth - multiple.leadingZeroBitCount
+    try await raise(
+      Raised(person: command.person, since: reply.sumsSinceMilliseconds, step: step), "mass change",
+      "\(command.person) has changed \(SubjectCounts(series: sums.series, files: sums.files).text)"
+        + " within a day; see 'sfmedir history --person \(command.person)'")
+  }
+
+  /// Raises one alarm a day for a caller whose budget is spent.
+  func noteRefusal(_ problem: String, of command: PlainRow.Command) async throws {
+    let day = Runtime.clock.wallMilliseconds() / Self.dayMilliseconds
+    try await raise(
+      Raised(person: command.person, since: day * Self.dayMilliseconds, step: 0),
+      "too many removals", "refused: \(problem)")
+  }
+
+  private func raise(_ alarm: Raised, _ action: String, _ detail: String) async throws {
+    let isNew = raised.withLock { raised in
+      raised = raised.filter { $0.since.addingClamped(2 * Self.dayMilliseconds) > alarm.since }
+      return raised.insert(alarm).inserted
+    }
+    guard isNew else { return }
+    do { try await audit?.record(AuditEvent(action: action, detail: detail, isAlarm: true)) } catch
+    {
+      raised.withLock { _ = $0.remove(alarm) }
+      throw error
+    }
+  }
+}
+
+extension ChangeEffects {
+  /// A scanner sends a series within this time.
+  private static let lateMilliseconds: UInt64 = 3_600_000
+
+  /// Compares rows with their stored versions, whatever has changed them.
+  ///
+  /// - Parameter newFiles: those of the object that is stored with the rows.
+  init(of rows: [PlainRow], in draft: Draft, newFiles: UInt32) {
+    self.init()
+    var touchedSeries: Set<[UInt8]> = []
+    for row in rows {
+      let before = draft.before(row.name)
+      if row.name.kind == .object {
+        if add(object: row, before, newFiles, draft) { touchedSeries.insert(row.facts.parent) }
+      } else if !Self.losesSomething(row, before, draft) {
+        // The rows of a new series change nothing that was stored.
+        if newFiles == 0 { files += 1 }
+      } else if row.name.kind == .labels, !row.facts.parent.isEmpty {
+        touchedSeries.insert(row.facts.parent)
+        files += 1
+      } else {
+        let counts = draft.found.counts(row.name.id)
+        // The limit keeps a master's numbers from overflowing the sums.
+        series += min(max(1, counts.series), 1 << 32)
+        files += min(max(1, counts.files), 1 << 32)
+      }
+    }
+    series += UInt64(touchedSeries.count)
+  }
+
+  /// Returns whether the object loses files.
+  private mutating func add(object row: PlainRow, _ before: PlainRow, _ new: UInt32, _ draft: Draft)
+    -> Bool
+  {
+    guard before.version > 0 else {
+      let series = draft.before(RowName(.series, row.facts.parent))
+      let end = series.content.writtenAtMilliseconds.addingClamped(Self.lateMilliseconds)
+      let isLate =
+        series.content.person != row.content.person || end < row.content.writtenAtMilliseconds
+      if series.version > 0, isLate { files += UInt64(new) }
+      return false
+    }
+    let removed = Set(row.facts.removed).subtracting(before.facts.removed).count
+    removedFiles += UInt64(removed)
+    files += UInt64(Set(row.facts.removed).symmetricDifference(before.facts.removed).count)
+    return removed > 0
+  }
+
+  private static func losesSomething(_ row: PlainRow, _ before: PlainRow, _ draft: Draft) -> Bool {
+    switch row.name.kind {
+    case .consent: return row.facts.withheld != before.facts.withheld
+    case .study: return !before.content.patient.isEmpty && row.facts.parent != before.facts.parent
+    case .series:
+      let study = draft.before(RowName(.study, before.facts.parent))
+      return before.version > 0 && row.facts.collection != before.facts.collection
+        || !study.content.patient.isEmpty && row.facts.parent != before.facts.parent
+    case .labels:
+      // A label of a narrower level hides another one as well as overwriting it would.
+      guard let subject = Subject(row.name.id) else { return true }
+      let above = draft.found.objects(of: subject).first?.lineage.subjects.prefix { $0 != subject }
+      let wider = (above ?? []).reduce([Label]()) {
+        $0.overridden(by: draft.before(.labels($1)).content.labels)
+      }
+      let kept = wider.overridden(by: row.content.labels)
+      return !wider.overridden(by: before.content.labels).allSatisfy(kept.contains)
+    default: return false
+    }
+  }
+}

@@ -1,0 +1,148 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// Commits drafts for one command. Every change of stored data passes it, so budgets and alarms
+/// hold for all methods (docs/design/archive.md, section 4).
+struct Committer: Sendable {
+  let owner: ImageOwner
+  let context: CallContext
+  let command: PlainRow.Command
+
+  /// Each concurrent change of the same rows can win once.
+  private static let attempts = 32
+  private static let conflicts: [Reason?] = [
+    .rowChanged, .instanceExists, .instanceRejected, .instanceErased, .patientWithheld,
+  ]
+
+  init(_ action: RowAction, id: [UInt8] = [], at owner: ImageOwner, _ context: CallContext) {
+    self.owner = owner
+    self.context = context
+    command = PlainRow.Command(action, by: (context.caller ?? owner.identity).node, id: id)
+  }
+
+  /// Runs `body` with a new draft until no other commit comes between its reads and its commit.
+  func attempting<Value>(_ body: (Draft) async throws -> Value) async throws -> Value {
+    let backoff = Backoff(first: .milliseconds(2), longest: .milliseconds(200))
+    var created: Set<RowName> = []
+    for failures in 1...Self.attempts {
+      let draft = try Draft(at: owner, context)
+      // Lookups miss a study that has no object any more.
+      for name in created where failures > 2 { try await draft.load(row: name) }
+      do { return try await body(draft) } catch let refusal as RPCError
+        where Self.conflicts.contains(refusal.reason)
+      {
+        let new = draft.changes.filter { $0.version == 0 && Subject($0.name.id)?.level == .study }
+        created.formUnion(new.map(\.name))
+        try await Runtime.clock.sleep(for: backoff.delay(afterFailures: failures))
+      }
+    }
+    throw RPCError(.aborted, "others keep changing the same data; try again")
+  }
+
+  /// Plans and commits the changes for the targets of a call.
+  func run(_ plan: (Draft) async throws -> [TargetOutcome]) async throws -> ChangeReply {
+    try await attempting { draft in
+      let outcomes = try await plan(draft)
+      let undoDays = try await commit(draft)
+      return ChangeReply(command: command.id.bytes, outcomes: outcomes, undoDays: undoDays)
+    }
+  }
+
+  /// Writes the draft in as few commits as possible. Returns `undo_days`, or 0 if it was empty.
+  @discardableResult
+  func commit(_ draft: Draft) async throws -> UInt32 {
+    let rows = draft.changes.map { $0.next(by: command) }
+    let conditions = draft.conditions(besides: rows)
+    var undoDays: UInt32 = 0
+    for part in rows.parts(ofBytes: RowLimits.commitBytes, sizeBytes: RowCipher.maximumBytes) {
+      undoDays = try await commit(part, conditions, of: draft) {
+        try await owner.rows.send($0, context)
+      }.undoDays
+    }
+    return undoDays
+  }
+
+  /// Whether the draft is small enough to be committed with an object.
+  func fitsObject(_ draft: Draft) -> Bool {
+    draft.changes.reduce(0) { $0 + RowCipher.maximumBytes(of: $1.next(by: command)) }
+      < RowLimits.commitBytes / 2 - 1024
+  }
+
+  /// Stores an object together with the draft, which has its row. Returns the size of its shadows.
+  func commit(_ draft: Draft, with object: SealedObject) async throws -> UInt64 {
+    let rows = draft.changes.map { $0.next(by: command) }
+    var shadowBytes: UInt64 = 0
+    _ = try await commit(
+      rows, draft.conditions(besides: rows), of: draft, newFiles: object.record.fileCount
+    ) { commit in
+      var record = object.record
+      // K_IDX may have got a new version since the object was sealed.
+      let keys = owner.keys.ring
+      if record.pictures.first?.code?.indexKeyVersion != keys.current(.index)?.version {
+        record.pictures = try ObjectCoder.remasked(record, keys: keys).pictures
+      }
+      let header = PutObjectHeader(
+        record: record, commit: commit, overridesErasure: !context.isFromGateway)
+      let reply = try await put(object, header)
+      shadowBytes = reply.shadowBytes
+      return reply.commit ?? CommitReply()
+    }
+    return shadowBytes
+  }
+
+  private func commit(
+    _ rows: [PlainRow], _ conditions: [RowVersion], of draft: Draft, newFiles: UInt32 = 0,
+    send: (RowCommit) async throws -> CommitReply
+  ) async throws -> CommitReply {
+    let effects = ChangeEffects(of: rows, in: draft, newFiles: newFiles)
+    let caller = draft.naming.token(.caller, command.person)
+    let budget = owner.limits.removalsPerDay
+    do {
+      let reply = try await owner.rows.sealing(rows) { sealed in
+        var commit = sealed
+        commit.conditions = conditions
+        if effects != ChangeEffects() {
+          commit.caller = caller
+          commit.effects = effects
+          commit.hasRemovalBudget = context.hasRemovalBudget
+          commit.removalBudget = UInt64(budget)
+        }
+        return try await send(commit)
+      }
+      try await owner.alarms.note(reply, of: command)
+      return reply
+    } catch let refusal as RPCError where refusal.reason == .tooManyRemovals {
+      let problem =
+        "\(command.person) may remove or replace \(budget) files a day (removals_per_day)"
+      try await owner.alarms.noteRefusal(problem, of: command)
+      throw RPCError(.tooManyRemovals, problem)
+    }
+  }
+
+  /// Sends the object to the leader. Retries with the same bytes until the deadline.
+  private func put(_ object: SealedObject, _ header: PutObjectHeader) async throws -> PutObjectReply
+  {
+    try await context.retrying {
+      let call = try await owner.master.open(
+        MasterCloudMethods.putObject, CallOptions(within: context))
+      do {
+        try await call.send(header)
+        try await object.forEachPiece { try await call.send(bulk: $0) }
+        try await call.finishSending()
+      } catch let error as RPCError {
+        // A master answers a repeated upload before it has all bytes, and cancels the rest.
+        guard error.code == .cancelled, !Task.isCancelled else { throw error }
+      }
+      return try await call.receiveOnly()
+    }
+  }
+}
+
+extension CallContext {
+  var isFromGateway: Bool { caller?.role == .gateway }
+
+  /// Gateways and the web server cannot call `Remove`, but their files can remove others.
+  var hasRemovalBudget: Bool { isFromGateway || standIn != nil }
+}

@@ -1,0 +1,228 @@
+import Base
+import ImagePipeline
+import Keys
+import Messages
+import RPC
+
+/// A change in preparation: what it has read from the leader, and the rows that it will write.
+///
+/// A draft is for one attempt. Its commit fails if another one has changed these rows meanwhile.
+final class Draft {
+  /// How much a lookup returns.
+  enum Depth {
+    /// One object of each study.
+    case samples
+    /// The same, and the descriptions of named files.
+    case descriptions
+    /// All objects with all their files.
+    case everything
+  }
+
+  let owner: ImageOwner
+  let context: CallContext
+  let naming: SiteNaming
+  private(set) var found = FoundObjects()
+  private var stored: [RowName: PlainRow] = [:]
+  /// The rows that do not open. `stored` has harmless values in their place.
+  private(set) var damaged: Set<RowName> = []
+  private var edited: [RowName: PlainRow] = [:]
+  private var conditions: Set<RowName> = []
+
+  init(at owner: ImageOwner, _ context: CallContext) throws {
+    self.owner = owner
+    self.context = context
+    naming = try owner.naming
+  }
+
+  // MARK: Reading
+
+  /// Looks up ids and tokens.
+  ///
+  /// - Parameter study: the study whose rejection notes count.
+  func load(_ names: some Sequence<[UInt8]>, _ depth: Depth, study: StudyID? = nil) async throws {
+    for part in Array(Set(names).subtracting([[]])).parts(of: RowLimits.lookupNames) {
+      let request = LookupRequest(
+        names: part, samples: depth != .everything, withAllFiles: depth == .everything,
+        withDescriptions: depth == .descriptions, studyID: study?.bytes ?? [])
+      let replies = try await owner.rows.collect(MasterCloudMethods.lookup, request, context)
+      let records = replies.flatMap(\.records).filter { $0.site == owner.identity.site }
+      let rows = records.flatMap(\.rows) + replies.flatMap(\.consents)
+      let ring = await owner.keys.ring(opening: rows, at: owner.identity.site)
+      let objects = try await compute(sizeBytes: records.count << 14) {
+        records.compactMap { FoundObject($0, keys: ring) }
+      }
+      found.add(objects, replies.flatMap(\.matches), for: part)
+      for object in objects { stored.merge(object.view?.rows ?? [:]) { known, _ in known } }
+      try add(rows, keys: ring)
+    }
+  }
+
+  /// Reads a row that may have no object, such as a study that its series have left.
+  func load(row name: RowName) async throws {
+    guard stored[name] == nil else { return }
+    let request = ReadRowsRequest(selection: .kind(name.kind), id: name.id)
+    try add(try await owner.rows.read(request, context).rows, keys: owner.keys.ring)
+  }
+
+  /// Takes present rows. Throws if one needs a key that this daemon has not received yet.
+  func add(_ rows: [SealedRow], keys ring: KeyRing) throws(PipelineError) {
+    let cipher = RowCipher(site: owner.identity.site, keys: ring)
+    for row in rows where stored[row.name] == nil {
+      do { stored[row.name] = try cipher.open(row) } catch {
+        if case .keyMissing(let key, let version) = error, version > ring.versions(key).last ?? 0 {
+          throw error
+        }
+        damaged.insert(row.name)
+        stored[row.name] = PlainRow(inPlaceOf: row)
+      }
+    }
+  }
+
+  /// A row as it is stored.
+  func before(_ name: RowName) -> PlainRow { stored[name] ?? PlainRow(name) }
+
+  // MARK: Changing
+
+  /// A row as it will be.
+  subscript(name: RowName) -> PlainRow {
+    get { edited[name] ?? before(name) }
+    set { edited[name] = newValue }
+  }
+
+  /// Lets the commit fail if a row changes that it only depends on.
+  func depend(on name: RowName) { conditions.insert(name) }
+
+  /// The stored labels of one subject, as they will be.
+  func labels(of subject: Subject) -> [Label] { self[.labels(subject)].content.labels }
+
+  func isWithheld(_ study: StudyID) -> Bool {
+    self[.study(study)].facts.consents.contains { self[.consent($0)].facts.withheld }
+  }
+
+  /// The patient and the study that a series will have.
+  func lineage(of series: SeriesID) -> Lineage? {
+    guard let study = StudyID(self[.series(series)].facts.parent),
+      let patient = PatientID(self[.study(study)].facts.parent)
+    else { return nil }
+    return Lineage(patient: patient, study: study, series: series)
+  }
+
+  /// Lets a study depend on the consent of further patients. It never forgets one by itself.
+  func add(consents: [[UInt8]], to study: StudyID) throws(RPCError) {
+    var all = self[.study(study)].facts.consents
+    for token in consents where !all.contains(token) { all.append(token) }
+    guard all.count <= RowLimits.consents else {
+      throw RPCError(.severalPatients, "a study may have had \(RowLimits.consents) Patient IDs")
+    }
+    self[.study(study)].facts.consents = all
+  }
+
+  func isVisible(_ copy: FileCopy) -> Bool {
+    !copy.file.isGone && !self[copy.object.row].facts.removed.contains(copy.file.number)
+  }
+
+  func visibleFiles(of object: FoundObject) -> [FileCopy] {
+    let removed = Set(self[object.row].facts.removed)
+    return found.files(of: object).filter { !removed.contains($0.file.number) }
+  }
+
+  /// The files of a subject that are loaded and will not be removed.
+  func visibleFiles(of subject: Subject) -> [FileCopy] {
+    subject.level == .file
+      ? found.copies(subject.bytes).filter(isVisible)
+      : found.objects(of: subject).flatMap(visibleFiles)
+  }
+
+  /// The visible file that has the id or the instance of a removed one.
+  func rival(of copy: FileCopy) -> FileCopy? {
+    (found.copies(copy.file.fileID) + found.copies(copy.file.instanceToken)).first(where: isVisible)
+  }
+
+  func set(_ copies: [FileCopy], removed: Bool) {
+    for (row, files) in Dictionary(grouping: copies, by: \.object.row) {
+      let present = Set(self[row].facts.removed)
+      let numbers = files.map(\.file.number)
+      self[row].facts.removed = (removed ? present.union(numbers) : present.subtracting(numbers))
+        .sorted()
+    }
+  }
+
+  /// Runs one of many edits. If it throws, the draft stays as it was.
+  func atomically<Value>(touching names: [RowName], _ edit: () throws -> Value) rethrows -> Value {
+    let saved = names.map { edited[$0] }
+    do { return try edit() } catch {
+      for (name, row) in zip(names, saved) { edited[name] = row }
+      throw error
+    }
+  }
+
+  // MARK: The result
+
+  /// The rows to write. They are valid in this order, also if they need several commits: parents
+  /// come before their children, and a file is removed before another one takes its place.
+  var changes: [PlainRow] {
+    func rank(_ row: PlainRow) -> UInt32 {
+      let restores = !Set(row.facts.removed).isSuperset(of: before(row.name).facts.removed)
+      return 2 * row.name.kind.rawValue + (restores ? 1 : 0)
+    }
+    return edited.values.filter { damaged.contains($0.name) || $0.differs(from: before($0.name)) }
+      .map { (rank: rank($0), row: $0) }.sorted { $0.rank < $1.rank }.map(\.row)
+  }
+
+  /// The versions that the changes depend on, without the rows that they write.
+  func conditions(besides written: [PlainRow]) -> [RowVersion] {
+    conditions.subtracting(written.map(\.name)).map {
+      RowVersion(kind: $0.kind, id: $0.id, version: before($0).version)
+    }
+  }
+}
+
+extension PlainRow {
+  /// Stands for a row whose key is lost or whose seal is broken, so that a person can remove its
+  /// files and store them again. Its facts are not authentic, so it shares nothing.
+  fileprivate init(inPlaceOf row: SealedRow) {
+    self.init(row.name)
+    version = row.version
+    facts = row.facts ?? RowFacts()
+    facts.collection = ""
+    facts.withheld = row.kind == .consent
+    guard row.kind == .object else { return }
+    objectKey = SecretBytes(randomCount: KeyRing.keyBytes, entropy: Runtime.entropy)
+  }
+
+  func differs(from other: PlainRow) -> Bool {
+    if name.kind == .labels { return content.labels != other.content.labels }
+    return facts != other.facts || content.patient != other.content.patient
+      || content.value != other.content.value || objectKey != other.objectKey
+  }
+}
+
+extension RowName {
+  static func consent(_ token: [UInt8]) -> RowName { RowName(.consent, token) }
+  static func study(_ id: StudyID) -> RowName { RowName(.study, id.bytes) }
+  static func series(_ id: SeriesID) -> RowName { RowName(.series, id.bytes) }
+  static func labels(_ subject: Subject) -> RowName { RowName(.labels, subject.bytes) }
+}
+
+extension Array {
+  /// Consecutive parts with at most `size` elements.
+  func parts(of size: Int) -> [[Element]] {
+    stride(from: 0, to: count, by: size).map { Array(self[$0...].prefix(size)) }
+  }
+
+  /// Consecutive parts within a number of bytes. A larger element is a part of its own.
+  func parts(ofBytes limit: Int, sizeBytes: (Element) -> Int) -> [[Element]] {
+    var parts: [[Element]] = []
+    var room = 0
+    for element in self {
+      let size = sizeBytes(element)
+      if parts.isEmpty || size > room {
+        parts.append([])
+        room = limit
+      }
+      parts[parts.count - 1].append(element)
+      room -= size
+    }
+    return parts
+  }
+}

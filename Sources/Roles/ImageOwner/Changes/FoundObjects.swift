@@ -1,0 +1,102 @@
+import Base
+import ImagePipeline
+import Keys
+import Messages
+import RPC
+
+/// What lookups have returned.
+struct FoundObjects {
+  private var objects: [[UInt8]: FoundObject] = [:]
+  private var matches: [[UInt8]: NameMatch] = [:]
+  /// By the id of their object, without those that are gone.
+  private var files: [[UInt8]: [UInt32: ObjectFile]] = [:]
+  /// By file id and by instance token.
+  private var places: [[UInt8]: [(object: [UInt8], number: UInt32)]] = [:]
+
+  mutating func add(_ new: [FoundObject], _ matches: [NameMatch], for names: [[UInt8]]) {
+    for object in new {
+      objects[object.id] = objects[object.id] ?? object
+      for file in object.record.files where !file.isGone {
+        let known = files[object.id]?[file.number]
+        if known?.sealed == nil { files[object.id, default: [:]][file.number] = file }
+        for name in [file.fileID, file.instanceToken] where known == nil && !name.isEmpty {
+          places[name, default: []].append((object.id, file.number))
+        }
+      }
+    }
+    for (index, parts) in Dictionary(grouping: matches, by: \.index) where index < names.count {
+      var match = parts[0]
+      match.objectIDs = parts.flatMap(\.objectIDs)
+      self.matches[names[Int(index)]] = match
+    }
+  }
+
+  func match(_ name: [UInt8]) -> NameMatch { matches[name] ?? NameMatch() }
+
+  /// What a name covers, without removed files.
+  func counts(_ name: [UInt8]) -> SubjectCounts { match(name).counts ?? SubjectCounts() }
+
+  /// The objects that the masters state for a name. The caller must verify them.
+  func objects(named name: [UInt8]) -> [FoundObject] {
+    match(name).objectIDs.compactMap { objects[$0] }
+  }
+
+  func objects(of subject: Subject) -> [FoundObject] {
+    if subject.level == .file { return copies(subject.bytes).map(\.object) }
+    return objects(named: subject.bytes).filter { $0.lineage.subjects.contains(subject) }
+  }
+
+  func object(_ id: [UInt8]) -> FoundObject? { objects[id] }
+
+  /// The known files of an object, also removed ones.
+  func files(of object: FoundObject) -> [FileCopy] {
+    (files[object.id] ?? [:]).values.map { FileCopy(object: object, file: $0) }
+  }
+
+  /// The known files with an id or an instance token, also removed ones.
+  func copies(_ name: [UInt8]) -> [FileCopy] {
+    (places[name] ?? []).compactMap { place in
+      guard let object = objects[place.object], let file = files[place.object]?[place.number] else {
+        return nil
+      }
+      return FileCopy(object: object, file: file)
+    }
+  }
+}
+
+/// An object of the own site.
+final class FoundObject: Sendable {
+  let record: ObjectRecord
+  /// An object that does not open has none. It can only be removed or repaired.
+  let view: CaseView?
+  let lineage: Lineage
+
+  /// Returns nil if the record lacks a row.
+  init?(_ record: ObjectRecord, keys: KeyRing) {
+    func parent(_ kind: RowKind, _ id: [UInt8]) -> [UInt8] {
+      record.rows.first { $0.kind == kind && $0.id == id }?.facts?.parent ?? []
+    }
+    guard let series = SeriesID(parent(.object, record.objectID)),
+      let study = StudyID(parent(.series, series.bytes)),
+      let patient = PatientID(parent(.study, study.bytes))
+    else { return nil }
+    self.record = record
+    view = try? CaseView(record, keys: keys)
+    lineage = Lineage(patient: patient, study: study, series: series)
+  }
+
+  var id: [UInt8] { record.objectID }
+  var row: RowName { RowName(.object, id) }
+
+  /// What its files have in common, without stored labels.
+  var common: FileMetadata { view?.summary.common ?? FileMetadata() }
+}
+
+/// A file in an object. A file that was removed and stored again has several copies.
+struct FileCopy: Sendable {
+  let object: FoundObject
+  let file: ObjectFile
+
+  /// The verified description, if it was looked up and opens.
+  var opened: OpenedFile? { try? object.view?.open(file) }
+}

@@ -1,0 +1,201 @@
+import Base
+import Dicom
+import ImagePipeline
+import Messages
+import RPC
+
+/// Changes the labels of patients, studies, series and files (docs/formats/labels.md).
+struct Labelling {
+  let draft: Draft
+  /// Statements are not ranked.
+  var isVerbatim = false
+
+  /// The keys that place a file which does not name its patient or its study.
+  static let placingKeys = [Label.patient, Label.study]
+
+  static func answer(_ request: LabelRequest, at owner: ImageOwner, _ context: CallContext)
+    async throws -> ChangeReply
+  {
+    for change in request.changes { try change.labels.check() }
+    let keys = Set(request.changes.flatMap(\.labels).map(\.key))
+    context.audit(detail: keys.sorted().prefix(Label.maximumCount).joined(separator: " "))
+    let reply = try await Committer(.label, id: request.command, at: owner, context).run {
+      try await Labelling(draft: $0, isVerbatim: request.verbatim).plan(request.changes)
+    }
+    context.audit(files: reply.outcomes.filter(\.changed).flatMap(\.ids))
+    return reply
+  }
+
+  private func plan(_ changes: [LabelChange]) async throws -> [TargetOutcome] {
+    let targets = changes.map { $0.target ?? SubjectTarget() }
+    let resolutions = try await TargetResolver(draft).resolve(targets, .samples)
+    try await draft.load(zip(changes, resolutions).flatMap(studiesNamed), .samples)
+    return zip(changes, resolutions).map { change, resolution in
+      TargetOutcome(resolution) { subjects, outcome in
+        let visible = subjects.filter { draft.found.counts($0.bytes).files > 0 }
+        guard !visible.isEmpty else { throw TargetResolver.notStored }
+        outcome.counts = counts(of: visible)
+        // A change without labels only asks what its target names.
+        for subject in visible where !change.labels.isEmpty {
+          try apply(change.labels, to: subject, &outcome)
+        }
+      }
+    }
+  }
+
+  private func counts(of subjects: [Subject]) -> SubjectCounts {
+    let all = subjects.map { draft.found.counts($0.bytes) }
+    func sum(_ level: KeyPath<SubjectCounts, UInt64>) -> UInt64 {
+      all.reduce(0) { $0.addingClamped($1[keyPath: level]) }
+    }
+    return SubjectCounts(
+      patients: UInt64(
+        Set(subjects.flatMap(draft.found.objects(of:)).map(\.lineage.patient)).count),
+      studies: sum(\.studies), series: sum(\.series), files: sum(\.files))
+  }
+
+  /// The other studies that series may join by their new labels.
+  private func studiesNamed(by change: LabelChange, _ resolution: TargetResolver.Resolution)
+    -> [[UInt8]]
+  {
+    guard change.labels.contains(where: { Self.placingKeys.contains($0.key) }) else { return [] }
+    return ((try? resolution.get()) ?? []).flatMap(draft.found.objects(of:)).compactMap { object in
+      let study = place(of: object, after: change.labels).lineage.study
+      return study == object.lineage.study ? nil : study.bytes
+    }
+  }
+
+  private func apply(_ changes: [Label], to subject: Subject, _ outcome: inout TargetOutcome) throws
+  {
+    let objects = draft.found.objects(of: subject).filter { $0.view != nil }
+    guard let object = objects.first else { throw PipelineError.sealBroken("its record") }
+    guard subject.level == .file || !changes.contains(where: \.hasPlace) else {
+      throw PipelineError.unusableLabels("only the label of a file has a frame or a box")
+    }
+    guard changes.allSatisfy({ $0.frameNumber <= object.common.frames }) else {
+      throw RPCError(.noSuchFrame, "the file has \(object.common.frames) frames")
+    }
+    let series = object.lineage.series
+    let names = [RowName.labels(subject), .labels(.series(series))]
+    let before = names.map { draft[$0].content.labels }
+    try draft.atomically(touching: names) {
+      for (level, labels) in levels(of: changes, for: subject, in: object) where !labels.isEmpty {
+        try set(labels, of: level, in: series, describedBy: object.common)
+      }
+      for object in objects { try follow(changes, of: subject, in: object) }
+    }
+    if names.map({ draft[$0].content.labels }) != before { outcome.changed = true }
+    outcome.remark = remark(on: changes, of: subject, in: object) ?? outcome.remark
+  }
+
+  /// A picture that is a series of its own keeps only frames and boxes at its file.
+  private func levels(of changes: [Label], for subject: Subject, in object: FoundObject)
+    -> [(Subject, [Label])]
+  {
+    guard subject.level == .file else { return [(subject, changes)] }
+    let series = Subject.series(object.lineage.series)
+    let marked = Set(changes.filter(\.hasPlace).map(\.key))
+    let isAlone = object.common.isSeriesOfItsOwn && !isVerbatim
+    let raised = changes.filter {
+      Self.placingKeys.contains($0.key) || isAlone && !marked.contains($0.key)
+    }
+    let cleared = Set(raised.map(\.key))
+    let own = changes.filter { !cleared.contains($0.key) } + cleared.map { Label(key: $0) }
+    return [(series, raised.map { Label(key: $0.key, value: $0.value) }), (subject, own)]
+  }
+
+  /// Changes the row of one subject.
+  ///
+  /// - Parameter file: any file of the subject, for the name of its patient.
+  func set(
+    _ changes: [Label], of subject: Subject, in series: SeriesID, describedBy file: FileMetadata
+  )
+    throws(PipelineError)
+  {
+    var row = draft[.labels(subject)]
+    let present = row.content.labels
+    row.content.labels =
+      isVerbatim
+      ? present.overridden(by: changes.map { $0.at(.unspecified) }) : present.changed(by: changes)
+    try row.content.labels.check()
+    var named = file
+    named.labels = joined(in: series).overridden(by: row.content.labels)
+    row.content.namesPatient = row.content.labels.codes.contains { named.namesPatient($0.value) }
+    if subject.level == .file { row.facts.parent = series.bytes }
+    draft[row.name] = row
+  }
+
+  /// The labels that a series will have, with those of its study and its patient.
+  private func joined(in series: SeriesID) -> [Label] {
+    (draft.lineage(of: series)?.subjects ?? []).reduce([]) {
+      $0.overridden(by: draft.labels(of: $1))
+    }
+  }
+
+  private func place(of object: FoundObject, after changes: [Label])
+    -> (lineage: Lineage, metadata: FileMetadata)
+  {
+    var metadata = object.common
+    metadata.labels = joined(in: object.lineage.series).overridden(by: changes)
+    return (draft.naming.lineage(of: metadata, in: object.lineage.series), metadata)
+  }
+
+  /// Moves a series or a study to where the labels `patient` and `study` say. If the files name
+  /// their patient, the label is a further id, under which the patient can object.
+  func follow(_ changes: [Label], of subject: Subject, in object: FoundObject) throws {
+    guard changes.contains(where: { Self.placingKeys.contains($0.key) }),
+      let old = draft.lineage(of: object.lineage.series)
+    else { return }
+    let (new, metadata) = place(of: object, after: changes)
+    let study = [.series, .file].contains(subject.level) ? new.study : old.study
+    let former = draft[.study(old.study)]
+    try draft.add(
+      consents: former.facts.consents + metadata.patientIDs.map { draft.naming.consentToken($0) },
+      to: study)
+    if study != old.study {
+      draft[.series(old.series)].facts.parent = study.bytes
+      if draft[.study(study)].facts.parent.isEmpty {
+        let labels = draft.labels(of: .study(old.study))
+        try Labelling(draft: draft, isVerbatim: true)
+          .set(labels, of: .study(study), in: old.series, describedBy: metadata)
+      }
+    }
+    let label = object.view?.storedLabels().last { $0.key == Label.patient }?.value ?? ""
+    let wasNamedByLabel =
+      object.common.patientIDs.isEmpty
+      && (object.common.dicom == nil || Patient.id(from: label) == former.content.patient)
+    guard draft[.study(study)].content.patient.isEmpty || wasNamedByLabel else { return }
+    draft[.study(study)].facts.parent = draft.naming.patientID(metadata.patient, in: study).bytes
+    draft[.study(study)].content.patient = metadata.patient.id
+  }
+
+  /// Says if readers will not see the values that the person has asked for.
+  private func remark(on changes: [Label], of subject: Subject, in object: FoundObject) -> String? {
+    if isVerbatim { return nil }
+    let levels =
+      (draft.lineage(of: object.lineage.series)?.subjects ?? [])
+      + (subject.level == .file ? [subject] : [])
+    let isWithdrawal = changes[Label.withdrawn] != nil
+    var keys = Set(changes.map(\.key)).subtracting(Label.singleValued.union([Label.words]))
+    if isWithdrawal { keys.insert(Label.diagnosis) }
+    for key in keys.sorted() {
+      guard let holder = levels.last(where: { draft.labels(of: $0)[key] != nil }) else { continue }
+      let shown = draft.labels(of: holder).values(of: key)
+      guard shown != changes.values(of: key) || isWithdrawal && key == Label.diagnosis else {
+        continue
+      }
+      if holder == subject
+        || holder.level == .series && subject.level == .file && object.common.isSeriesOfItsOwn
+      {
+        return "it keeps its \(key), which has later or stronger evidence"
+      }
+      let id = holder.bytes.hex.prefix(IDPrefix.shownDigits)
+      return "the \(holder.level.name) \(id) has its own \(key), which stays"
+    }
+    return nil
+  }
+}
+
+extension FileMetadata {
+  var isSeriesOfItsOwn: Bool { dicom?.seriesUid.isEmpty != false }
+}

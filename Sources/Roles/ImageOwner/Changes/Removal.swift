@@ -1,0 +1,96 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// Removes and restores files. A patient, a study or a series stands for its present files.
+struct Removal {
+  private let draft: Draft
+  private let command: CommandID
+  private var reached: [[UInt8]] = []
+
+  static func answer(_ request: RemoveRequest, at owner: ImageOwner, _ context: CallContext)
+    async throws -> ChangeReply
+  {
+    let committer = Committer(
+      request.restores ? .restore : .remove, id: request.command, at: owner, context)
+    var reached: [[UInt8]] = []
+    defer { context.audit(files: reached, detail: request.restores ? "restored" : "") }
+    return try await committer.run { draft in
+      var removal = Removal(draft: draft, command: committer.command.id)
+      defer { reached = removal.reached }
+      return try await removal.plan(request)
+    }
+  }
+
+  private mutating func plan(_ request: RemoveRequest) async throws -> [TargetOutcome] {
+    let resolutions = try await TargetResolver(draft).resolve(request.targets, .everything)
+    if request.restores {
+      let removed = resolutions.flatMap { (try? $0.get()) ?? [] }.flatMap(lastRemoval)
+      try await draft.load(removed.map(\.file.instanceToken), .samples)
+    }
+    return resolutions.map { resolution in
+      TargetOutcome(resolution) { subjects, outcome in
+        let files = request.restores ? restore(subjects, &outcome) : remove(subjects)
+        reached += files.map(\.file.fileID)
+        outcome.counts = SubjectCounts(of: files)
+        // A call whose answer was lost finds its own work.
+        outcome.changed = !files.isEmpty || subjects.contains(where: isDone)
+      }
+    }
+  }
+
+  private func isDone(_ subject: Subject) -> Bool {
+    draft.found.objects(of: subject).contains { draft.before($0.row).command == command.bytes }
+  }
+
+  private func remove(_ subjects: [Subject]) -> [FileCopy] {
+    subjects.flatMap { subject in
+      let files = draft.visibleFiles(of: subject)
+      draft.set(files, removed: true)
+      return files
+    }
+  }
+
+  private func restore(_ subjects: [Subject], _ outcome: inout TargetOutcome) -> [FileCopy] {
+    var restored: [FileCopy] = []
+    for subject in subjects where subject.level == .file || !isDone(subject) {
+      var files: [FileCopy] = []
+      for copy in lastRemoval(of: subject) where !draft.isVisible(copy) {
+        if let rival = draft.rival(of: copy) {
+          if rival.file.fileID == copy.file.fileID { continue }
+          guard subject.level == .file else {
+            outcome.remark = "files stay removed if another copy of their instance is stored"
+            continue
+          }
+          draft.set([rival], removed: true)
+        }
+        files.append(copy)
+      }
+      draft.set(files, removed: false)
+      restored += files
+    }
+    return restored
+  }
+
+  /// The files that the latest removal has hidden. Earlier removals stay.
+  private func lastRemoval(of subject: Subject) -> [FileCopy] {
+    let all =
+      subject.level == .file
+      ? draft.found.copies(subject.bytes)
+      : draft.found.objects(of: subject).flatMap(draft.found.files)
+    let removed = all.filter { $0.file.removedAtMilliseconds > 0 }
+    guard
+      let last = removed.max(by: { $0.file.removedAtMilliseconds < $1.file.removedAtMilliseconds })
+    else { return [] }
+    if subject.level == .file { return [last] }
+    let lastRow = draft.before(last.object.row)
+    return Dictionary(grouping: removed, by: \.object.row).flatMap { name, files -> [FileCopy] in
+      // A large removal has several commits, each with its own time.
+      let isPart =
+        lastRow.content.action == .remove && draft.before(name).command == lastRow.command
+      let time = (isPart ? files : [last]).map(\.file.removedAtMilliseconds).max()
+      return files.filter { $0.file.removedAtMilliseconds == time }
+    }
+  }
+}

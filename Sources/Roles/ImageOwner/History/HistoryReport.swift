@@ -1,0 +1,138 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// Collects changes as entries for people, who think in series and not in objects.
+struct HistoryReport {
+  /// What a version has done to files of an object.
+  enum FileChange: String {
+    case stored, removed, restored
+  }
+
+  /// Why a change is not taken back.
+  struct Obstacle: Hashable {
+    var text = ""
+    /// It is a rule of undo, and no failure.
+    var isKept = false
+  }
+
+  private struct Group: Hashable {
+    let command: [UInt8]
+    let series: [UInt8]
+    let change: FileChange
+    let obstacle: Obstacle
+  }
+
+  private var single: [HistoryEntry] = []
+  private var groups: [Group: (entry: HistoryEntry, files: Int)] = [:]
+
+  /// Answers `History`.
+  static func answer(_ call: ServerCall<ChangeSelection, HistoryReply>, at owner: ImageOwner)
+    async throws
+  {
+    let selection = try await call.receiveMessage()
+    let draft = try Draft(at: owner, call.context)
+    var subjects: [Subject] = []
+    if let target = selection.target {
+      subjects = try await TargetResolver(draft).resolve([target], .samples)[0].get()
+    }
+    call.context.audit(files: subjects.map(\.bytes))
+    let named = Set(subjects.filter { $0.level == .file }.map(\.bytes))
+    let (histories, undoDays) = try await RowHistory.read(selection, of: subjects, into: draft)
+    var report = HistoryReport()
+    for step in histories.flatMap(\.steps) where selection.includes(step) {
+      if step.isDamaged { report.add(damaged: step) }
+      // A rewrap changes nothing, and its daemon is not the author of the values.
+      if step.isDamaged || step.before == nil && step.after.content.action == .rewrap { continue }
+      for field in RowField.changed(from: step.before ?? PlainRow(step.after.name), to: step.after)
+      {
+        report.add(field, of: step)
+      }
+      guard let object = draft.found.object(step.after.name.id) else { continue }
+      let wanted = draft.found.files(of: object).filter { named.contains($0.file.fileID) }
+      for (change, numbers) in step.fileChanges(of: object) {
+        let shown = named.isEmpty ? numbers : numbers.intersection(wanted.map(\.file.number))
+        report.add(change, files: shown.count, of: step)
+      }
+    }
+    try await report.send(HistoryReply(undoDays: undoDays)) { try await call.send($0) }
+  }
+
+  mutating func add(_ field: RowField, of step: RowHistory.Step, _ obstacle: Obstacle = Obstacle())
+  {
+    single.append(entry(field.text(from: step.before, to: step.after), step, obstacle))
+  }
+
+  mutating func add(forgotten step: RowHistory.Step) {
+    let obstacle = Obstacle(text: "its former version is no longer kept")
+    single.append(entry("changed the row '\(step.after.name)'", step, obstacle))
+  }
+
+  mutating func add(damaged step: RowHistory.Step, _ obstacle: Obstacle = Obstacle()) {
+    single.append(entry("the row '\(step.after.name)' became unreadable", step, obstacle))
+  }
+
+  mutating func add(
+    _ change: FileChange, files: Int, of step: RowHistory.Step, _ obstacle: Obstacle = Obstacle()
+  ) {
+    guard files > 0 else { return }
+    let group = Group(
+      command: step.after.command, series: step.after.facts.parent, change: change,
+      obstacle: obstacle)
+    let first = entry("", step, obstacle)
+    groups[group, default: (first, 0)].files += files
+  }
+
+  private func entry(_ change: String, _ step: RowHistory.Step, _ obstacle: Obstacle)
+    -> HistoryEntry
+  {
+    let row = step.after
+    let subject: [UInt8] =
+      switch row.name.kind {
+      case .object: row.facts.parent
+      case .consent, .list: []
+      default: row.name.id
+      }
+    return HistoryEntry(
+      command: row.command, person: row.content.person,
+      timeMilliseconds: row.content.writtenAtMilliseconds, action: row.content.action,
+      subject: subject, change: change, obstacle: obstacle.text, isKept: obstacle.isKept)
+  }
+
+  /// The oldest first.
+  var entries: [HistoryEntry] {
+    let counted = groups.map { group, sum in
+      var entry = sum.entry
+      entry.change = "\(group.change.rawValue) \(SubjectLevel.file.text(count: sum.files))"
+      return entry
+    }
+    return (counted + single).map { (text: $0.subject.hex + $0.change + $0.obstacle, entry: $0) }
+      .sorted { ($0.entry.timeMilliseconds, $0.text) < ($1.entry.timeMilliseconds, $1.text) }
+      .map(\.entry)
+  }
+
+  /// Sends the entries in at least one message, each with the other fields of `template`.
+  func send(_ template: HistoryReply, by send: (HistoryReply) async throws -> Void) async throws {
+    let parts = entries.parts(ofBytes: 256 << 10) { $0.encoded().count }
+    for part in parts.isEmpty ? [[]] : parts {
+      var reply = template
+      reply.entries = part
+      try await send(reply)
+    }
+  }
+}
+
+extension RowHistory.Step {
+  /// The numbers of the files that this version of an object's row has stored, removed or restored.
+  func fileChanges(of object: FoundObject) -> [(HistoryReport.FileChange, Set<UInt32>)] {
+    guard let before else { return [] }
+    if before.version == 0 {
+      return [(.stored, Set(0..<min(object.record.fileCount, UInt32(ObjectLimits.files))))]
+    }
+    return [
+      (.removed, Set(after.facts.removed).subtracting(before.facts.removed)),
+      (.restored, Set(before.facts.removed).subtracting(after.facts.removed)),
+    ]
+  }
+}

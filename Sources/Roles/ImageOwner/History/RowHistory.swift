@@ -1,0 +1,201 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// The kept versions of one row, as the steps between them.
+struct RowHistory: Sendable {
+  /// One version.
+  struct Step: Sendable {
+    /// The last readable version before it. It is missing if masters no longer keep one.
+    let before: PlainRow?
+    let after: PlainRow
+    /// The version does not open. `after` then has its command, and the former values.
+    let isDamaged: Bool
+  }
+
+  let present: SealedRow
+  /// The oldest first.
+  private(set) var steps: [Step] = []
+
+  /// - Parameter versions: at least one.
+  private init(_ versions: [SealedRow], _ cipher: RowCipher) {
+    let versions = versions.sorted { $0.version < $1.version }
+    present = versions[versions.count - 1]
+    var last: PlainRow? = PlainRow(present.name)
+    var expected: UInt32 = 1
+    for sealed in versions {
+      if sealed.version != expected { last = nil }
+      expected = sealed.version &+ 1
+      if let row = try? cipher.open(sealed) {
+        steps.append(Step(before: last, after: row, isDamaged: false))
+        last = row
+        continue
+      }
+      if last?.version == 0 { last = nil }
+      var row = last ?? PlainRow(sealed.name)
+      row.command = sealed.command
+      row.content.person = "unknown"
+      row.content.action = .unspecified
+      steps.append(Step(before: last, after: row, isDamaged: true))
+    }
+  }
+
+  /// Reads the histories that may have selected steps, and lets the draft know their objects.
+  ///
+  /// - Parameter subjects: those of the selection's target.
+  static func read(_ selection: ChangeSelection, of subjects: [Subject] = [], into draft: Draft)
+    async throws -> (histories: [RowHistory], undoDays: UInt32)
+  {
+    var questions: [ReadRowsRequest.Selection] = subjects.map { .historyOf($0.bytes) }
+    if !selection.commandDigits.isEmpty {
+      guard let prefix = IDPrefix(selection.commandDigits) else {
+        throw RPCError(.invalidArgument, "the id of a command has 12 to 32 hexadecimal digits")
+      }
+      if questions.isEmpty { questions = [.commandDigits(prefix.digits)] }
+    }
+    if questions.isEmpty { questions = [.sinceMilliseconds(max(1, selection.sinceMilliseconds))] }
+    var histories: [RowName: RowHistory] = [:]
+    var undoDays: UInt32 = 0
+    for question in questions {
+      let found = try await draft.owner.rows.read(
+        ReadRowsRequest(selection: question), draft.context)
+      // An undo must not revive a token.
+      let rows = Dictionary(grouping: found.rows.filter { $0.kind != .setting }, by: \.name)
+      histories.merge(try await compute { rows.mapValues { RowHistory($0, found.cipher) } }) { $1 }
+      undoDays = found.undoDays
+    }
+    let selected = histories.values.filter { $0.steps.contains(where: selection.includes) }
+    try draft.add(selected.map(\.present), keys: draft.owner.keys.ring)
+    try await draft.load(
+      selected.map(\.present).filter { $0.kind == .object }.map(\.id), .everything)
+    return (selected.sorted { $0.present.id.lexicographicallyPrecedes($1.present.id) }, undoDays)
+  }
+}
+
+extension ChangeSelection {
+  /// A damaged version has no time of its own, so each selection by time includes it.
+  func includes(_ step: RowHistory.Step) -> Bool {
+    let row = step.after
+    return row.command.hex.hasPrefix(commandDigits.lowercased())
+      && (person.isEmpty || row.content.person == person)
+      && (step.isDamaged || row.content.writtenAtMilliseconds >= sinceMilliseconds)
+  }
+}
+
+/// A value of a row that is shown and taken back on its own.
+enum RowField: Hashable {
+  /// All values of a key. `diagnosis` stands for its whole statement.
+  case label(String)
+  case parent
+  case collection
+  case withheld
+  /// The patients whom a release has taken from a study.
+  case consents
+  case objectKey
+  case list
+
+  /// The fields in which two versions differ, except the removed files of an object.
+  static func changed(from before: PlainRow, to after: PlainRow) -> [RowField] {
+    let fields: [RowField] =
+      switch after.name.kind {
+      case .labels:
+        Set((before.content.labels + after.content.labels).map(group)).sorted().map { .label($0) }
+      case .consent: [.withheld]
+      case .list: [.list]
+      // The first version of these rows belongs to an upload.
+      case _ where before.version == 0: []
+      case .study:
+        before.facts.consents.allSatisfy(after.facts.consents.contains)
+          ? [.parent] : [.parent, .consents]
+      case .series: [.parent, .collection]
+      default: [.objectKey]
+      }
+    return fields.filter { !$0.isEqual(before, after) }
+  }
+
+  private static func group(of label: Label) -> String {
+    Label.statementKeys.contains(label.key) ? Label.diagnosis : label.key
+  }
+
+  private func labels(in row: PlainRow) -> [Label] {
+    row.content.labels.filter { self == .label(Self.group(of: $0)) }
+  }
+
+  func isEqual(_ one: PlainRow, _ other: PlainRow) -> Bool {
+    switch self {
+    case .label: labels(in: one) == labels(in: other)
+    case .parent: one.facts.parent == other.facts.parent
+    case .collection: one.facts.collection == other.facts.collection
+    case .withheld: one.facts.withheld == other.facts.withheld
+    case .consents: one.facts.consents == other.facts.consents
+    case .objectKey: one.objectKey == other.objectKey
+    case .list: one.content.value == other.content.value
+    }
+  }
+
+  func copy(from source: PlainRow, to row: inout PlainRow) {
+    switch self {
+    case .label(let key):
+      let others = row.content.labels.filter { Self.group(of: $0) != key }
+      row.content.labels = (others + labels(in: source)).sorted { $0.key < $1.key }
+      if key == Label.diagnosis { row.content.namesPatient = source.content.namesPatient }
+    case .parent:
+      row.facts.parent = source.facts.parent
+      row.content.patient = source.content.patient
+    case .collection: row.facts.collection = source.facts.collection
+    case .withheld: row.facts.withheld = source.facts.withheld
+    case .consents: row.facts.consents = source.facts.consents
+    case .objectKey: row.objectKey = source.objectKey
+    case .list:
+      row.content.value = source.content.value
+      row.facts.deleted = source.content.value.isEmpty
+    }
+  }
+
+  /// The change for people. Without a former version it says only the present value.
+  func text(from before: PlainRow?, to after: PlainRow) -> String {
+    func change(_ name: String, _ value: (PlainRow) -> String) -> String {
+      let values = [before, after].compactMap { $0 }.map(value).map { $0.isEmpty ? "(none)" : $0 }
+      return "\(name): \(values.joined(separator: " -> "))"
+    }
+    switch self {
+    case .label(let key):
+      return change(key) { labels(in: $0).map(\.shownValue).joined(separator: ", ").cut(to: 120) }
+    case .parent:
+      let isNamed = before?.content.patient != after.content.patient
+      return change(after.name.kind == .study ? "patient" : "study") {
+        isNamed ? $0.content.patient : String($0.facts.parent.hex.prefix(IDPrefix.shownDigits))
+      }
+    case .collection:
+      return change("collection") { $0.facts.collection.isEmpty ? "default" : $0.facts.collection }
+    case .withheld:
+      let patient = after.content.patient.isEmpty ? "without an id" : after.content.patient
+      return "patient \(patient) \(after.facts.withheld ? "withheld" : "released")"
+    case .consents: return "released from the objection of a former patient"
+    case .objectKey: return "the key of some files was replaced"
+    case .list:
+      return change("list") { row in
+        guard !row.content.value.isEmpty, let list = try? CaseList(decoding: row.content.value)
+        else {
+          return ""
+        }
+        return "\(list.name.cut(to: 60)) (\(list.entries.count))"
+      }
+    }
+  }
+}
+
+extension Label {
+  fileprivate var shownValue: String {
+    if key == Label.withdrawn { return "withdrawn" }
+    return value + (frameNumber > 0 ? " in frame \(frameNumber)" : "")
+      + (box.map { " at \($0.x),\($0.y),\($0.width),\($0.height)" } ?? "")
+  }
+}
+
+extension String {
+  fileprivate func cut(to length: Int) -> String {
+    unicodeScalars.count <= length ? self : String(unicodeScalars.prefix(length - 3)) + "..."
+  }
+}

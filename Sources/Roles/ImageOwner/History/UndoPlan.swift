@@ -1,0 +1,234 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// Takes back selected changes by committing their former values as new versions
+/// (docs/design/archive.md, section 4).
+///
+/// It works on single values and files, the newest change first. A value that somebody else has
+/// changed since stays, and is reported.
+struct UndoPlan {
+  private typealias Step = RowHistory.Step
+  private typealias Obstacle = HistoryReport.Obstacle
+
+  private let draft: Draft
+  private let selection: ChangeSelection
+  private var report = HistoryReport()
+  /// Series that selected uploads have begun. They have changed nothing, so they stay.
+  private var newSeries: Set<[UInt8]> = []
+  /// The selected uploads, by the rows of their objects.
+  private var uploads: [RowName: Step] = [:]
+  /// The selected commands that have removed files.
+  private var removers: Set<[UInt8]> = []
+  /// The removed files that return unless another copy is in their place.
+  private var returning: [(copy: FileCopy, step: Step)] = []
+
+  static func answer(_ call: ServerCall<UndoRequest, HistoryReply>, at owner: ImageOwner)
+    async throws
+  {
+    let request = try await call.receiveMessage()
+    guard let selection = request.selection, selection != ChangeSelection(), selection.target == nil
+    else { throw RPCError(.invalidArgument, "an undo needs a command, a time or a person") }
+    let committer = Committer(.undo, at: owner, call.context)
+    var reply = HistoryReply()
+    var series: Set<SeriesID> = []
+    let report = try await committer.attempting { draft in
+      var plan = UndoPlan(draft: draft, selection: selection)
+      reply.undoDays = try await plan.prepare()
+      // A later attempt finds a part of its work done.
+      if reply.plan.isEmpty {
+        reply.plan = sha256(plan.report.entries.filter { !$0.isKept }.flatMap { $0.encoded() })
+      }
+      if request.plan.isEmpty { return plan.report }
+      let changes = draft.changes
+      guard request.plan == reply.plan || changes.isEmpty else {
+        throw RPCError(.failedPrecondition, "more has changed since the plan was shown; try again")
+      }
+      let ids = changes.filter { [.series, .object].contains($0.name.kind) }
+        .map { $0.name.kind == .series ? $0.name.id : $0.facts.parent }
+      series.formUnion(ids.compactMap { SeriesID($0) })
+      call.context.audit(files: Array(Set(plan.report.entries.map(\.subject)).subtracting([[]])))
+      try await committer.commit(draft)
+      if !changes.isEmpty { reply.command = committer.command.id.bytes }
+      return plan.report
+    }
+    try await Sharing.align(Array(series), by: committer)
+    call.context.audit(
+      detail: reply.command.isEmpty ? "nothing changed" : "command \(reply.command.hex)")
+    try await report.send(reply) { try await call.send($0) }
+  }
+
+  /// Puts the former values into the draft. Returns `undo_days`.
+  private mutating func prepare() async throws -> UInt32 {
+    let (histories, undoDays) = try await RowHistory.read(selection, into: draft)
+    let now = Runtime.clock.wallMilliseconds()
+    let oldest = now - min(now, UInt64(undoDays) * 86_400_000)
+    func selected(_ history: RowHistory) -> [Step] {
+      history.steps.filter {
+        selection.includes($0) && ($0.isDamaged || $0.after.content.writtenAtMilliseconds >= oldest)
+      }
+    }
+    for step in histories.flatMap(selected) where !step.isDamaged {
+      let name = step.after.name
+      if step.after.facts.removed.count > step.before?.facts.removed.count ?? .max {
+        removers.insert(step.after.command)
+      }
+      guard step.after.version == 1 else { continue }
+      if name.kind == .object { uploads[name] = step }
+      if name.kind == .series, selection.commandDigits.isEmpty { newSeries.insert(name.id) }
+    }
+    let others = histories.map(\.present).filter { ![.object, .list].contains($0.kind) }
+    try await draft.load(others.map(\.id), .samples)
+    // Consent comes first, because it decides whether a series may be shared again.
+    for history in histories.sorted(by: { $0.present.kind.rawValue < $1.present.kind.rawValue }) {
+      try await revert(selected(history), of: history)
+    }
+    try await returnFiles()
+    return undoDays
+  }
+
+  private mutating func revert(_ steps: [Step], of history: RowHistory) async throws {
+    let name = history.present.name
+    if let last = history.steps.last, last.isDamaged {
+      guard var readable = last.before, selection.includes(last) else {
+        let reason = last.before == nil ? "no former version is kept" : "undo this command first"
+        return report.add(damaged: last, Obstacle(text: reason))
+      }
+      readable.version = history.present.version
+      // The damaged version may have been an objection, or have ended a share.
+      readable.facts.collection =
+        name.kind == .series
+        ? history.present.facts.flatMap {
+          $0.collection == readable.facts.collection ? $0.collection : nil
+        } ?? "" : ""
+      readable.facts.withheld = readable.facts.withheld || history.present.facts?.withheld == true
+      draft[name] = readable
+      report.add(damaged: last)
+    }
+    let readable = steps.reversed().filter { !$0.isDamaged }
+    for step in readable {
+      guard let before = step.before else {
+        if step.after.content.action != .rewrap { report.add(forgotten: step) }
+        continue
+      }
+      for field in RowField.changed(from: before, to: step.after)
+      where !field.isEqual(draft[name], before) {
+        try await revert(field, of: step, to: before)
+      }
+    }
+    if name.kind == .object, let object = draft.found.object(name.id) {
+      revert(readable, in: object)
+    }
+  }
+
+  private mutating func revert(_ field: RowField, of step: Step, to before: PlainRow) async throws {
+    var row = draft[before.name]
+    let series = row.facts.parent.isEmpty ? row.name.id : row.facts.parent
+    if row.name.kind == .labels, step.after.content.action == .store, before.version == 0,
+      newSeries.contains(series)
+    {
+      return
+    }
+    guard field.isEqual(row, step.after) else {
+      return report.add(field, of: step, Obstacle(text: "it was changed again"))
+    }
+    let formerParent = row.facts.parent
+    field.copy(from: before, to: &row)
+    if let rule = rule(against: field, in: row, step) {
+      return report.add(field, of: step, Obstacle(text: rule, isKept: true))
+    }
+    do {
+      try row.content.labels.check()
+      if field == .parent, row.name.kind == .series, let study = StudyID(row.facts.parent) {
+        try await draft.load(row: .study(study))
+        try draft.add(consents: draft[RowName(.study, formerParent)].facts.consents, to: study)
+      }
+      if field == .parent, !row.content.patient.isEmpty, let study = StudyID(row.name.id) {
+        try draft.add(consents: [draft.naming.consentToken(row.content.patient)], to: study)
+        row.facts.consents = draft[row.name].facts.consents
+      }
+    } catch  where RPCError(answering: error).code == .invalidArgument {
+      return report.add(field, of: step, Obstacle(text: RPCError(answering: error).message))
+    }
+    draft[row.name] = row
+    report.add(field, of: step)
+  }
+
+  /// Why a row must not get its former value.
+  private func rule(against field: RowField, in row: PlainRow, _ step: Step) -> String? {
+    if field == .withheld, !row.facts.withheld {
+      return "an undo never ends an objection; release the patient instead"
+    }
+    guard field == .collection, !row.facts.collection.isEmpty else { return nil }
+    let wasWithheld = [.withhold, .release].contains(step.after.content.action)
+    guard wasWithheld || StudyID(row.facts.parent).map(draft.isWithheld) != false else {
+      return nil
+    }
+    return "an undo never shares a patient again who has objected"
+  }
+
+  /// - Parameter steps: the newest first.
+  private mutating func revert(_ steps: [Step], in object: FoundObject) {
+    let files = Dictionary(draft.found.files(of: object).map { ($0.file.number, $0) }) { $1 }
+    var removed = Set(draft[object.row].facts.removed)
+    var back: [UInt32: Step] = [:]
+    for step in steps {
+      for (change, numbers) in step.fileChanges(of: object) {
+        if change == .removed {
+          let gone = numbers.count { files[$0] == nil }
+          report.add(
+            change, files: gone, of: step, Obstacle(text: "they have expired or are erased"))
+          for number in numbers.intersection(removed) where back[number] == nil {
+            back[number] = step
+          }
+        } else if change == .stored, stays(object, storedBy: step) {
+          let rule = Obstacle(
+            text: "only the undo of its command removes a new series", isKept: true)
+          report.add(change, files: numbers.count, of: step, rule)
+        } else {
+          report.add(change, files: numbers.subtracting(removed).count, of: step)
+          removed.formUnion(numbers)
+          for number in numbers { back[number] = nil }
+        }
+      }
+    }
+    draft[object.row].facts.removed = removed.sorted()
+    returning += back.compactMap { number, step in files[number].map { ($0, step) } }
+  }
+
+  /// A rejection note is a new series too, but it would keep its instances out.
+  private func stays(_ object: FoundObject, storedBy step: Step) -> Bool {
+    let isNote = object.common.dicom?.modality == "KO" && removers.contains(step.after.command)
+    return newSeries.contains(object.lineage.series.bytes) && !isNote
+  }
+
+  /// If an instance was replaced several times, the copy from before the first time returns.
+  private mutating func returnFiles() async throws {
+    let files = returning.sorted {
+      $0.step.after.content.writtenAtMilliseconds < $1.step.after.content.writtenAtMilliseconds
+    }
+    try await draft.load(
+      files.flatMap { [$0.copy.file.fileID, $0.copy.file.instanceToken] }, .samples)
+    var taken: Set<[UInt8]> = []
+    var restored: [FileCopy] = []
+    var displaced: [FileCopy] = []
+    for (copy, step) in files {
+      let instance = copy.file.instanceToken.isEmpty ? copy.file.fileID : copy.file.instanceToken
+      guard taken.insert(instance).inserted else { continue }
+      if let rival = draft.rival(of: copy) {
+        if rival.file.fileID == copy.file.fileID { continue }
+        guard let upload = uploads[rival.object.row] else {
+          report.add(.removed, files: 1, of: step, Obstacle(text: "another copy was stored since"))
+          continue
+        }
+        displaced.append(rival)
+        report.add(.stored, files: 1, of: upload)
+      }
+      restored.append(copy)
+      report.add(.removed, files: 1, of: step)
+    }
+    draft.set(displaced, removed: true)
+    draft.set(restored, removed: false)
+  }
+}

@@ -1,0 +1,152 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// Stores files of one kind as an object, in one commit with all rows that they change.
+struct ObjectUpload {
+  private let committer: Committer
+  private var owner: ImageOwner { committer.owner }
+
+  /// The rows do not fit into one commit.
+  private struct TooManyRows: Error {}
+
+  init(_ committer: Committer) { self.committer = committer }
+
+  /// Returns one answer for each file.
+  func store(_ files: [Arrival]) async -> [StoreReply] {
+    // A second copy of an instance is compared with the first one when that is stored.
+    var seen: Set<[UInt8]> = []
+    var firsts: [Arrival] = []
+    var repeated: [Arrival] = []
+    for arrival in files {
+      let file = arrival.file
+      let isFirst = seen.insert(file.instanceToken.isEmpty ? file.id.bytes : file.instanceToken)
+        .inserted
+      if isFirst { firsts.append(arrival) } else { repeated.append(arrival) }
+    }
+    let replies = await store(distinct: firsts)
+    return repeated.isEmpty ? replies : await replies + store(repeated)
+  }
+
+  /// - Parameter refusal: the answer for files that would replace others.
+  private func store(distinct files: [Arrival], refusal: RPCError? = nil) async -> [StoreReply] {
+    do {
+      // An uploader does not send a stored note again. So its effects must come before its commit.
+      var rejected = try await removeInstances(rejectedBy: files[0].file)
+      var sealed: SealedObject?
+      var replies = try await committer.attempting {
+        try await attempt(files, $0, refusal: refusal, sealed: &sealed)
+      }
+      // Other uploads may have committed meanwhile.
+      rejected += try await removeInstances(rejectedBy: files[0].file)
+      replies[0].removedIDs += rejected
+      return replies
+    } catch is TooManyRows {
+      let half = files.count / 2
+      return await store(distinct: Array(files[..<half])) + store(distinct: Array(files[half...]))
+    } catch let spent as RPCError where spent.reason == .tooManyRemovals && refusal == nil {
+      return await store(distinct: files, refusal: spent)
+    } catch {
+      return files.map { $0.slot.reply(error) }
+    }
+  }
+
+  /// - Parameter sealed: the object of an earlier attempt.
+  private func attempt(
+    _ files: [Arrival], _ draft: Draft, refusal: RPCError?, sealed: inout SealedObject?
+  ) async throws -> [StoreReply] {
+    var placement = SeriesPlacement(of: files[0], in: draft)
+    try await placement.load(files.map(\.file))
+    var replies: [StoreReply] = []
+    var present: [(arrival: Arrival, copy: FileCopy)] = []
+    var new: [Arrival] = []
+    for arrival in files {
+      do {
+        switch try CopyRule(draft: draft).verdict(on: arrival.file) {
+        case .keep(let copy): present.append((arrival, copy))
+        case .store(let replaced):
+          if replaced != nil, let refusal { throw refusal }
+          placement.replaced[arrival.file.id] = replaced
+          new.append(arrival)
+        }
+      } catch { replies.append(arrival.slot.reply(error)) }
+    }
+    if !new.isEmpty { try await placement.placeSeries() }
+    try placement.label(new.map(\.file), present.map(\.copy))
+    for (arrival, copy) in present {
+      replies.append(
+        arrival.slot.reply {
+          let lineage = copy.object.lineage
+          $0.identify(copy.file.fileID, in: draft.lineage(of: lineage.series) ?? lineage)
+          $0.existed = true
+          // A sender who repeats a damaged file must learn of it too.
+          if copy.file.fileID == arrival.file.id.bytes {
+            $0.metadata = arrival.file.labelledMetadata
+          }
+        })
+    }
+    guard !new.isEmpty else {
+      try await committer.commit(draft)
+      return replies
+    }
+    guard files.count == 1 || committer.fitsObject(draft) else { throw TooManyRows() }
+    let object = try await seal(new.map(\.file), reusing: sealed)
+    sealed = object
+    let objection = placement.place(object)
+    let shadowBytes = try await committer.commit(draft, with: object)
+    let collection = draft[RowName(.object, object.record.objectID)].facts.collection
+    committer.context.audit(detail: "in \(collection.isEmpty ? "default" : collection)")
+    return replies + answers(for: new, in: object, placement, shadowBytes, objection ?? "")
+  }
+
+  private func seal(_ files: [PreparedFile], reusing earlier: SealedObject?) async throws
+    -> SealedObject
+  {
+    if let earlier, Set(earlier.record.files.map(\.fileID)) == Set(files.map(\.id.bytes)) {
+      return earlier
+    }
+    return try await ObjectSealer(
+      site: owner.identity.site, model: owner.models.model, keys: owner.keys.ring
+    )
+    .seal(files, by: owner.readers)
+  }
+
+  private func answers(
+    for files: [Arrival], in object: SealedObject, _ placement: SeriesPlacement,
+    _ shadowBytes: UInt64, _ objection: String
+  ) -> [StoreReply] {
+    let record = object.record
+    let sizes = Dictionary(
+      uniqueKeysWithValues: record.files.enumerated().map {
+        ($1.fileID, record.partBytes[$0] + record.partBytes[record.files.count + $0])
+      })
+    let expansion = Double(min(shadowBytes, 1 << 52)) / Double(record.sealedBytes)
+    let lineage = placement.lineage
+    return files.map { arrival in
+      arrival.slot.reply { reply in
+        reply.identify(arrival.file.id.bytes, in: lineage)
+        reply.sealedBytes = sizes[reply.fileID] ?? 0
+        reply.shadowBytes = UInt64((Double(reply.sealedBytes) * expansion).rounded())
+        reply.metadata = arrival.file.labelledMetadata
+        reply.remarks = object.remarks
+        reply.staysAtSite = objection
+        reply.removedIDs = placement.replaced[arrival.file.id].map { [$0.file.fileID] } ?? []
+      }
+    }
+  }
+
+  /// Removes the instances of its own study that a note rejects. Returns their ids.
+  private func removeInstances(rejectedBy note: PreparedFile) async throws -> [[UInt8]] {
+    guard !note.rejectedInstances.isEmpty else { return [] }
+    return try await committer.attempting { draft in
+      let study = draft.naming.lineage(of: note.metadata).study
+      try await draft.load(note.rejectedInstances, .samples)
+      let files = Set(note.rejectedInstances).flatMap(draft.found.copies)
+        .filter { $0.object.view?.lineage.study == study && draft.isVisible($0) }
+      draft.set(files, removed: true)
+      try await committer.commit(draft)
+      return files.map(\.file.fileID)
+    }
+  }
+}

@@ -1,0 +1,189 @@
+import Base
+import Dicom
+import ImagePipeline
+import Messages
+import RPC
+
+/// Drafts the rows for arriving files of one kind: their study, their series, their labels, and the
+/// removal of the copies that they replace (docs/design/studies.md).
+struct SeriesPlacement {
+  /// The stored copy that each new file replaces.
+  var replaced: [FileID: FileCopy] = [:]
+
+  private let draft: Draft
+  /// Any of the files, with the labels of the upload.
+  private let metadata: FileMetadata
+  private let labels: [Label]
+  /// The collection that the sender has named, or empty.
+  private let requested: String
+  /// The place that the files and their labels name.
+  private let named: Lineage
+  private let consents: [[UInt8]]
+
+  init(of arrival: Arrival, in draft: Draft) {
+    self.draft = draft
+    metadata = arrival.file.labelledMetadata
+    labels = arrival.file.labels
+    requested = arrival.slot.header.collection
+    named = draft.naming.lineage(of: metadata)
+    consents = metadata.patientIDs.map { draft.naming.consentToken($0) }
+  }
+
+  /// The place that the files will have. A person may have moved their series or their study.
+  var lineage: Lineage { draft.lineage(of: named.series) ?? named }
+
+  private var hasStoredFiles: Bool { draft.found.counts(named.series.bytes).files > 0 }
+
+  func load(_ files: [PreparedFile]) async throws {
+    let names =
+      files.flatMap { [$0.id.bytes, $0.instanceToken] } + [named.series.bytes, named.study.bytes]
+    // Consent matters only for files that may be shared, and a patient may have many studies.
+    let mayBeShared = !requested.isEmpty || !draft.owner.rules.isEmpty
+    try await draft.load(names + (mayBeShared ? consents : []), .descriptions, study: named.study)
+    if !mayBeShared, !draft[.series(named.series)].facts.collection.isEmpty {
+      try await draft.load(consents, .samples)
+    }
+  }
+
+  // MARK: Study and series
+
+  func placeSeries() async throws {
+    let name = RowName.series(named.series)
+    let isNew = draft[name].version == 0 || draft.damaged.contains(name)
+    if isNew { draft[name].facts.parent = named.study.bytes }
+    if !isNew, let object = draft.found.objects(of: .series(named.series)).first, object.view != nil
+    {
+      try Labelling(draft: draft).follow(labels, of: .series(named.series), in: object)
+    }
+    let study = StudyID(draft[name].facts.parent) ?? named.study
+    try place(study)
+    draft[name].facts.collection = try await collection(of: draft[name], in: study)
+    draft.set(Array(replaced.values), removed: true)
+    draft.depend(on: name)
+    if !draft[name].facts.collection.isEmpty {
+      for token in draft[.study(study)].facts.consents { draft.depend(on: .consent(token)) }
+    }
+  }
+
+  private func place(_ study: StudyID) throws {
+    var row = draft[.study(study)]
+    let patient = metadata.patient
+    let isCorrected = replaced.values.contains { $0.object.view?.common.patient != patient }
+    let isKnown =
+      consents.contains(where: draft.before(row.name).facts.consents.contains)
+      || row.content.patient == patient.id
+    if row.facts.parent.isEmpty
+      || !patient.id.isEmpty && (row.content.patient.isEmpty || isCorrected || isEmptied(study))
+    {
+      row.facts.parent = draft.naming.patientID(patient, in: study).bytes
+      row.content.patient = patient.id
+    } else if !isKnown, !Patient.id(from: metadata.dicom?.patientID ?? "").isEmpty {
+      throw RPCError(
+        .severalPatients,
+        "the stored study \(study) has the same UID, but another Patient ID; correct one of them")
+    }
+    draft[row.name] = row
+    // A correction must not end an objection.
+    let former = Set(replaced.values.map(\.object.lineage.study)).sorted()
+    try draft.add(
+      consents: consents + former.flatMap { draft[.study($0)].facts.consents }, to: study)
+  }
+
+  /// A PACS corrects a patient by a note that rejects the whole study, which it then sends again.
+  private func isEmptied(_ study: StudyID) -> Bool {
+    let counts = draft.found.counts(study.bytes)
+    let sample = draft.found.objects(of: .study(study)).first
+    return study == named.study
+      && (counts.files == 0 || counts.series == 1 && sample?.common.dicom?.modality == "KO")
+  }
+
+  private func collection(of series: PlainRow, in study: StudyID) async throws -> String {
+    let present = series.facts.collection
+    // A PACS must not share what a person has taken back.
+    let isSettled = hasStoredFiles || series.version > 0 && draft.context.isFromGateway
+    let wasTakenBack = replaced.values.contains { draft[$0.object.row].facts.collection.isEmpty }
+    let chosen: String =
+      if !requested.isEmpty {
+        try await draft.owner.stated(collection: requested)
+      } else if isSettled || wasTakenBack {
+        present
+      } else {
+        try await draft.owner.stated(collection: draft.owner.rules.collection(for: metadata))
+      }
+    if draft.isWithheld(study) { return "" }
+    guard chosen == present || draft.found.counts(series.name.id).files <= replacedInSeries else {
+      throw RPCError(
+        .storedWithSeries,
+        "its series \(named.series) is in the collection '\(present.isEmpty ? "default" : present)'"
+      )
+    }
+    return chosen
+  }
+
+  private var replacedInSeries: Int {
+    replaced.values.count { $0.object.lineage.series == named.series }
+  }
+
+  /// Adds the row of the object. Returns why it is not shared with its series, if it is not.
+  func place(_ object: SealedObject) -> String? {
+    let collection = draft[.series(named.series)].facts.collection
+    var described = metadata
+    described.labels = draft.labels(of: .series(named.series)).overridden(by: metadata.labels)
+    let objection = draft.owner.rules.objection(to: described, in: collection)
+    var row = PlainRow(RowName(.object, object.record.objectID))
+    row.facts = RowFacts(parent: named.series.bytes, collection: objection == nil ? collection : "")
+    row.objectKey = object.key
+    draft[row.name] = row
+    return objection
+  }
+
+  // MARK: Labels
+
+  /// Passes the labels of replaced copies on, and adds those of the upload.
+  ///
+  /// - Parameter present: the stored copies of files that are not new.
+  func label(_ new: [PreparedFile], _ present: [FileCopy]) throws {
+    let series = named.series
+    let copying = Labelling(draft: draft, isVerbatim: true)
+    for (id, copy) in replaced {
+      let pairs = zip(
+        [
+          Subject.study(copy.object.lineage.study), .series(copy.object.lineage.series),
+          Subject(copy.file.fileID),
+        ],
+        [Subject.study(lineage.study), .series(series), .file(id)])
+      for case (let old?, let new) in pairs
+      where draft.labels(of: new).isEmpty && draft.found.counts(new.bytes).files == 0
+        && (new.level != .study || copy.object.lineage.patient == lineage.patient)
+      {
+        try copying.set(draft.labels(of: old), of: new, in: series, describedBy: metadata)
+      }
+    }
+    let stored = present.filter { $0.object.lineage.series == series }
+    let files = new.map { Subject.file($0.id) } + stored.compactMap { Subject($0.file.fileID) }
+    guard !files.isEmpty else { return }
+    let labelling = Labelling(draft: draft)
+    // Labels under a lost key would hide all others.
+    for subject in lineage.subjects + files
+    where !new.isEmpty && !hasStoredFiles && draft.damaged.contains(.labels(subject)) {
+      try labelling.set([], of: subject, in: series, describedBy: metadata)
+    }
+    guard !labels.isEmpty else { return }
+    // The other files of the series keep the values that they have.
+    let hasOthers = draft.found.counts(series.bytes).files > stored.count + replacedInSeries
+    let ofSeries = draft.labels(of: .series(series))
+    var differing = Set(labels.map(\.key)).subtracting(Labelling.placingKeys).filter {
+      hasOthers && ofSeries[$0] != nil && ofSeries.values(of: $0) != labels.values(of: $0)
+    }
+    if differing.contains(Label.diagnosis) { differing.formUnion(Label.statementKeys) }
+    let common = labels.filter { !differing.contains($0.key) }
+    try labelling.set(common, of: .series(series), in: series, describedBy: metadata)
+    for file in files {
+      let own = labels.filter {
+        differing.contains($0.key) || draft.labels(of: file)[$0.key] != nil
+      }
+      if !own.isEmpty { try labelling.set(own, of: file, in: series, describedBy: metadata) }
+    }
+    if new.isEmpty { try labelling.follow(labels, of: .series(series), in: stored[0].object) }
+  }
+}

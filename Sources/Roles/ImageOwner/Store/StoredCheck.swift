@@ -1,0 +1,48 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// Tells senders which files are stored and intact.
+struct StoredCheck {
+  private let draft: Draft
+
+  init(at owner: ImageOwner, _ context: CallContext) throws {
+    draft = try Draft(at: owner, context)
+  }
+
+  func files(_ request: CheckFilesRequest) async throws -> CheckFilesReply {
+    let digests = request.fileDigests
+    guard digests.count <= RowLimits.targets, digests.allSatisfy({ $0.count == 32 }) else {
+      throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) digests of 32 bytes")
+    }
+    let ids = digests.map { draft.naming.fileID(fileDigest: $0).bytes }
+    try await draft.load(ids, .samples)
+    let replies = zip(UInt32(0)..., ids).map { index, id in
+      var reply = StoreReply(index: index, fileID: id)
+      if let copy = draft.found.copies(id).first(where: draft.isVisible) {
+        reply.identify(id, in: copy.object.lineage)
+        reply.existed = copy.object.common.damage.isEmpty
+      }
+      return reply
+    }
+    return CheckFilesReply(files: replies)
+  }
+
+  /// An instance is intact only if its description opens from the shadows.
+  func instances(_ request: CheckInstancesRequest) async throws -> CheckInstancesReply {
+    guard request.instanceUids.count <= RowLimits.targets else {
+      throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) instances")
+    }
+    let tokens = request.instanceUids.map { draft.naming.token(.instance, $0) }
+    try await draft.load(tokens, .descriptions)
+    let states = zip(request.instanceUids, tokens).map { uid, token in
+      let copy = draft.found.copies(token).first(where: draft.isVisible)
+      guard let metadata = copy?.opened?.metadata, let dicom = metadata.dicom,
+        dicom.instanceUid == uid
+      else { return InstanceState(stored: copy != nil) }
+      return InstanceState(stored: true, intact: metadata.damage.isEmpty, classUid: dicom.classUid)
+    }
+    return CheckInstancesReply(instances: states)
+  }
+}
