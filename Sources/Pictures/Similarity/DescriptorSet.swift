@@ -6,9 +6,11 @@ import CKernels
 /// This is a value. A search uses a copy while ``DescriptorTable`` changes the original; the change
 /// copies only one chunk.
 public struct DescriptorSet: Sendable {
-  /// A picture of a stored image.
+  /// A picture of a stored object.
   public struct Entry: Sendable, Equatable {
-    public var image: ObjectID
+    public var object: ObjectID
+    /// The number of the file in its object.
+    public var file: UInt16
     /// Index of the frame in the file, starting from 0.
     public var frame: UInt32
     public var descriptor: Descriptor
@@ -19,18 +21,24 @@ public struct DescriptorSet: Sendable {
     public var embedding: Embedding?
 
     public init(
-      image: ObjectID, frame: UInt32, descriptor: Descriptor, patient: UInt64,
+      object: ObjectID, file: UInt16 = 0, frame: UInt32, descriptor: Descriptor, patient: UInt64,
       place: SeriesPlace = SeriesPlace(), embedding: Embedding? = nil
     ) {
-      (self.image, self.frame, self.descriptor) = (image, frame, descriptor)
-      (self.patient, self.place, self.embedding) = (patient, place, embedding)
+      self.object = object
+      self.file = file
+      self.frame = frame
+      self.descriptor = descriptor
+      self.patient = patient
+      self.place = place
+      self.embedding = embedding
     }
   }
 
   struct Chunk: Sendable {
     /// [block][pair of values][descriptor][2], the layout of `sfmedir_descriptor_distances`.
     var values = [Int8](repeating: 0, count: entryCount * Descriptor.byteCount)
-    var images: [ObjectID] = []
+    var objects: [ObjectID] = []
+    var files: [UInt16] = []
     var frames: [UInt32] = []
     var patients: [UInt64] = []
     var places: [SeriesPlace] = []
@@ -47,7 +55,7 @@ public struct DescriptorSet: Sendable {
       get {
         let values = (0..<Descriptor.byteCount).map { self.values[Self.position(entry, $0)] }
         return Entry(
-          image: images[entry], frame: frames[entry],
+          object: objects[entry], file: files[entry], frame: frames[entry],
           descriptor: Descriptor(
             appearance: values[..<Descriptor.appearanceBytes],
             content: Array(values[Descriptor.appearanceBytes...])),
@@ -63,23 +71,28 @@ public struct DescriptorSet: Sendable {
             }
           }
         }
-        (images[entry], frames[entry]) = (newValue.image, newValue.frame)
-        (patients[entry], places[entry]) = (newValue.patient, newValue.place)
+        objects[entry] = newValue.object
+        files[entry] = newValue.file
+        frames[entry] = newValue.frame
+        patients[entry] = newValue.patient
+        places[entry] = newValue.place
         embeddings[entry] = newValue.embedding
       }
     }
 
     mutating func append(_ entry: Entry) {
-      images.append(entry.image)
+      objects.append(entry.object)
+      files.append(entry.file)
       frames.append(entry.frame)
       patients.append(entry.patient)
       places.append(entry.place)
-      self[images.count - 1] = entry
+      self[objects.count - 1] = entry
     }
 
     mutating func removeLast() {
-      embeddings[images.count - 1] = nil
-      images.removeLast()
+      embeddings[objects.count - 1] = nil
+      objects.removeLast()
+      files.removeLast()
       frames.removeLast()
       patients.removeLast()
       places.removeLast()
@@ -87,7 +100,7 @@ public struct DescriptorSet: Sendable {
 
     /// - Parameter distances: memory for ``entryCount`` values.
     func distances(to query: DescriptorQuery, into distances: UnsafeMutablePointer<UInt32>) {
-      let blocks = (images.count + Self.block - 1) / Self.block
+      let blocks = (objects.count + Self.block - 1) / Self.block
       sfmedir_descriptor_distances(
         values, blocks, query.views, query.viewCount, query.content, distances)
     }

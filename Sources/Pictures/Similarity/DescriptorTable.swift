@@ -1,12 +1,12 @@
 import Base
 
-/// The descriptors of all pictures that a user can open, indexed by image.
+/// The descriptors of all pictures that a user can open, indexed by object.
 public struct DescriptorTable: Sendable {
   public typealias Entry = DescriptorSet.Entry
 
   /// The pictures for a search.
   public private(set) var pictures = DescriptorSet()
-  /// The first position of each image. `nexts` contains the next position of the same image.
+  /// The first position of each object. `nexts` contains the next position of the same object.
   private var firsts: [ObjectID: UInt32] = [:]
   private var nexts: [UInt32] = []
   private static let none = UInt32.max
@@ -16,29 +16,29 @@ public struct DescriptorTable: Sendable {
 
   public init() {}
 
-  public func contains(_ image: ObjectID) -> Bool { firsts[image] != nil }
+  public func contains(_ object: ObjectID) -> Bool { firsts[object] != nil }
 
-  /// The pictures of an image, in no order.
-  public func entries(of image: ObjectID) -> [Entry] {
-    guard let first = firsts[image] else { return [] }
+  /// The pictures of an object, in no order.
+  public func entries(of object: ObjectID) -> [Entry] {
+    guard let first = firsts[object] else { return [] }
     return sequence(first: first) { nexts[Int($0)] == Self.none ? nil : nexts[Int($0)] }.map {
       pictures[Int($0)]
     }
   }
 
-  /// Adds a picture. If the pictures of an image change, remove the image first.
+  /// Adds a picture. If the pictures of an object change, remove the object first.
   public mutating func insert(_ entry: Entry) {
     precondition(pictures.count < Self.maximumCount, "\(pictures.count) pictures")
     let position = UInt32(pictures.count)
-    nexts.append(firsts.updateValue(position, forKey: entry.image) ?? Self.none)
+    nexts.append(firsts.updateValue(position, forKey: entry.object) ?? Self.none)
     pictures.append(entry)
   }
 
-  /// Removes all pictures of an image, if there are any.
-  public mutating func remove(_ image: ObjectID) {
-    while let position = firsts[image] {
+  /// Removes all pictures of an object, if there are any.
+  public mutating func remove(_ object: ObjectID) {
+    while let position = firsts[object] {
       let next = nexts[Int(position)]
-      firsts[image] = next == Self.none ? nil : next
+      firsts[object] = next == Self.none ? nil : next
       fill(position)
     }
   }
@@ -50,9 +50,9 @@ public struct DescriptorTable: Sendable {
       let moved = pictures[Int(last)]
       pictures[Int(free)] = moved
       nexts[Int(free)] = nexts[Int(last)]
-      if firsts[moved.image] == last {
-        firsts[moved.image] = free
-      } else if var before = firsts[moved.image] {
+      if firsts[moved.object] == last {
+        firsts[moved.object] = free
+      } else if var before = firsts[moved.object] {
         while nexts[Int(before)] != last { before = nexts[Int(before)] }
         nexts[Int(before)] = free
       }

@@ -2,7 +2,8 @@ import Base
 
 /// A result of a search.
 public struct Match: Sendable, Comparable {
-  public let image: ObjectID
+  public let object: ObjectID
+  public var file: UInt16 = 0
   public var frame: UInt32
   public let patient: UInt64
   public let series: UInt32
@@ -41,6 +42,8 @@ public struct Match: Sendable, Comparable {
 
   public static func < (left: Match, right: Match) -> Bool {
     guard left.isPostponed == right.isPostponed else { return right.isPostponed }
-    return (left.distance, left.image, left.frame) < (right.distance, right.image, right.frame)
+    return (left.distance, left.object, left.file, left.frame) < (
+      right.distance, right.object, right.file, right.frame
+    )
   }
 }

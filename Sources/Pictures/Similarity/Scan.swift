@@ -68,7 +68,8 @@ struct Scan {
     let (chunk, entry) = set.chunk(of: position)
     let distance = descriptors[position]
     return Match(
-      image: chunk.images[entry], frame: chunk.frames[entry], patient: chunk.patients[entry],
+      object: chunk.objects[entry], file: chunk.files[entry], frame: chunk.frames[entry],
+      patient: chunk.patients[entry],
       series: chunk.places[entry].series, descriptorDistance: Int(distance),
       distance: Float(distance),
       isPostponed: scope.postpones(chunk.places[entry], distance, embeddings: nil))

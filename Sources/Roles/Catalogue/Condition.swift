@@ -26,11 +26,15 @@ package struct Condition: Sendable {
   private static let maximumAge: UInt32 = 149
 
   /// Throws INVALID_ARGUMENT with the reason `UnusableFilter`.
-  /// - Parameter site: admits only the series of this site's owners.
+  /// - Parameters:
+  ///   - filter: its ids need an index; see ``ImageIndex/narrowed(_:to:)``.
+  ///   - site: admits only the series of this site.
   package init(_ filter: SeriesFilter, site: String? = nil) throws(RPCError) {
     func require(_ holds: Bool, _ rule: String) throws(RPCError) {
       guard holds else { throw RPCError(.unusableFilter, rule) }
     }
+    var filter = filter
+    filter.ids = []
     try require(
       filter.encoded().count <= Self.maximumBytes, "a filter may have \(Self.maximumBytes) bytes")
     try require(
@@ -40,10 +44,9 @@ package struct Condition: Sendable {
     let lists: [(Facet.Kind, [String])] = [
       (.modality, filter.modalities), (.plane, filter.planes), (.bodyPart, filter.bodyParts),
       (.sex, filter.sexes), (.collection, filter.collections), (.patient, filter.patients),
-      (.name, filter.names), (.site, site.map { [$0] } ?? []),
+      (.name, filter.names), (.site, filter.sites), (.site, site.map { [$0] } ?? []),
     ]
     groups = lists.map { kind, values in values.map { Facet(kind, $0) } }
-    groups.append(filter.owners.flatMap { [Facet(.owner, $0), Facet(.site, $0)] })
     groups += Dictionary(grouping: filter.labels, by: \.key).values.map { $0.map(Facet.init) }
     if let ages = filter.ages {
       try require(ages.least <= min(ages.most, Self.maximumAge), "the range of ages is empty")
@@ -75,6 +78,13 @@ package struct Condition: Sendable {
   package func narrowed(toSeries uid: String, at site: String) -> Condition {
     var condition = self
     condition.groups += [[Facet(.name, uid)], [Facet(.site, site)]]
+    return condition
+  }
+
+  /// Admits only the series with one of these facets.
+  func narrowed(toAny facets: [Facet]) -> Condition {
+    var condition = self
+    condition.groups.append(facets.isEmpty ? [Facet(.nothing)] : facets)
     return condition
   }
 

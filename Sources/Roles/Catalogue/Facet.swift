@@ -8,8 +8,10 @@ import Similarity
 /// A property of a series that a filter can ask for. Values are compared exactly.
 struct Facet: Hashable, Sendable {
   enum Kind: String, Sendable {
-    case everything, modality, plane, bodyPart, sex, age, ageDecade, site, owner, collection
+    case everything, nothing, modality, plane, bodyPart, sex, age, ageDecade, site, collection
     case patient, name, labelKey, label, consented, searchable
+    /// A patient, a study or a series. Another site can claim any id, so the two kinds differ.
+    case ownID, foreignID
   }
 
   let kind: Kind
@@ -30,27 +32,26 @@ struct Facet: Hashable, Sendable {
       ? Facet(.labelKey, label.key) : Facet(.label, "\(label.key)=\(label.value)")
   }
 
-  /// The facets that a file gives its series.
-  static func all(of image: FileEntry) -> [Facet] {
-    let tags = image.tags ?? FileMetadata()
-    let dicom = tags.dicom ?? DicomAttributes()
+  /// The facets that a file gives its series, besides its labels and its consent.
+  static func all(of file: FileEntry) -> [Facet] {
+    let metadata = file.metadata ?? FileMetadata()
+    let dicom = metadata.dicom ?? DicomAttributes()
     // A filter can ask for files that state no modality or no plane.
     var facets = [
       Facet(.everything), Facet(.modality, dicom.modality), Facet(.plane, dicom.plane),
-      Facet(.site, Identity.site(of: image.owner)), Facet(.owner, image.owner),
-      Facet(.collection, image.collection),
+      Facet(.site, file.site),
+      Facet(.collection, file.collection),
     ]
     let stated: [(Kind, String)] = [
       (.bodyPart, dicom.bodyPart), (.sex, dicom.sex), (.patient, dicom.patientID),
-      (.patient, tags.labels[Label.patient] ?? ""), (.name, dicom.studyUid),
-      (.name, dicom.seriesUid), (.name, dicom.accession), (.name, tags.labels[Label.study] ?? ""),
+      (.patient, metadata.labels[Label.patient] ?? ""), (.name, dicom.studyUid),
+      (.name, dicom.seriesUid), (.name, dicom.accession),
+      (.name, metadata.labels[Label.study] ?? ""),
     ]
     facets += stated.filter { !$1.isEmpty }.map { Facet($0, $1) }
-    if !image.withheld { facets.append(Facet(.consented)) }
     if let years = dicom.ageYears {
       facets += [Facet(.age, "\(years)"), Facet(.ageDecade, "\(years / 10)")]
     }
-    for label in tags.labels { facets += [Facet(.labelKey, label.key), Facet(label)] }
     return facets
   }
 }

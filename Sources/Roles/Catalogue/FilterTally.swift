@@ -26,11 +26,11 @@ struct FilterTally {
 
   /// The values of a series, as the filter that has all of them.
   static func values(of central: FileEntry, labels: [Label]) -> SeriesFilter {
-    let dicom = central.tags?.dicom ?? DicomAttributes()
+    let dicom = central.metadata?.dicom ?? DicomAttributes()
     let short = labels.filter { !omittedKeys.contains($0.key) && $0.value.utf8.count <= 64 }
     return SeriesFilter(
       modalities: [dicom.modality], planes: [dicom.plane], bodyParts: [dicom.bodyPart],
-      sexes: [dicom.sex], owners: [Identity.site(of: central.owner)],
+      sexes: [dicom.sex], sites: [central.site],
       labels: short.prefix(16).map { Label(key: $0.key, value: $0.value) })
   }
 
@@ -38,7 +38,7 @@ struct FilterTally {
     series += count
     let plain = [
       ("modality", values.modalities), ("body_part", values.bodyParts), ("plane", values.planes),
-      ("sex", values.sexes), ("site", values.owners),
+      ("sex", values.sexes), ("site", values.sites),
     ].flatMap { filter, texts in texts.map { (filter, "", $0) } }
     for (filter, key, text) in plain + values.labels.map({ ("label", $0.key, $0.value) })
     where (1...64).contains(text.utf8.count) {

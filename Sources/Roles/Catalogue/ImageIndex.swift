@@ -1,6 +1,5 @@
 import Base
 import Enrollment
-import ImageCipher
 import ImagePipeline
 import Keys
 import Messages
@@ -8,7 +7,7 @@ import RPC
 import SQLite
 import Similarity
 
-/// The descriptors and the catalogue of all images that a user can open. Changes from the masters
+/// The descriptors and the catalogue of all files that a user can open. Changes from the masters
 /// fill both.
 ///
 /// It has a thread of its own, because its engine blocks. An index in memory must be discarded
@@ -21,7 +20,7 @@ package actor ImageIndex {
   private let queue = BlockingQueue()
   private var opened: SQLCatalogue?
   private var progress = IndexProgress()
-  /// Limits the memory, because a malicious master could send any number of images.
+  /// Limits the memory, because a malicious master could send any number of records.
   private static let maximumUnreadable = 1_000_000
 
   package nonisolated var unownedExecutor: UnownedSerialExecutor {
@@ -56,9 +55,11 @@ package actor ImageIndex {
   /// Applying a message twice has no effect. In a database it is one transaction.
   ///
   /// - Returns: nil if the database has changed since ``refresh()``. Nothing was applied then.
-  package func apply(_ message: ObjectChanges, keys: KeyRing) throws -> IndexProgress? {
+  package func apply(_ message: ObjectChanges, keys: KeyRing, watch: ReplayWatch = ReplayWatch())
+    throws -> IndexProgress?
+  {
     guard let shared = try engine as? PostgreSQLEngine else {
-      try change(message, keys)
+      try change(message, keys, watch)
       return progress
     }
     let before = progress
@@ -66,7 +67,7 @@ package actor ImageIndex {
     else { return before }
     do {
       return try shared.update(startsAgain: message.startsAgain) {
-        try change(message, keys)
+        try change(message, keys, watch)
         try catalogue.summariseChanges()
         return progress
       }
@@ -77,104 +78,116 @@ package actor ImageIndex {
     }
   }
 
-  private func change(_ message: ObjectChanges, _ keys: KeyRing) throws {
+  private func change(_ message: ObjectChanges, _ keys: KeyRing, _ watch: ReplayWatch) throws {
     let endsListing = progress.follow(message)
-    let openers = (ImageOpener(keys: keys), DescriptorOpener(keys))
     for change in message.changes {
       guard let id = ObjectID(change.objectID) else { continue }
       if let record = change.record { progress.noteKeys(of: record, missingIn: keys) }
-      try set(change.record.flatMap { $0.objectID == change.objectID ? $0 : nil }, of: id, openers)
+      try set(
+        change.record.flatMap { $0.objectID == change.objectID ? $0 : nil }, of: id, keys, watch)
     }
     // A database keeps its rows during a new listing. Those that were not listed go at its end.
     var last: [UInt8] = []
     while endsListing, progress.listing > 1 {
       let ids = try engine.all(
-        "SELECT id FROM images WHERE id > ? AND listing < ? ORDER BY id LIMIT 1000",
+        "SELECT id FROM records WHERE id > ? AND listing < ? ORDER BY id LIMIT 1000",
         [.blob(last), .integer(progress.listing)]
       ) { $0.blob(0) }
       guard let next = ids.last else { break }
-      for id in ids.compactMap(ObjectID.init) { try set(nil, of: id, openers) }
+      for id in ids.compactMap(ObjectID.init) { try set(nil, of: id, keys, watch) }
       try catalogue.summariseChanges()
       last = next
     }
   }
 
-  private func set(
-    _ record: ObjectRecord?, of id: ObjectID, _ openers: (ImageOpener, DescriptorOpener)
-  )
+  private func set(_ record: ObjectRecord?, of id: ObjectID, _ keys: KeyRing, _ watch: ReplayWatch)
     throws
   {
-    let (engine, key) = (try engine, DatabaseValue.blob(id.bytes))
+    let engine = try engine
+    let key = DatabaseValue.blob(id.bytes)
     let digest =
       tables == nil ? nil : record.flatMap { Int64(bigEndian: sha256($0.encoded()), at: 0) }
     let old = try engine.entry(of: id)
     if let old, old.digest == digest, old.isReadable {
       return try engine.run(
-        "UPDATE images SET listing = ? WHERE id = ?", [.integer(progress.listing), key])
+        "UPDATE records SET listing = ? WHERE id = ?", [.integer(progress.listing), key])
+    }
+    let opened = record.map { OpenedRecord($0, id: id, keys: keys) }
+    // A new listing may come from a restored backup, so the versions before it do not bind.
+    let binding = old?.listing == progress.listing ? old?.versions : nil
+    if let former = old?.versions ?? watch.formerVersions[id],
+      let row = try opened?.view?.replayedRow(since: ObjectRecord(decoding: former))
+    {
+      watch.report(row, binding == nil)
+      if binding != nil { return }
     }
     try engine.removePictures(of: id, isKnown: old != nil)
     if old != nil || record == nil { (engine as? PostgreSQLEngine)?.noteRemoval(of: id) }
     if let old {
       old.add(to: &progress.counts, -1)
-      try engine.run("DELETE FROM images WHERE id = ?", [key])
+      try engine.run("DELETE FROM records WHERE id = ?", [key])
       try catalogue.remove(id)
     }
-    // A record that is only sealed anew stays in its heads.
-    var labels: [Label] = []
-    if let record, let entry = try insert(record, id, digest ?? 0, openers, labels: &labels) {
+    var labels: [UInt16: [Label]] = [:]
+    if let opened, var entry = try insert(opened, digest: digest ?? 0, labels: &labels) {
+      // A damaged record must neither raise the known versions nor make the index forget them.
+      if entry.flags.contains(.unopened) { entry.versions = binding ?? [] }
       entry.add(to: &progress.counts, 1)
-      try engine.insert(entry, of: id, listing: progress.listing)
+      try engine.insert(entry, of: id)
     }
     try progress.labels.set(labels, of: id, isNew: old == nil, in: engine)
   }
 
-  /// - Parameter labels: gets those from which heads learn.
-  private func insert(
-    _ record: ObjectRecord, _ id: ObjectID, _ digest: Int64,
-    _ openers: (ImageOpener, DescriptorOpener), labels: inout [Label]
-  ) throws -> ImageEntry? {
-    let image = openers.0.entry(for: record)
-    var entry = ImageEntry(digest: digest, files: record.isPack ? record.visibleFiles : 1)
-    if image.tags == nil {
+  /// - Parameter labels: gets those from which heads learn, by the number of their file.
+  private func insert(_ opened: OpenedRecord, digest: Int64, labels: inout [UInt16: [Label]]) throws
+    -> RecordEntry?
+  {
+    let object = opened.object
+    var entry = RecordEntry(
+      digest: digest, listing: progress.listing, files: object.layout.visibleCount)
+    guard entry.files > 0 else { return nil }
+    if !object.common.problem.isEmpty {
       guard progress.counts.unreadableRecords < Self.maximumUnreadable else {
         progress.counts.isFull = true
         return nil
       }
       entry.flags.insert(.unopened)
-      entry.site = record.collectionName.site.shortened(toBytes: 63).filter { $0 != "\0" }
+      entry.site = object.common.site.shortened(toBytes: 63).filter { $0 != "\0" }
     }
-    var file = CatalogueFile(id: id, image: image, slices: max(1, image.tags?.frames ?? 1))
-    if record.isPack {
-      entry.flags.insert(.pack)
-      let files = Array(record.files.prefix(ObjectLimits.files))
-      file.slices = UInt32(entry.files)
-      file.pack = CataloguePack(
-        image: image, record: ObjectRecord(fileCount: record.fileCount, files: files))
+    let series = try catalogue.insert(object, opened.view, lastSeries: &progress.lastSeries)
+    guard let view = opened.view else {
+      entry.failures = opened.pictureCount
+      return entry
     }
-    if record.pictures.isEmpty {
-      (file.slices, entry.flags) = (0, entry.flags.union(.withoutPictures))
-    }
+    entry.versions = view.versions.encoded()
+    if view.isWithheld { entry.flags.insert(.withheld) }
+    if view.isWithheld, view.flaw == nil { entry.withheldStudy = try catalogue.studyHash(view) }
+    if view.visiblePictures.isEmpty { entry.flags.insert(.withoutPictures) }
+    let dicom = object.common.metadata?.dicom ?? DicomAttributes()
     let place = SeriesPlace(
-      series: try catalogue.insert(file, lastSeries: &progress.lastSeries),
-      plane: Condition.number(ofPlane: image.tags?.dicom?.plane ?? ""),
-      traits: Traits(image.tags?.dicom ?? DicomAttributes()).rawValue)
-    let pictures = OpenedPictures(
-      record, id, at: place, owner: try engine.hash([record.collectionName.owner]),
-      codeSpace: coding.codeSpace, encoder: coding.encoder, opener: openers.1)
+      series: series, plane: Condition.number(ofPlane: dicom.plane), traits: Traits(dicom).rawValue)
+    let patient = try engine.hash([view.record.site, view.lineage.patient.description])
+    let pictures = OpenedPictures(view, at: place, patient: patient, coding: coding)
     entry.failures = pictures.failures
     guard !pictures.entries.isEmpty, try engine.insert(pictures.entries) else {
       entry.failures += pictures.entries.count
       return entry
     }
     entry.flags.insert(.searchable)
-    if record.coding.model != coding.model { entry.flags.insert(.toRecode) }
-    guard coding.encoder != 0 else { return entry }
-    if record.coding.encoder != coding.encoder {
-      entry.flags.insert(.toEmbed)
-    } else if !record.withheld, record.pictures.contains(where: { !$0.sealedEmbedding.isEmpty }) {
-      labels = image.tags?.labels(sharedBy: record.pictures) ?? []
+    let stored = view.record.coding
+    if stored.model != coding.model { entry.flags.insert(.toRecode) }
+    if coding.encoder != 0, stored.encoder != coding.encoder { entry.flags.insert(.toEmbed) }
+    for picture in pictures.entries where picture.embedding != nil && !view.isWithheld {
+      labels[picture.file] = object.layout.id(of: UInt32(picture.file)).map(object.labels)
     }
     return entry
+  }
+
+  /// The known versions of the objects in a message, for the index that replaces this one.
+  package func versions(ofObjectsIn message: ObjectChanges) throws -> [ObjectID: [UInt8]] {
+    try message.changes.compactMap { ObjectID($0.objectID) }.reduce(into: [:]) {
+      $0[$1] = try engine.entry(of: $1)?.versions
+    }
   }
 
   private func committed() throws -> SQLCatalogue {
@@ -197,7 +210,7 @@ package actor ImageIndex {
         series: series, planes: condition.planes, doubted: condition.doubted.rawValue))
   }
 
-  /// A picture of the image, or nil if searches do not find it.
+  /// A picture of the object, or nil if searches do not find it.
   package func picture(of id: ObjectID) throws -> DescriptorSet.Entry? {
     try engine.pictures(of: id).first
   }
@@ -208,19 +221,23 @@ package actor ImageIndex {
   /// stops when there are enough for a head.
   package func labelledPictures(of key: String) throws -> (LabelLedger.Stamp, [LabelledPicture])? {
     guard let stamp = labelStamps[key] else { return nil }
-    var (pictures, numbers, last): ([LabelledPicture], [String: Int], [UInt8]) = ([], [:], [])
+    var pictures: [LabelledPicture] = []
+    var numbers: [Int64: Int] = [:]
+    var last: [UInt8] = []
     while pictures.count < Head.maximumPictures {
       let page = try engine.all(
-        "SELECT id, value FROM labels WHERE key = ? AND id > ? ORDER BY id LIMIT 500",
+        "SELECT id, classes FROM labels WHERE key = ? AND id > ? ORDER BY id LIMIT 500",
         [.text(key), .blob(last)]
-      ) { (id: ObjectID($0.blob(0)), value: $0.text(1)) }
+      ) { (id: ObjectID($0.blob(0)), classes: FileClasses(bytes: $0.blob(1))) }
       guard let next = page.last?.id else { break }
       last = next.bytes
-      for case (let id?, let value) in page where pictures.count < Head.maximumPictures {
-        let label = numbers[value] ?? numbers.count
-        numbers[value] = label
+      for case (let id?, let classes) in page where pictures.count < Head.maximumPictures {
         for entry in try engine.pictures(of: id) {
-          guard let embedding = entry.embedding else { continue }
+          guard let embedding = entry.embedding, let value = classes.ofFile[entry.file] else {
+            continue
+          }
+          let label = numbers[value] ?? numbers.count
+          numbers[value] = label
           pictures.append(
             LabelledPicture(
               embedding: embedding, descriptor: entry.descriptor, patient: entry.patient,
@@ -243,45 +260,44 @@ package actor ImageIndex {
     try committed().counts(meeting: condition)
   }
 
-  /// Files and packs in the order of their instance numbers, without their reports.
-  package func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [FileEntry] {
-    try committed().files(ofSeries: number, from: offset, limit: limit)
+  /// Admits only the series of these patients, studies and series.
+  package func narrowed(_ condition: Condition, to subjects: [Subject]) throws -> Condition {
+    condition.narrowed(toAny: try Set(subjects).map(committed().facet))
   }
 
-  /// Those of the files that the catalogue has.
-  package func files(_ ids: [ObjectID]) throws -> [FileEntry] {
-    let catalogue = try committed()
-    return try ids.compactMap(catalogue.file)
+  /// In the order of their first instance numbers.
+  package func objects(ofSeries number: UInt32) throws -> [ObjectID] {
+    try catalogue.objects(ofSeries: number)
   }
 
-  /// Those of the images that belong to another site.
-  package func images(_ ids: [ObjectID], outside site: String) throws -> [ObjectID] {
-    try files(ids).filter { Identity.site(of: $0.owner) != site }.compactMap {
-      ObjectID($0.objectID)
+  package func objects(_ ids: [ObjectID]) throws -> [CatalogueObject?] {
+    try ids.map(catalogue.object)
+  }
+
+  /// Finds only the files that records name, and prefers those of the own site.
+  package func files(_ ids: [FileID]) throws -> [CatalogueFile?] { try ids.map(catalogue.file) }
+
+  package func slices(of files: [CatalogueFile]) throws -> [CatalogueSlice?] {
+    try files.map(committed().slice)
+  }
+
+  /// Whether the index has a withholding of this object or its study. If its own record is
+  /// damaged, any newer row that it has seen counts as one.
+  package func contradictsConsent(of view: CaseView) throws -> Bool {
+    if let known = try engine.entry(of: view.id) {
+      if known.flags.contains(.withheld) { return true }
+      if known.flags.contains(.unopened),
+        try view.replayedRow(since: ObjectRecord(decoding: known.versions)) != nil
+      {
+        return true
+      }
     }
+    let study = try catalogue.studyHash(view)
+    return try engine.first(
+      "SELECT 1 FROM records WHERE withheld_study = ? AND withheld_study <> 0 LIMIT 1",
+      [.integer(study)]
+    ) { _ in true } ?? false
   }
-
-  package func slice(_ id: ObjectID) throws -> CatalogueSlice? { try committed().slice(id) }
-
-  package var hasPacks: Bool { progress.counts.packs > 0 }
-
-  package func isPack(_ id: ObjectID) throws -> Bool {
-    try hasPacks && engine.entry(of: id)?.flags.contains(.pack) == true
-  }
-
-  /// The id of the file that has a picture: the image itself, or a file of that pack.
-  package func file(at frame: UInt32, of id: ObjectID) throws -> ObjectID? {
-    try isPack(id) ? committed().fileID(frame, ofPack: id) : id
-  }
-
-  /// - Parameter file: its description; nil finds a key slice.
-  package func slice(_ number: UInt32, ofPack id: ObjectID, file: FileEntry? = nil) throws
-    -> CatalogueSlice?
-  {
-    try committed().slice(number, ofPack: id, file: file)
-  }
-
-  package func slices(_ ids: [ObjectID]) throws -> [CatalogueSlice?] { try ids.map(slice) }
 }
 
 extension ImageIndex {

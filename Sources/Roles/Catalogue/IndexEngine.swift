@@ -23,9 +23,9 @@ protocol IndexEngine: AnyObject {
 
   /// Returns false if there is no room.
   func insert(_ pictures: [DescriptorSet.Entry]) throws -> Bool
-  /// - Parameter isKnown: false if the catalogue does not have the image.
-  func removePictures(of image: ObjectID, isKnown: Bool) throws
-  func pictures(of image: ObjectID) throws -> [DescriptorSet.Entry]
+  /// - Parameter isKnown: false if the catalogue does not have the object.
+  func removePictures(of object: ObjectID, isKnown: Bool) throws
+  func pictures(of object: ObjectID) throws -> [DescriptorSet.Entry]
   /// Any task may call it later.
   var candidates: CandidateSource { get }
 }

@@ -7,31 +7,32 @@ import SQLite
 /// What an index has, and how far it has followed the masters.
 package struct IndexProgress: Codable, Sendable {
   package struct Counts: Codable, Sendable {
-    /// Images that a search can find.
+    /// Files that a search can find.
     package var searchable = 0
-    /// Images without a descriptor that can be decrypted.
+    /// Files without a descriptor that can be decrypted.
     package var others = 0
     /// Those of the others that have no picture, such as reports.
     package var withoutPictures = 0
     /// Pictures whose descriptors cannot be decrypted, and the records with such a part.
     package var unreadablePictures: UInt64 = 0
     package var unreadableRecords = 0
-    /// The records that cannot be opened, by the site of their owner.
+    /// The records that cannot be opened wholly, by their site.
     package var unopened: [String: Int] = [:]
-    /// Images with the codes of another model than the index's.
+    /// Files with the codes of another model than the index's.
     package var toRecode = 0
-    /// Images that wait for the index's encoder.
+    /// Files that wait for the index's encoder.
     package var toEmbed = 0
-    /// Whether images were left out, because too many of them cannot be decrypted.
+    /// Whether files were left out, because too many of them cannot be decrypted.
     package var isFull = false
-    var packs = 0
+    /// The objects of withheld patients.
+    package var withheld = 0
 
     package init() {}
   }
 
   package internal(set) var counts = Counts()
-  /// The number of images according to the masters.
-  package private(set) var storedImages: UInt64 = 0
+  /// The number of files according to the masters.
+  package private(set) var storedFiles: UInt64 = 0
   /// Whether the present listing has ended, and whether any has.
   package private(set) var isComplete = false
   package private(set) var wasComplete = false
@@ -50,7 +51,7 @@ package struct IndexProgress: Codable, Sendable {
   }
 
   private struct MissingKey: Codable, Hashable {
-    let owner: String
+    let site: String
     let collection: String
     let version: UInt32
   }
@@ -58,17 +59,18 @@ package struct IndexProgress: Codable, Sendable {
   /// Whether one of the missing keys has arrived, so that a new listing would open more.
   package func wouldOpenMore(with keys: KeyRing) -> Bool {
     missing.contains {
-      keys.key(.image(CollectionName(owner: $0.owner, name: $0.collection)), version: $0.version)
+      keys.key(.image(CollectionName(site: $0.site, name: $0.collection)), version: $0.version)
         != nil
     }
   }
 
   mutating func noteKeys(of record: ObjectRecord, missingIn keys: KeyRing) {
-    for key in record.neededKeys where keys.key(key.name, version: key.version) == nil {
+    for key in record.rows.flatMap({ $0.keys(at: record.site) })
+    where keys.key(key.name, version: key.version) == nil {
       guard missing.count < 1000, let name = key.name.collection,
-        name.owner.utf8.count + name.name.utf8.count < 200
+        name.site.utf8.count + name.name.utf8.count < 200
       else { continue }
-      missing.insert(MissingKey(owner: name.owner, collection: name.name, version: key.version))
+      missing.insert(MissingKey(site: name.site, collection: name.name, version: key.version))
     }
   }
 
@@ -78,27 +80,21 @@ package struct IndexProgress: Codable, Sendable {
     if message.startsAgain {
       (listing, isComplete, counts.isFull, missing) = (listing + 1, false, false, [])
     }
-    (encodedPosition, storedImages) = (next.encoded(), message.images)
+    (encodedPosition, storedFiles) = (next.encoded(), message.files)
     let wasListing = !exchange(&isComplete, with: next.listedThrough.isEmpty)
     wasComplete = wasComplete || isComplete
     return wasListing && isComplete
   }
 }
 
-extension ObjectRecord {
-  package var neededKeys: [KeyID] {
-    [KeyID(.image(collectionName), imageKeyVersion), siteKey].compactMap { $0 }
-  }
-}
-
-/// What one record adds to the counts: a row of the table `images`.
-struct ImageEntry {
+/// What one record adds to the counts: a row of the table `records`.
+struct RecordEntry {
   struct Flags: OptionSet {
     let rawValue: Int64
 
     static let searchable = Flags(rawValue: 1)
     static let withoutPictures = Flags(rawValue: 2)
-    static let pack = Flags(rawValue: 4)
+    static let withheld = Flags(rawValue: 4)
     static let toEmbed = Flags(rawValue: 8)
     static let unopened = Flags(rawValue: 16)
     static let toRecode = Flags(rawValue: 32)
@@ -106,6 +102,8 @@ struct ImageEntry {
 
   /// Of the record. An unchanged one is not indexed again.
   var digest: Int64
+  /// The last listing that had the record.
+  var listing: Int64
   /// The visible files.
   var files: Int
   var flags: Flags = []
@@ -113,6 +111,10 @@ struct ImageEntry {
   var failures = 0
   /// Only for an unopened record.
   var site = ""
+  /// The hash of its study if the patient has objected, or 0.
+  var withheldStudy: Int64 = 0
+  /// The versions of the rows of the last record of this object that has opened wholly, encoded.
+  var versions: [UInt8] = []
 
   var isReadable: Bool { failures == 0 && !flags.contains(.unopened) }
 
@@ -124,9 +126,9 @@ struct ImageEntry {
       counts.others += sign * files
     }
     if flags.contains(.withoutPictures) { counts.withoutPictures += sign * files }
-    if flags.contains(.pack) { counts.packs += sign }
-    if flags.contains(.toRecode) { counts.toRecode += sign }
-    if flags.contains(.toEmbed) { counts.toEmbed += sign }
+    if flags.contains(.withheld) { counts.withheld += sign }
+    if flags.contains(.toRecode) { counts.toRecode += sign * files }
+    if flags.contains(.toEmbed) { counts.toEmbed += sign * files }
     if flags.contains(.unopened) { counts.unopened[site, default: 0] += sign }
     if counts.unopened[site] == 0 { counts.unopened[site] = nil }
     if !isReadable { counts.unreadableRecords += sign }
@@ -135,22 +137,27 @@ struct ImageEntry {
 }
 
 extension IndexEngine {
-  func entry(of id: ObjectID) throws -> ImageEntry? {
+  func entry(of id: ObjectID) throws -> RecordEntry? {
     try first(
-      "SELECT digest, files, flags, failures, site FROM images WHERE id = ?", [.blob(id.bytes)]
+      "SELECT digest, files, flags, failures, site, listing, versions FROM records WHERE id = ?",
+      [.blob(id.bytes)]
     ) {
-      ImageEntry(
-        digest: $0.integer(0), files: Int($0.integer(1)), flags: .init(rawValue: $0.integer(2)),
-        failures: Int($0.integer(3)), site: $0.text(4))
+      RecordEntry(
+        digest: $0.integer(0), listing: $0.integer(5), files: Int($0.integer(1)),
+        flags: .init(rawValue: $0.integer(2)),
+        failures: Int($0.integer(3)), site: $0.text(4), versions: $0.blob(6))
     }
   }
 
-  func insert(_ entry: ImageEntry, of id: ObjectID, listing: Int64) throws {
+  func insert(_ entry: RecordEntry, of id: ObjectID) throws {
     let numbers = [
-      listing, entry.digest, Int64(entry.files), entry.flags.rawValue, Int64(entry.failures),
+      entry.listing, entry.digest, Int64(entry.files), entry.flags.rawValue, Int64(entry.failures),
+      entry.withheldStudy,
     ]
     try run(
-      "INSERT INTO images VALUES (?, ?, ?, ?, ?, ?, ?)",
-      [.blob(id.bytes)] + numbers.map(DatabaseValue.integer) + [.text(entry.site)])
+      "INSERT INTO records VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+      [.blob(id.bytes)] + numbers.map(DatabaseValue.integer) + [
+        .text(entry.site), .blob(entry.versions),
+      ])
   }
 }

@@ -1,8 +1,5 @@
 import Base
-import Enrollment
-import ImageCipher
 import ImagePipeline
-import Keys
 import Messages
 import Similarity
 
@@ -32,31 +29,22 @@ struct OpenedPictures {
 
   /// The content of a descriptor of another code space cannot be compared, so it becomes zeros.
   ///
-  /// - Parameter owner: a secret hash, so that no owner can hide another one's pictures under its
-  ///   tokens.
-  init(
-    _ record: ObjectRecord, _ id: ObjectID, at place: SeriesPlace, owner: Int64,
-    codeSpace: String, encoder: UInt64, opener: DescriptorOpener
-  ) {
-    let collection = record.collectionName
-    for picture in record.pictures.prefix(Self.maximumCount) {
-      guard let ownSpace = picture.code?.codeSpace,
-        let text = try? opener.open(
-          picture.sealedDescriptor, .whole,
-          of: .init(objectID: id, frame: picture.frame, codeSpace: ownSpace),
-          owner: collection.owner, collection: collection.name),
-        let descriptor = Descriptor(bytes: text),
-        let patient = UInt64(bigEndian: text, at: Descriptor.byteCount)
-      else {
+  /// - Parameter patient: a secret hash of site and id, so that no site can hide the pictures of
+  ///   another one behind its own.
+  init(_ view: CaseView, at place: SeriesPlace, patient: Int64, coding: Coding) {
+    let cipher = view.pictureCipher()
+    for picture in view.visiblePictures.prefix(Self.maximumCount) {
+      guard let descriptor = cipher.descriptor(of: picture) else {
         failures += 1
         continue
       }
+      let isComparable = picture.code?.codeSpace == coding.codeSpace
       entries.append(
         DescriptorSet.Entry(
-          image: id, frame: picture.frame,
-          descriptor: ownSpace == codeSpace ? descriptor : descriptor.withoutContent,
-          patient: patient ^ UInt64(bitPattern: owner), place: place,
-          embedding: opener.embedding(of: picture, in: id, of: collection, encoder: encoder)))
+          object: view.id, file: UInt16(picture.file), frame: picture.frame,
+          descriptor: isComparable ? descriptor : descriptor.withoutContent,
+          patient: UInt64(bitPattern: patient), place: place,
+          embedding: cipher.embedding(of: picture, encoder: coding.encoder)))
     }
   }
 }

@@ -23,68 +23,95 @@ final class SQLCatalogue {
 
   // MARK: Changes
 
-  /// Adds a file that is not in the catalogue. Returns the number of its series.
-  func insert(_ file: CatalogueFile, lastSeries: inout UInt32) throws -> UInt32 {
-    let (name, study) = (engine.hash(file.seriesName), engine.hash(file.studyName))
-    let known = try engine.first("SELECT number FROM series WHERE name = ?", [.integer(name)]) {
-      $0.integer(0)
-    }
-    if known == nil {
-      guard lastSeries < UInt32.max else {
-        throw DatabaseError(code: 0, description: "the numbers of series are used up")
-      }
-      lastSeries += 1
-      try engine.run(
-        "INSERT INTO series (number, name, study) VALUES (?, ?, ?)",
-        [.integer(Int64(lastSeries)), .integer(name), .integer(study)])
-    }
-    let series = known ?? Int64(lastSeries)
-    var (image, report) = (file.image, Int64(0))
-    if let text = file.tags.labels[Label.report] {
-      image.tags?.labels.removeAll { $0.key == Label.report }
-      report = engine.hash(file.studyName + [text])
+  /// Adds an object that is not in the catalogue. Returns the number of its series.
+  ///
+  /// - Parameter view: nil if its record does not open. The object is then a series of its own.
+  func insert(_ object: CatalogueObject, _ view: CaseView?, lastSeries: inout UInt32) throws
+    -> UInt32
+  {
+    let name = engine.hash([
+      object.common.site, view?.lineage.series.description ?? "? \(object.id)",
+    ])
+    let study = view.map(studyHash) ?? name
+    let series = try number(ofSeries: name, in: study, lastSeries: &lastSeries)
+    var report: Int64 = 0
+    if let text = view?.reports, !text.isEmpty {
+      report = engine.hash(["\(study)", text])
       try engine.run(
         "INSERT INTO reports VALUES (?, ?, 0, ?) ON CONFLICT DO NOTHING",
         [.integer(report), .integer(study), .text(text)])
       try count(report: report, by: 1)
     }
-    let visible = file.pack?.visible
-    // A pack has only the sum of its files' sizes.
-    let bytes = visible.map {
-      file.tags.fileBytes * UInt64($0.count) / UInt64(max(1, file.tags.instanceNumbers.count))
-    }
-    let variant =
-      visible == nil
-      ? Facet.all(of: image).flatMap { [$0.kind.rawValue, $0.value] } : ["\(file.id)"]
+    let layout = object.layout
+    let common = view?.summary.common ?? FileMetadata()
+    let slices = view?.record.pictures.isEmpty == false ? max(1, common.frames) : 0
+    // A record has only the sum of its files' sizes.
+    let bytes =
+      common.fileBytes * UInt64(layout.visibleCount) / UInt64(max(1, layout.instanceNumbers.count))
+    let numbers = [
+      series, Int64(layout.instanceNumbers.first ?? 0), Int64(slices), Int64(clamping: bytes),
+      variant(of: object), report, object.isOwn ? 1 : 0,
+    ]
+    let blobs = [
+      object.id.bytes, layout.encodedPlaces, layout.encodedFiles, object.common.encoded(),
+      object.encodedLabels,
+    ]
     try engine.run(
       """
-      INSERT INTO files (
-        id, series, instance, slices, bytes, variant, report, count, place, pack, image)
-      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
-      """,
-      [
-        .blob(image.objectID), .integer(series),
-        .integer(Int64(visible?.first?.instance ?? file.tags.dicom?.instanceNumber ?? 0)),
-        .integer(Int64(file.slices)), .integer(Int64(clamping: bytes ?? file.tags.fileBytes)),
-        .integer(engine.hash(variant)),
-        .integer(report), .integer(Int64(visible?.count ?? 1)),
-        .blob(file.pack == nil ? SlicePlaces([file.tags.filePlace]).encoded() : []),
-        .blob(file.pack?.record.encoded() ?? []), .blob(image.encoded()),
-      ])
-    for ids in Self.lists(of: file.pack) {
+      INSERT INTO objects (
+        series, instance, slices, bytes, variant, report, own, id, places, files, entry, labels)
+      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+      """, numbers.map(DatabaseValue.integer) + blobs.map(DatabaseValue.blob))
+    for ids in Self.lists(of: layout) {
       try engine.run(
         """
-        INSERT INTO named SELECT column1, rowid FROM files, (VALUES \(Self.places(ids, "(?)"))) ids
-        WHERE id = ? ON CONFLICT (id) DO UPDATE SET file = excluded.file
-        """, ids + [.blob(image.objectID)])
+        INSERT INTO named SELECT column1, objects.rowid
+        FROM objects, (VALUES \(Self.places(ids, "(?)"))) ids WHERE id = ? ON CONFLICT DO NOTHING
+        """, ids + [.blob(object.id.bytes)])
     }
     changed.insert(series)
     return UInt32(series)
   }
 
-  /// The ids of a pack's named files, in lists for one statement each.
-  private static func lists(of pack: CataloguePack?) -> [[DatabaseValue]] {
-    let ids = Set(pack?.named.map(\.objectID) ?? []).map(DatabaseValue.blob)
+  func studyHash(_ view: CaseView) -> Int64 {
+    engine.hash([view.record.site, view.lineage.study.description])
+  }
+
+  /// Adds the series if it is new, and moves it if it has another study.
+  private func number(ofSeries name: Int64, in study: Int64, lastSeries: inout UInt32) throws
+    -> Int64
+  {
+    let known = try engine.first(
+      "SELECT number, study FROM series WHERE name = ?", [.integer(name)]
+    ) { (number: $0.integer(0), study: $0.integer(1)) }
+    if let known {
+      if known.study != study {
+        try engine.run(
+          "UPDATE series SET study = ? WHERE name = ?", [.integer(study), .integer(name)])
+      }
+      return known.number
+    }
+    guard lastSeries < UInt32.max else {
+      throw DatabaseError(code: 0, description: "the numbers of series are used up")
+    }
+    lastSeries += 1
+    try engine.run(
+      "INSERT INTO series (number, name, study) VALUES (?, ?, ?)",
+      [.integer(Int64(lastSeries)), .integer(name), .integer(study)])
+    return Int64(lastSeries)
+  }
+
+  private func variant(of object: CatalogueObject) -> Int64 {
+    guard object.fileLabels.isEmpty else { return engine.hash([object.id.description]) }
+    let common = object.common
+    let facets = Facet.all(of: common).flatMap { [$0.kind.rawValue, $0.value] }
+    let labels = (common.metadata?.labels ?? []).flatMap { [$0.key, $0.value] }
+    return engine.hash(facets + labels + [common.withheld.description])
+  }
+
+  /// The ids of the named files, in lists for one statement each.
+  private static func lists(of layout: ObjectLayout?) -> [[DatabaseValue]] {
+    let ids = layout?.named.map { DatabaseValue.blob($0.fileID) } ?? []
     return stride(from: 0, to: ids.count, by: 32).map { Array(ids[$0...].prefix(32)) }
   }
 
@@ -92,23 +119,23 @@ final class SQLCatalogue {
     values.map { _ in place }.joined(separator: ", ")
   }
 
-  /// Does nothing if the file is not in the catalogue.
+  /// Does nothing if the object is not in the catalogue.
   func remove(_ id: ObjectID) throws {
     let found = try engine.first(
-      "SELECT series, report, rowid FROM files WHERE id = ?", [.blob(id.bytes)]
+      "SELECT series, report, rowid FROM objects WHERE id = ?", [.blob(id.bytes)]
     ) { (series: $0.integer(0), report: $0.integer(1), row: $0.integer(2)) }
     guard let found else { return }
-    for ids in Self.lists(of: try pack(inRow: found.row)) {
+    for ids in Self.lists(of: try object(id)?.layout) {
       try engine.run(
-        "DELETE FROM named WHERE id IN (\(Self.places(ids, "?"))) AND file = ?",
+        "DELETE FROM named WHERE id IN (\(Self.places(ids, "?"))) AND object = ?",
         ids + [.integer(found.row)])
     }
-    try engine.run("DELETE FROM files WHERE id = ?", [.blob(id.bytes)])
+    try engine.run("DELETE FROM objects WHERE id = ?", [.blob(id.bytes)])
     changed.insert(found.series)
     if found.report != 0 { try count(report: found.report, by: -1) }
   }
 
-  /// A report belongs to all series of its study, as long as one file has it.
+  /// A report belongs to all series of its study, as long as one object has it.
   private func count(report: Int64, by step: Int64) throws {
     try engine.run(
       "UPDATE reports SET files = files + ? WHERE hash = ?", [.integer(step), .integer(report)])
@@ -171,75 +198,65 @@ final class SQLCatalogue {
     return (texts.facets, try ([texts.words] + reports(texts.reports)).joined(separator: "\n"))
   }
 
-  /// The anatomical order of a series, and the file that stands for it.
-  private func arrange(_ rows: [FileRow], _ packs: [Int64: CataloguePack]) throws -> (
-    SeriesOrder, central: FileEntry
-  ) {
-    var files: [SeriesOrder.File] = []
-    for row in rows {
-      files += try packs[row.row]?.files(in: row) ?? [row.singleFile()]
+  private func rows(ofSeries number: Int64) throws -> [ObjectRow] {
+    try engine.all(
+      """
+      SELECT rowid, slices, bytes, variant, report, places, files FROM objects
+      WHERE series = ? ORDER BY instance, id
+      """, [.integer(number)]
+    ) {
+      let files = ObjectLayout(places: $0.blob(5), files: $0.blob(6))?.visibleFiles(
+        inRow: $0.integer(0), slices: UInt32(clamping: $0.integer(1)))
+      return ObjectRow(
+        row: $0.integer(0), bytes: $0.integer(2), variant: $0.integer(3), report: $0.integer(4),
+        files: files ?? [])
     }
-    let geometry = SeriesGeometry(files.map(\.place))
-    let order = SeriesOrder(geometry.order.map { files[$0] })
-    let named = geometry.middleFirst.map { files[$0] }.filter(\.isNamed)
-    let central = named.first { $0.slices > 0 } ?? named.first
-    let row = central?.row ?? rows[0].row
-    return (order, try packs[row]?.namedFile(central?.number ?? 0) ?? image(inRow: row))
   }
 
   /// Writes the row of a series. Returns its position, or nil if it has no file left.
   private func summarise(_ number: Int64) throws -> Int64? {
     let key = DatabaseValue.integer(number)
-    let files = try engine.all(
-      """
-      SELECT rowid, slices, bytes, variant, report, count, instance, place FROM files
-      WHERE series = ? ORDER BY instance, id
-      """,
-      [key]
-    ) {
-      FileRow(
-        row: $0.integer(0), slices: $0.integer(1), bytes: $0.integer(2), variant: $0.integer(3),
-        report: $0.integer(4), count: Int($0.integer(5)), instance: UInt32(clamping: $0.integer(6)),
-        place: $0.blob(7)
-      )
-    }
-    guard !files.isEmpty else {
+    let rows = try rows(ofSeries: number)
+    let files = rows.flatMap(\.files)
+    let geometry = SeriesGeometry(files.map(\.place))
+    let named = geometry.middleFirst.map { files[$0] }.filter(\.isNamed)
+    guard let central = named.first(where: { $0.slices > 0 }) ?? named.first ?? files.first,
+      let centralObject = try object(inRow: central.row)
+    else {
       try engine.run("DELETE FROM series WHERE number = ?", [key])
       return nil
     }
-    var packs: [Int64: CataloguePack] = [:]
-    for file in files where file.isPack { packs[file.row] = try pack(inRow: file.row) }
-    let (order, first) = try arrange(files, packs)
-    var entry = SeriesEntry(
-      files: UInt64(files.reduce(0) { $0 + $1.count }),
-      bytes: files.reduce(0) { $0.addingClamped(UInt64($1.bytes)) },
-      slices: files.reduce(0) { $0 + UInt64($1.slices) })
+    let first = centralObject.file(central.number).entry
     var terms = SeriesTerms(first)
-    var variants: Set<Int64> = files.count == 1 && !files[0].isPack ? [files[0].variant] : []
-    for file in files where variants.count < Self.maximumVariants {
-      guard variants.insert(file.variant).inserted else { continue }
-      for image in try packs[file.row]?.variants ?? [image(inRow: file.row)] {
-        terms.add(image)
+    terms.add(centralObject)
+    var variants = Set(rows.filter { $0.row == central.row }.map(\.variant))
+    for row in rows where variants.count < Self.maximumVariants {
+      if variants.insert(row.variant).inserted, let other = try object(inRow: row.row) {
+        terms.add(other)
       }
     }
-    (entry.labels, entry.collections) = (terms.labels, Array(terms.collections.sorted().prefix(64)))
-    let reports = try reports(ofSeries: number, own: files.map(\.report))
+    let entry = SeriesEntry(
+      files: UInt64(files.count), bytes: rows.reduce(0) { $0.addingClamped(UInt64($1.bytes)) },
+      slices: files.reduce(0) { $0 + UInt64($1.slices) }, labels: terms.labels,
+      collections: Array(terms.collections.sorted().prefix(64)))
+    let order = SeriesOrder(geometry.order.map { files[$0] })
+    let reports = try reports(ofSeries: number, own: rows.map(\.report))
     if !reports.isEmpty { terms.facets.insert(Facet(.labelKey, Label.report)) }
     if entry.slices > 0 { terms.facets.insert(Facet(.searchable)) }
-    let date = min(UInt32(first.tags?.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
+    let date = min(UInt32(first.metadata?.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
     let position = SeriesPosition.all(on: date).upperBound - number
     try engine.run(
       """
       UPDATE series SET position = ?, central = ?, entry = ?, facets = ?, words = ?, reports = ?,
-        counted = ?, names = ?, ordering = ?
+        counted = ?, names = ?, ordering = ?, central_file = ?
       WHERE number = ?
       """,
       [
-        .integer(position), .blob(first.objectID), .blob(entry.encoded()),
+        .integer(position), .integer(central.row), .blob(entry.encoded()),
         .text(terms.facets.map(engine.token).joined(separator: " ")),
         .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")),
-        .blob(FilterTally.values(of: first, labels: terms.labels).encoded()), .text(terms.names),
-        .blob(order.bytes),
+        .blob(FilterTally.values(of: first, labels: terms.applying).encoded()), .text(terms.names),
+        .blob(order.bytes), .integer(Int64(central.number)),
         key,
       ])
     return position
@@ -260,7 +277,7 @@ final class SQLCatalogue {
       let number = SeriesPosition.number(at: position)
       guard let row = try entry(of: number) else { return nil }
       var entry = row.entry
-      entry.central = try ObjectID(row.central).flatMap(file)
+      entry.central = try object(inRow: row.central)?.file(row.centralFile).entry
       return SeriesRow(number: UInt32(number), position: position, entry: entry)
     }
   }
@@ -281,101 +298,69 @@ final class SQLCatalogue {
     return tally.result
   }
 
-  /// Files and packs, in the order of their first instance numbers.
-  func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [FileEntry] {
+  /// In the order of their first instance numbers.
+  func objects(ofSeries number: UInt32) throws -> [ObjectID] {
     try engine.all(
-      "SELECT rowid FROM files WHERE series = ? ORDER BY instance, id LIMIT ? OFFSET ?",
-      [.integer(Int64(number)), .integer(Int64(limit)), .integer(Int64(offset))]
-    ) { $0.integer(0) }.map(image)
+      "SELECT id FROM objects WHERE series = ? ORDER BY instance, id", [.integer(Int64(number))]
+    ) { $0.blob(0) }.compactMap { ObjectID($0) }
   }
 
-  /// Of the files in a pack, it knows only those that its record names.
-  func file(_ id: ObjectID) throws -> FileEntry? {
-    if let row = try row(of: id) { return try image(inRow: row.number) }
-    return try named(id).map { $0.pack.file($0.file) }
+  func object(_ id: ObjectID) throws -> CatalogueObject? {
+    try object("WHERE id = ?", .blob(id.bytes))
   }
 
-  func slice(_ id: ObjectID) throws -> CatalogueSlice? {
-    guard let row = try row(of: id) else {
-      guard let (pack, file) = try named(id), let packID = ObjectID(pack.image.objectID) else {
-        return nil
-      }
-      return try slice(file.number, ofPack: packID, file: nil)
-    }
-    return try slice(image(inRow: row.number), in: row, numberInPack: 0)
+  /// Finds only the files that records name, and prefers one of the own site.
+  func file(_ id: FileID) throws -> CatalogueFile? {
+    let object = try object(
+      "JOIN named ON object = objects.rowid WHERE named.id = ? ORDER BY own DESC LIMIT 1",
+      .blob(id.bytes))
+    return object?.layout.named.first { $0.fileID == id.bytes }.flatMap { object?.file($0.number) }
   }
 
-  /// - Parameter file: its description; nil finds it among those that the record names.
-  func slice(_ number: UInt32, ofPack id: ObjectID, file: FileEntry?) throws -> CatalogueSlice? {
-    guard let row = try row(of: id), let pack = try pack(inRow: row.number),
-      let image = file ?? pack.namedFile(number)
-    else { return nil }
-    var slice = try slice(image, in: row, numberInPack: number)
-    slice?.isPartial = file == nil
-    return slice
-  }
-
-  func fileID(_ number: UInt32, ofPack id: ObjectID) throws -> ObjectID? {
-    let bytes = try engine.first("SELECT pack FROM files WHERE id = ?", [.blob(id.bytes)]) {
-      $0.blob(0)
-    }
-    let file = try ObjectRecord(decoding: bytes ?? []).files.first { $0.number == number }
-    return ObjectID(file?.objectID ?? [])
-  }
-
-  private typealias Row = (number: Int64, series: Int64)
-
-  private func slice(_ file: FileEntry, in row: Row, numberInPack: UInt32) throws -> CatalogueSlice?
-  {
-    let order = try engine.first(
-      "SELECT ordering FROM series WHERE number = ?", [.integer(row.series)]
-    ) { SeriesOrder(bytes: $0.blob(0)) }
-    guard let before = order?.slices(before: numberInPack, inRow: row.number),
-      let series = try entry(of: row.series)?.entry
-    else { return nil }
-    return CatalogueSlice(
-      file: file, seriesNumber: UInt32(row.series), series: series, slicesBefore: before)
-  }
-
-  private func row(of id: ObjectID) throws -> Row? {
-    try engine.first("SELECT rowid, series FROM files WHERE id = ?", [.blob(id.bytes)]) {
-      ($0.integer(0), $0.integer(1))
-    }
-  }
-
-  private func named(_ id: ObjectID) throws -> (pack: CataloguePack, file: ObjectFile)? {
-    let row = try engine.first("SELECT file FROM named WHERE id = ?", [.blob(id.bytes)]) {
-      $0.integer(0)
-    }
-    guard let pack = try row.flatMap(pack(inRow:)) else { return nil }
-    return pack.named.first { $0.objectID == id.bytes }.map { (pack, $0) }
-  }
-
-  /// Nil if the row has a single file.
-  private func pack(inRow row: Int64) throws -> CataloguePack? {
-    try engine.first(
-      "SELECT image, pack FROM files WHERE rowid = ? AND length(pack) > 0", [.integer(row)]
-    ) {
-      ($0.blob(0), $0.blob(1))
-    }.map { try CataloguePack(image: FileEntry(decoding: $0), record: ObjectRecord(decoding: $1)) }
-  }
-
-  private func entry(of number: Int64) throws -> (entry: SeriesEntry, central: [UInt8])? {
+  func slice(of file: CatalogueFile) throws -> CatalogueSlice? {
     let found = try engine.first(
-      "SELECT entry, central, reports FROM series WHERE number = ?", [.integer(number)]
-    ) { (entry: $0.blob(0), central: $0.blob(1), reports: $0.text(2)) }
+      """
+      SELECT objects.rowid, number, ordering FROM objects JOIN series ON number = objects.series
+      WHERE id = ?
+      """, [.blob(file.object.bytes)]
+    ) { (row: $0.integer(0), series: $0.integer(1), order: SeriesOrder(bytes: $0.blob(2))) }
+    guard let found, let before = found.order.slices(before: file.number, inRow: found.row),
+      let series = try entry(of: found.series)?.entry
+    else { return nil }
+    return CatalogueSlice(seriesNumber: UInt32(found.series), series: series, slicesBefore: before)
+  }
+
+  /// The facet that selects the series of a patient, study or series: at the own site if it has any.
+  func facet(of subject: Subject) throws -> Facet {
+    let own = Facet(.ownID, subject.bytes.hex)
+    let (sql, values) = engine.matching(
+      try Condition(SeriesFilter()).narrowed(toAny: [own]), in: 1 ... .max)
+    let position = try engine.first("\(sql) LIMIT 1", values) { $0.integer(0) }
+    return position == nil ? Facet(.foreignID, subject.bytes.hex) : own
+  }
+
+  private func object(inRow row: Int64) throws -> CatalogueObject? {
+    try object("WHERE rowid = ?", .integer(row))
+  }
+
+  private func object(_ selection: String, _ value: DatabaseValue) throws -> CatalogueObject? {
+    try engine.first("SELECT \(CatalogueObject.columns) FROM objects \(selection)", [value]) {
+      CatalogueObject($0)
+    } ?? nil
+  }
+
+  private func entry(of number: Int64) throws -> (
+    entry: SeriesEntry, central: Int64, centralFile: UInt32
+  )? {
+    let found = try engine.first(
+      "SELECT entry, central, central_file, reports FROM series WHERE number = ?",
+      [.integer(number)]
+    ) { (entry: $0.blob(0), central: $0.integer(1), file: $0.integer(2), reports: $0.text(3)) }
     guard let found else { return nil }
     var entry = try SeriesEntry(decoding: found.entry)
     let text = try reports(found.reports).joined(separator: "\n\n")
-    if !text.isEmpty { entry.labels.append(Label(key: Label.report, value: text, ofStudy: true)) }
-    return (entry, found.central)
-  }
-
-  private func image(inRow row: Int64) throws -> FileEntry {
-    let bytes = try engine.first("SELECT image FROM files WHERE rowid = ?", [.integer(row)]) {
-      $0.blob(0)
-    }
-    return try FileEntry(decoding: bytes ?? [])
+    if !text.isEmpty { entry.labels.append(Label(key: Label.report, value: text, level: .study)) }
+    return (entry, found.central, UInt32(clamping: found.file))
   }
 
   private func reports(_ hashes: String) throws -> [String] {

@@ -4,18 +4,18 @@ import Dicom
 /// The files of a series in anatomical order, as the catalogue stores it.
 struct SeriesOrder {
   struct File {
-    /// The row of the file or of its pack.
+    /// The row of its object.
     let row: Int64
-    /// The number in the pack, or 0.
-    var number: UInt32 = 0
+    /// The number in its object.
+    let number: UInt32
     /// The frames that searches can find.
     let slices: UInt32
     let place: SlicePlace
-    /// Whether the catalogue knows its id. In a pack, only key slices have one.
-    var isNamed = true
+    /// Whether the catalogue knows its id.
+    let isNamed: Bool
   }
 
-  /// Files of one row with consecutive numbers. Most packs are one run.
+  /// Files of one row with consecutive numbers. Most objects are one run.
   private struct Run {
     static let byteCount = 20
 

@@ -5,79 +5,167 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// The catalogue, completed by the masters. It has a row for each pack, and the descriptions of a
-/// pack's files are in its shadows.
+/// The catalogue as one call sees it. The masters add the descriptions of files, which lie in the
+/// shadows, and the files that no record names.
 struct CatalogueView: Sendable {
   let index: ImageIndex
-  let user: ImageUser
-  let context: CallContext
-  var maximumAgeMilliseconds: UInt64 = 0
+  let access: CaseAccess
 
-  private static let pageRows = 200
+  /// The ids that one request may have.
+  static let maximumNamed = 1000
+  /// Rows that are read at once. Queries wait for the catalogue meanwhile.
+  static let pageRows = 200
 
-  /// Nil if the file is not stored, or not granted to this site.
-  func slice(_ id: FileID) async throws -> CatalogueSlice? {
-    let known = try await index.slice(id)
-    guard known?.isPartial != false, await index.hasPacks else { return known }
-    do {
-      let record = try await user.fetch(id, maximumAgeMilliseconds, withFile: false, context).sealed
-      guard let number = record.packedFile?.number, let pack = FileID(record.packID) else {
-        return nil
-      }
-      var file = await ImageOpener(for: record, keys: user.keys).entry(for: record)
-      file.tags?.labels.removeAll { $0.key == Label.report }
-      return try await index.slice(number, ofPack: pack, file: file)
-    } catch let error as RPCError where error.code == .notFound {
-      return nil
-    } catch  where known != nil { return known }
+  /// Omits the bytes that are no id.
+  static func subjects(_ ids: [[UInt8]]) throws(RPCError) -> [Subject] {
+    guard ids.count <= maximumNamed else {
+      throw RPCError(.invalidArgument, "at most \(maximumNamed) ids can be named")
+    }
+    return ids.compactMap(Subject.init)
   }
 
-  /// Those of the files that are stored, and the ids of those whose pack cannot be read. The tags
-  /// of a file in a pack may be incomplete.
-  func files(_ ids: [FileID]) async throws -> (stored: [FileEntry], unreadable: [[UInt8]]) {
-    var (files, unreadable) = (try await index.files(ids), [[UInt8]]())
-    let known = Set(files.map(\.fileID))
-    for id in ids where !known.contains(id.bytes) {
+  // MARK: Files
+
+  /// Returns nil if the file is not stored, or if the call may not see it.
+  func file(_ id: FileID) async throws -> CatalogueFile? {
+    var file = try await index.files([id])[0]
+    // Another site could claim the id of an own file that no record names.
+    if file?.isPartial != false || file?.entry.site != access.user.site {
       do {
-        if let file = try await slice(id)?.file { files.append(file) }
+        guard let (view, fetched) = try await fetch(id),
+          let object = try await index.objects([view.id])[0]
+        else { return nil }
+        let entry = view.entry(of: fetched)
+        if entry.metadata != nil || file?.object != view.id {
+          file = object.file(fetched.number)
+          file?.entry = object.entry(describedBy: entry)
+          file?.isPartial = false
+        }
+      } catch  where file != nil || error is PipelineError {
+        // The catalogue's entry must do.
+      }
+    }
+    return file.flatMap { access.admits($0.entry) ? $0 : nil }
+  }
+
+  /// The entries of the files that the call may see, without their descriptions, and the ids about
+  /// which nothing can be said now.
+  func entries(_ ids: [FileID]) async throws -> (stored: [FileEntry], unreadable: [[UInt8]]) {
+    var entries: [FileEntry] = []
+    var unreadable: [[UInt8]] = []
+    for (id, known) in zip(ids, try await index.files(ids)) {
+      do {
+        if let known {
+          entries.append(known.entry)
+        } else if let (view, file) = try await fetch(id) {
+          entries.append(view.summarisedEntry(of: file))
+        }
       } catch  where !ResultRelay.endsQuery(RPCError(answering: error)) {
         unreadable.append(id.bytes)
       }
     }
-    return (files, unreadable)
+    return (entries.filter(access.admits), unreadable)
   }
 
-  /// The single files and the packs of a series.
-  func images(ofSeries number: UInt32) async throws -> [(row: FileEntry, isPack: Bool)] {
-    var images: [(row: FileEntry, isPack: Bool)] = []
-    while case let rows = try await index.files(
-      ofSeries: number, from: images.count, limit: Self.pageRows),
-      !rows.isEmpty
-    {
-      for row in rows {
-        guard let id = FileID(row.fileID) else { return images }
-        images.append((row, try await index.isPack(id)))
+  private func fetch(_ id: FileID) async throws -> (CaseView, ObjectFile)? {
+    do {
+      let fetched = try await SealedBatch([id], withContents: false, access).files[0]
+      return (try await access.admit(fetched), fetched.file)
+    } catch let error as RPCError where error.code == .notFound { return nil }
+  }
+
+  // MARK: Series
+
+  func objects(ofSeries number: UInt32) async throws -> [CatalogueObject] {
+    let ids = try await index.objects(ofSeries: number)
+    var objects: [CatalogueObject] = []
+    for start in stride(from: 0, to: ids.count, by: Self.pageRows) {
+      objects += try await index.objects(Array(ids[start...].prefix(Self.pageRows))).compactMap {
+        $0
       }
     }
-    return images
+    return objects.filter { access.admits($0.common) }
   }
 
   /// In anatomical order, without their reports.
   func files(ofSeries number: UInt32) async throws -> [FileEntry] {
     var files: [FileEntry] = []
-    for (row, isPack) in try await images(ofSeries: number) {
-      guard isPack else {
-        files.append(row)
-        continue
+    for object in try await objects(ofSeries: number) {
+      files +=
+        object.isPartial
+        ? try await descriptions(in: object.id).map(object.entry) : [object.file(0).entry]
+    }
+    let places = files.map { $0.metadata?.filePlace ?? SlicePlace() }
+    return SeriesGeometry(places).order.map { files[$0] }
+  }
+
+  func descriptions(in object: ObjectID) async throws -> [FileEntry] {
+    try await access.user.listing.entries(
+      of: object, maximumAgeMilliseconds: access.maximumAgeMilliseconds, access.context)
+  }
+
+  /// Passes on the series of an id, the latest first. A named file comes as the central one.
+  func forEachSeries(
+    of subject: Subject, _ take: (SeriesEntry, _ number: UInt32) async throws -> Void
+  ) async throws {
+    if case .file(let id) = subject {
+      guard let file = try await file(id), let slice = try await index.slices(of: [file])[0] else {
+        return
       }
-      for var file in try await user.listing.files(
-        ofPack: row.fileID, maximumAgeMilliseconds: maximumAgeMilliseconds, context)
-      {
-        file.tags?.labels.removeAll { $0.key == Label.report }
-        file.position = []
-        files.append(file)
+      var entry = slice.series
+      entry.central = file.entry
+      return try await take(entry, slice.seriesNumber)
+    }
+    let condition = try await index.narrowed(Condition(SeriesFilter()), to: [subject])
+    var position: Int64 = 0
+    while true {
+      let rows = try await index.series(meeting: condition, after: position, limit: Self.pageRows)
+      for row in rows where row.entry.central.map(access.admits) == true {
+        try await take(row.entry, row.number)
+      }
+      guard rows.count == Self.pageRows, let last = rows.last else { return }
+      position = last.position
+    }
+  }
+
+  /// Adds the ids of a filter to its condition.
+  func narrowed(_ condition: Condition, to ids: [[UInt8]]) async throws -> Condition {
+    if ids.isEmpty { return condition }
+    var subjects: [Subject?] = []
+    for subject in try Self.subjects(ids) {
+      if case .file(let id) = subject {
+        subjects.append(Subject(try await file(id)?.entry.seriesID ?? []))
+      } else {
+        subjects.append(subject)
       }
     }
-    return SeriesGeometry(files.map { $0.tags?.filePlace ?? SlicePlace() }).order.map { files[$0] }
+    return try await index.narrowed(condition, to: subjects.compactMap { $0 })
+  }
+
+  /// The file that stands for an id of any level: the central one of the largest series of the
+  /// latest study that has pictures.
+  static func file(standingFor id: [UInt8], _ access: CaseAccess) async throws -> FileID {
+    guard id.count == FileID.byteCount else {
+      throw RPCError(.invalidArgument, "an id has 16 bytes, but \(id.count) were given")
+    }
+    let unknown = RPCError(.notStored, "nothing with the id \(id.hex) is available")
+    guard let subject = Subject(id) else { throw unknown }
+    if case .file(let file) = subject { return file }
+    var best = SeriesEntry()
+    try await CatalogueView(current: access).forEachSeries(of: subject) { series, _ in
+      let isOfStudy = best.slices == 0 || series.central?.studyID == best.central?.studyID
+      if best.central == nil || isOfStudy && series.slices > best.slices { best = series }
+    }
+    guard let file = FileID(best.central?.fileID ?? []) else { throw unknown }
+    return file
+  }
+}
+
+extension CatalogueView {
+  /// The catalogue with all changes from before the call. Throws `CatalogueBehind`.
+  init(current access: CaseAccess) async throws {
+    let index = try await access.user.currentCatalogue(
+      access.context, maximumAgeMilliseconds: access.maximumAgeMilliseconds)
+    self.init(index: index, access: access)
   }
 }

@@ -7,7 +7,7 @@ import Messages
 /// Writes are not synchronized: anything that cannot be read is fetched again. Each record has a
 /// length and a CRC-32C, four bytes each in network byte order, and an encoded `ObjectChanges`.
 ///
-/// Not thread-safe. ``PictureIndex`` waits for each call.
+/// Not thread-safe. ``IndexKeeper`` waits for each call.
 final class ChangeFile: @unchecked Sendable {
   private let file: any DiskFile
   private var end: UInt64 = 0

@@ -27,7 +27,7 @@ struct FrameService {
     let picture = try reading.picture
     guard let image = reading.preview else { throw Unreadable.crashed }
     // A frame can be much larger than its file.
-    let memory = try await user.imagesInMemory.enter(
+    let memory = try await user.filesInMemory.enter(
       sizeBytes: 4 * image.samples.count, for: context.caller)
     defer { memory.leave() }
     place.leave()
@@ -88,34 +88,41 @@ struct FrameService {
       return try await user.withKeptQuery(id, context) {
         try await user.readers.read($0, job, for: context.caller)
       }
-    case .fileID(let bytes):
-      guard let id = FileID(bytes) else { break }
-      context.audit(images: [id.bytes])
+    case .id(let bytes):
+      let id = try await CatalogueView.file(standingFor: bytes, access(context))
+      context.audit(files: [id.bytes])
       let opened = try await open(id, context)
       defer { opened.memory?.leave() }
-      return try await user.readers.read(opened.file, job, for: context.caller)
+      return try await user.readers.read(opened.content, job, for: context.caller)
     case nil: break
     }
-    throw RPCError(.invalidArgument, "name an image by its 16 bytes, or a kept query")
+    throw RPCError(.invalidArgument, "name an id or a kept query")
+  }
+
+  private func access(_ context: CallContext) -> CaseAccess {
+    CaseAccess(user: user, context: context, showsWithheld: false)
   }
 
   /// Refuses withheld patients.
-  func open(_ id: FileID, _ context: CallContext) async throws -> ImageUser.Opened {
+  func open(_ id: FileID, _ context: CallContext) async throws -> CaseFile {
     let recent = user.recentFiles.withLock { $0.file(id) }
     // The masters check grants and consent for each frame, also if the file is here.
-    let isHere = if case .whole = recent { true } else { false }
-    var opened = try await user.fetch(id, 0, withFile: !isHere, context)
-    guard !opened.sealed.withheld else {
-      throw RPCError(.notStored, "this case is no longer available")
+    let isHere = if case .whole = recent?.file { true } else { false }
+    var opened = try await access(context).fetch(id, withContent: !isHere)
+    if let copy = recent?.object, copy != opened.view.id {
+      // The id names another copy now, perhaps of another site.
+      opened.memory?.leave()
+      user.recentFiles.withLock { $0.remove(id) }
+      return try await access(context).fetch(id, withContent: true)
     }
-    if case .large(let earlier) = recent, case .large(let file) = opened.file {
+    if case .large(let earlier) = recent?.file, case .large(let file) = opened.content {
       let outline = earlier.outline.withLock { $0 }
       file.outline.withLock { $0 = outline }
     }
     if let recent, isHere {
-      opened.file = recent
-    } else if opened.record.tags.frames > 1 {
-      user.recentFiles.withLock { $0.keep(opened.file, as: id) }
+      opened.content = recent.file
+    } else if opened.metadata.frames > 1 {
+      user.recentFiles.withLock { $0.keep(opened.content, as: id, in: opened.view.id) }
     }
     return opened
   }
@@ -127,13 +134,15 @@ struct RecentFiles {
   private static let life = Duration.seconds(120)
 
   /// The oldest first.
-  private var entries: [(id: FileID, file: PlainFile, end: Instant)] = []
+  private var entries: [(id: FileID, object: ObjectID, file: PlainFile, end: Instant)] = []
 
-  func file(_ id: FileID) -> PlainFile? { entries.first { $0.id == id }?.file }
+  func file(_ id: FileID) -> (object: ObjectID, file: PlainFile)? {
+    entries.first { $0.id == id }.map { ($0.object, $0.file) }
+  }
 
-  mutating func keep(_ file: PlainFile, as id: FileID) {
-    entries.removeAll { $0.id == id }
-    entries.append((id, file, .now + Self.life))
+  mutating func keep(_ file: PlainFile, as id: FileID, in object: ObjectID) {
+    remove(id)
+    entries.append((id, object, file, .now + Self.life))
     while entries.count > Self.maximumFiles
       || entries.reduce(0, { $0 + Self.memoryBytes($1.file) }) > Self.maximumBytes
     { entries.removeFirst() }
@@ -142,6 +151,8 @@ struct RecentFiles {
   private static func memoryBytes(_ file: PlainFile) -> Int {
     if case .whole(let bytes) = file { bytes.count } else { LargeFile.memoryBytes }
   }
+
+  mutating func remove(_ id: FileID) { entries.removeAll { $0.id == id } }
 
   mutating func removeExpired() { entries.removeAll { $0.end <= .now } }
 }

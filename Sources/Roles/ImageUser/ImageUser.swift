@@ -9,9 +9,9 @@ import PictureReading
 import RPC
 import Similarity
 
-/// The medical image user (MU): finds images similar to a query picture, and decrypts them.
+/// The medical image user (MU): finds files similar to a query picture, and decrypts them.
 ///
-/// Decrypted images are never written to disk, and queries only sealed.
+/// Decrypted files are never written to disk, and queries only sealed.
 public final class ImageUser: Sendable {
   let identity: Identity
   let models: ModelSet
@@ -27,18 +27,20 @@ public final class ImageUser: Sendable {
   let readers: ReaderPool
   /// Limits the summary pictures that are drawn at the same time.
   let computing: AdmissionGate
-  /// Limits the frames that are decoded, but not yet counted in `imagesInMemory`.
+  /// Limits the frames that are decoded, but not yet counted in `filesInMemory`.
   let decoding: AdmissionGate
-  /// Limits the images of all calls in memory.
-  let imagesInMemory: AdmissionGate
+  /// Limits the files of all calls in memory.
+  let filesInMemory: AdmissionGate
   /// Limits the decompressed pixels of DICOM files.
   let conversions = AdmissionGate(
     name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)
-  let index: PictureIndex
-  private let audit: (any AuditTrail)?
+  let index: IndexKeeper
+  private let alarms: RecordAlarms
   private let headKeeper = HeadKeeper()
   let recentFiles = Locked(RecentFiles())
-  let shelf: Shelf
+  let queries: KeptQueries
+  let lists: CaseLists
+  private let settings: SettingRows
   /// The server must use them.
   public let interceptors: [any ServerInterceptor]
   private let status: NodeStatus
@@ -49,7 +51,7 @@ public final class ImageUser: Sendable {
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
-    anyMaster: ServiceClient? = nil, shelf: Shelf,
+    anyMaster: ServiceClient? = nil, queries: KeptQueries,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     database: IndexDatabase? = nil,
     summaryLabels: Set<String> = [], pageURL: String? = nil,
@@ -62,42 +64,44 @@ public final class ImageUser: Sendable {
     self.master = master
     reads = MasterReads(leader: master, any: anyMaster)
     (self.limits, self.summaryLabels) = (limits, summaryLabels)
-    (self.shelf, self.pageURL, self.logger) = (shelf, pageURL, logger)
+    self.queries = queries
+    self.pageURL = pageURL
+    self.logger = logger
     computing = AdmissionGate(
       name: "summary pictures", places: limits.workers, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
     decoding = AdmissionGate(
       name: "frames", places: 2 * limits.workers, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
-    imagesInMemory = AdmissionGate(
-      name: "images in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
+    filesInMemory = AdmissionGate(
+      name: "files in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
-    self.audit = audit
+    alarms = RecordAlarms(audit: audit)
+    let rows = SiteRows(site: identity.site, keys: keys, master: master)
+    lists = CaseLists(rows: ValueRows(kind: .list, rows: rows, logger: logger))
+    settings = SettingRows(ValueRows(kind: .setting, rows: rows, logger: logger), alarms: alarms)
     interceptors = [SiteGate(identity)]
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
       models: models, keys: keys, master: master)
     listing = FileListing(masters: reads, keys: keys)
-    index = PictureIndex(
+    index = IndexKeeper(
       models: models, keys: keys, path: indexPath, database: database,
-      sources: Self.sources(leader: master, any: anyMaster), logger: logger)
+      sources: Self.sources(leader: master, any: anyMaster), alarms: alarms, logger: logger)
   }
 
   /// Reads the index from disk, and keeps it and the heads up to date between queries.
   public func start(on workers: Workers) {
-    var wasSound = true
     workers.start(Worker("index", every: .seconds(5))) { [self] in
       recentFiles.withLock { $0.removeExpired() }
       _ = await heads(of: index.current(timeout: .seconds(3600)))
-      // Only this daemon can tell that a stolen master or owner has overwritten records.
-      let problem = await index.unopenedText(of: site)
-      if exchange(&wasSound, with: problem == nil), let problem {
-        try await audit?.record(
-          AuditEvent(action: "records unreadable", detail: problem, isAlarm: true))
-      }
+      try await raiseAlarms()
       return .idle
     }
-    shelf.start(on: workers)
+    workers.start(Worker("queries", every: .seconds(5))) { [self] in
+      try await queries.removeExpired()
+      return .idle
+    }
     workers.start(Worker("database", every: .seconds(30), after: .seconds(5))) { [self] in
       let snapshot = await index.snapshot
       guard let tables = snapshot.index.tables else { return .done }
@@ -110,9 +114,11 @@ public final class ImageUser: Sendable {
     }
   }
 
-  /// Removes the records of erased images and retired keys from the files of index and shelf.
+  func raiseAlarms() async throws { try await alarms.raise(unopened: index.unopenedText(of: site)) }
+
+  /// Removes erased files and retired keys from the index, the lists and the kept queries.
   public func purge(through logIndex: UInt64) async throws -> [String] {
-    let remarks = try await index.purge()
+    var remarks = try await index.purge()
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot)
     recentFiles.withLock { $0 = RecentFiles() }
@@ -121,14 +127,15 @@ public final class ImageUser: Sendable {
     }
     let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(600).wholeNanoseconds
     let context = CallContext(method: "purge", caller: nil, deadlineNanoseconds: deadline)
-    try await shelf.purge(
-      keeping: CatalogueView(index: snapshot.index, user: self, context: context),
-      followsErasure: logIndex > 0)
+    // Any kept query may be an erased picture.
+    if logIndex > 0 { try await queries.removeAll() }
+    let access = CaseAccess(user: self, context: context, showsWithheld: true)
+    remarks += try await lists.purge(keeping: CatalogueView(index: snapshot.index, access: access))
     return remarks.map { "\(identity.node): \($0)" }
   }
 
   /// See ``HeadKeeper``. During the initial fill there are no heads.
-  func heads(of snapshot: PictureIndex.Snapshot, waits: Bool = false) async
+  func heads(of snapshot: IndexKeeper.Snapshot, waits: Bool = false) async
     -> (heads: [Head], statuses: [HeadStatus])
   {
     guard snapshot.isComplete else { return ([], []) }
@@ -138,8 +145,8 @@ public final class ImageUser: Sendable {
   /// Age limit for reads from any master while there is no leader.
   private static let maximumAgeMilliseconds: UInt64 = 24 * 3_600_000
 
-  private static func sources(leader: ServiceClient, any: ServiceClient?) -> [PictureIndex.Source] {
-    let first: PictureIndex.Source = {
+  private static func sources(leader: ServiceClient, any: ServiceClient?) -> [IndexKeeper.Source] {
+    let first: IndexKeeper.Source = {
       try await changes(from: leader, since: $0, within: $1, take: $2)
     }
     guard let any else { return [first] }
@@ -167,13 +174,15 @@ public final class ImageUser: Sendable {
   public var facts: Logger.Metadata { status.facts }
 
   public func register(on router: inout Router) {
-    ShelfCalls(user: self).register(on: &router)
+    ListService(user: self).register(on: &router)
+    router.streaming(ImageUserMethods.keepQuery) { [self] in try await keepQuery($0) }
+    router.streaming(ImageUserMethods.syncSettings) { [self] in try await settings.serve($0) }
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
     router.streaming(ImageUserMethods.getFrame) { [self] in
       try await FrameService(user: self).serve($0)
     }
     router.streaming(ImageUserMethods.getHeaders) { [self] in
-      try await InstanceService(user: self, context: $0.context).heads($0)
+      try await InstanceService(user: self, context: $0.context).headers($0)
     }
     router.streaming(ImageUserMethods.getPixels) { [self] in
       try await InstanceService(user: self, context: $0.context).pixels($0)

@@ -9,7 +9,7 @@ public struct ImageUserLimits: Sendable {
   /// Number of calls that may wait. Further calls are refused.
   public var queueLimit = 256
 
-  /// Minimum memory for images. The actual limit also allows two images of the largest size.
+  /// Minimum memory for files. The actual limit also allows two files of the largest size.
   var leastMemoryBytes = 1 << 30
 
   public init() {}
@@ -19,6 +19,6 @@ public struct ImageUserLimits: Sendable {
   /// Largest number of results in a request.
   static let maximumCount: UInt32 = 1000
 
-  /// Limit for queries, encrypted images and originals in memory, over all calls.
+  /// Limit for queries, encrypted files and originals in memory, over all calls.
   var memoryBytes: Int { max(leastMemoryBytes, 4 * wholeFileBytes) }
 }

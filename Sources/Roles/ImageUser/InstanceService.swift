@@ -11,79 +11,82 @@ struct InstanceService {
   let user: ImageUser
   let context: CallContext
 
-  private static let maximumNamed = 1000
-  /// For fewer files, reading all descriptions of their pack costs more than it saves.
-  private static let fewestFromPack = 8
+  private static let maximumFrames = 1000
+  /// For fewer files, reading all descriptions of their object costs more than it saves.
+  private static let fewestFromObject = 8
 
   // MARK: Attributes
 
-  typealias HeadsCall = ServerCall<GetHeadersRequest, GetFileHeader>
+  typealias HeadersCall = ServerCall<GetHeadersRequest, GetFileHeader>
 
-  func heads(_ call: HeadsCall) async throws {
+  private var access: CaseAccess { CaseAccess(user: user, context: context, showsWithheld: false) }
+
+  func headers(_ call: HeadersCall) async throws {
     let request = try await call.receiveMessage()
-    let ids = request.fileIDs.compactMap(FileID.init)
-    guard ids.count <= Self.maximumNamed else {
-      throw RPCError(.invalidArgument, "at most \(Self.maximumNamed) files can be named")
+    var files: [FileID] = []
+    var wider: [Subject] = []
+    for subject in try CatalogueView.subjects(request.fileIDs) {
+      if case .file(let id) = subject, !request.wholeSeries {
+        files.append(id)
+      } else {
+        wider.append(subject)
+      }
     }
-    guard request.wholeSeries else { return try await sendHeads(of: ids, to: call) }
-    let view = CatalogueView(
-      index: try await user.currentCatalogue(context), user: user, context: context)
+    try await sendHeaders(of: files, to: call)
+    if wider.isEmpty { return }
+    let view = try await CatalogueView(current: access)
     var sent = Set<UInt32>()
-    for id in ids {
-      guard let series = try await view.slice(id)?.seriesNumber, sent.insert(series).inserted
-      else { continue }
-      for (row, isPack) in try await view.images(ofSeries: series) where !row.withheld {
-        if isPack {
-          try await sendHeads(ofPack: row.fileID, to: call)
-        } else if let id = FileID(row.fileID) {
-          try await sendHeads(of: [id], to: call)
+    for subject in wider {
+      try await view.forEachSeries(of: subject) { _, number in
+        guard sent.insert(number).inserted else { return }
+        for object in try await view.objects(ofSeries: number)
+        where object.common.metadata?.dicom != nil {
+          for file in try await user.listing.files(of: object.id, context) {
+            try await sendHeader(of: file, in: object.id, to: call)
+          }
         }
       }
     }
   }
 
-  private func sendHeads(ofPack id: [UInt8], to call: HeadsCall) async throws {
-    let files = Array(try await user.listing.records(ofPack: id, context))
-    for at in SeriesGeometry(files.map(\.value.tags.filePlace)).order {
-      try await sendHead(of: files[at].value, files[at].key, to: call)
-    }
-  }
-
-  private func sendHeads(of ids: [FileID], to call: HeadsCall) async throws {
-    var pack: [[UInt8]: OpenedRecord] = [:]
+  private func sendHeaders(of ids: [FileID], to call: HeadersCall) async throws {
+    var last: (object: ObjectID, files: [OpenedFile])?
     for (at, id) in ids.enumerated() {
-      var record = pack[id.bytes]
-      if record == nil, let sealed = try await self.record(id) {
-        record = try await user.open(sealed, nil).record
-        if sealed.packedFile != nil, ids.count - at >= Self.fewestFromPack {
-          pack = try await user.listing.records(ofPack: sealed.packID, context)
+      if let last, let file = last.files.first(where: { $0.id == id }) {
+        try await sendHeader(of: file, in: last.object, to: call)
+      } else if let opened = try await described(id) {
+        let object = opened.view.id
+        try await sendHeader(of: opened.description, in: object, to: call)
+        if min(opened.view.visibleFiles, ids.count - at) >= Self.fewestFromObject {
+          last = (object, try await user.listing.files(of: object, context))
         }
       }
-      if let record { try await sendHead(of: record, id.bytes, to: call) }
     }
   }
 
-  private func sendHead(of record: OpenedRecord, _ id: [UInt8], to call: HeadsCall) async throws {
-    guard record.tags.dicom != nil else { return }
-    let memory = try await user.imagesInMemory.enter(
-      sizeBytes: 2 * min(Int(record.tags.fileBytes), ImageOpener.maximumHeadBytes),
-      for: context.caller)
+  private func sendHeader(of file: OpenedFile, in object: ObjectID, to call: HeadersCall)
+    async throws
+  {
+    guard file.metadata.dicom != nil else { return }
+    let limit = OpenedFile.maximumHeaderBytes
+    let memory = try await user.filesInMemory.enter(
+      sizeBytes: 2 * min(Int(file.metadata.fileBytes), limit), for: context.caller)
     defer { memory.leave() }
-    let head = try await ImageOpener.head(
-      of: record, from: user.reads.source(of: id) { [context] in context }
-    ).prefix(ImageOpener.maximumHeadBytes)
-    context.audit(images: [id])
-    try await call.send(GetFileHeader(fileID: id, fileBytes: UInt64(head.count)))
-    try await call.send(bulk: Array(head))
+    let header = try await file.header(from: access.source(of: file.id, in: object)).prefix(limit)
+    context.audit(files: [file.id.bytes])
+    try await call.send(GetFileHeader(fileID: file.id.bytes, fileBytes: UInt64(header.count)))
+    try await call.send(bulk: Array(header))
   }
 
-  /// Nil if the file is gone or withheld.
-  private func record(_ id: FileID) async throws -> ObjectRecord? {
+  /// Returns nil if the file is gone or withheld, or if its record does not open.
+  private func described(_ id: FileID) async throws -> CaseFile? {
     do {
-      let batch = try await SealedBatch(
-        [id], 0, withFiles: false, withRemainders: true, for: user, context)
-      return batch.records.first { !$0.withheld }
-    } catch let error as RPCError where error.code == .notFound { return nil }
+      return try await access.fetch(id, withContent: false)
+    } catch let error as RPCError where error.code == .notFound {
+      return nil
+    } catch let error as PipelineError where error != .objectUnreadable {
+      return nil
+    }
   }
 
   // MARK: Pixels
@@ -91,14 +94,14 @@ struct InstanceService {
   func pixels(_ call: ServerCall<GetPixelsRequest, PixelsHeader>) async throws {
     let request = try await call.receiveMessage()
     guard let id = FileID(request.fileID),
-      (1...Self.maximumNamed).contains(request.frameNumbers.count)
-    else { throw RPCError(.invalidArgument, "name an image, and 1 to \(Self.maximumNamed) frames") }
-    context.audit(images: [id.bytes])
+      (1...Self.maximumFrames).contains(request.frameNumbers.count)
+    else { throw RPCError(.invalidArgument, "name a file, and 1 to \(Self.maximumFrames) frames") }
+    context.audit(files: [id.bytes])
     let opened = try await FrameService(user: user).open(id, context)
     defer { opened.memory?.leave() }
     for number in request.frameNumbers {
       let missing = RPCError(.noSuchFrame, "the file has no frame \(number)")
-      guard let (file, index) = try await opened.file.excerpt(ofFrame: Int(number) - 1),
+      guard let (file, index) = try await opened.content.excerpt(ofFrame: Int(number) - 1),
         let frames = try await compute(
           sizeBytes: file.count, { (try? DicomObject(file)).flatMap(Frames.init) }),
         let stored = frames.stored(index)
@@ -116,8 +119,10 @@ struct InstanceService {
   }
 
   /// The file in Explicit VR Little Endian, and the pass for its memory.
-  func uncompressed(_ opened: ImageUser.Opened) async throws -> ([UInt8], AdmissionPass?) {
-    guard case .whole(let file) = opened.file else { throw Self.refusal("the file is too large") }
+  func uncompressed(_ opened: CaseFile) async throws -> ([UInt8], AdmissionPass?) {
+    guard case .whole(let file) = opened.content else {
+      throw Self.refusal("the file is too large")
+    }
     let object = try await compute { try? DicomObject(file) }
     guard let object, TransferSyntax.isReadable(object.transferSyntax) else {
       throw Self.refusal("the file is damaged, or its transfer syntax is unknown")

@@ -9,11 +9,11 @@ import RPC
 /// A query picture with what is known about it, from a file or from the store.
 struct Query: Sendable {
   let analysed: ImageUser.AnalysedQuery
-  let tags: FileMetadata
+  let metadata: FileMetadata
   /// The SHA-256 of a DICOM file; empty for other files and for a stored picture.
   var digest: [UInt8] = []
-  /// Nil for a file. The record is that of the image or of its pack.
-  var stored: (image: FileID, record: FileID, owner: String)?
+  /// Absent unless the query is a stored file.
+  var stored: (file: FileID, object: ObjectID, site: String)?
   /// Whether its own kind includes files that state no modality.
   var admitsUnstated = true
 
@@ -25,7 +25,7 @@ struct Query: Sendable {
   /// Files that state no plane are always admitted.
   func ownKind(for header: QueryImagesHeader) -> SeriesFilter {
     var kind = SeriesFilter()
-    guard !header.anyKind, let dicom = tags.dicom else { return kind }
+    guard !header.anyKind, let dicom = metadata.dicom else { return kind }
     if !dicom.modality.isEmpty, header.filter?.modalities.isEmpty != false {
       let modality = String(decoding: dicom.modality.utf8.prefix(16), as: UTF8.self)
       kind.modalities =
@@ -47,6 +47,7 @@ extension Query {
     at user: ImageUser
   ) async throws {
     let context = call.context
+    let access = CaseAccess(for: header, at: user, context)
     let id: FileID
     switch header.stored {
     case nil:
@@ -59,24 +60,17 @@ extension Query {
         try await Query(file: $0, header, previewSide: previewSide, at: user, for: context.caller)
       }
       return
-    case .fileID(let bytes):
-      guard let given = FileID(bytes) else {
-        throw RPCError(.invalidArgument, "an image id has 16 bytes, but \(bytes.count) were given")
-      }
-      id = given
+    case .id(let bytes): id = try await CatalogueView.file(standingFor: bytes, access)
     case .seriesUid(let uid): id = try await Self.centralSlice(ofSeries: uid, at: user)
     }
-    context.audit(images: [id.bytes])
-    let opened = try await user.fetch(id, header.maximumAgeMilliseconds, withFile: true, context)
+    context.audit(files: [id.bytes])
+    let opened = try await access.fetch(id, withContent: true)
     defer { opened.memory?.leave() }
-    guard !(opened.sealed.withheld && header.filter?.consented == true) else {
-      throw RPCError(.notStored, "this case is no longer available")
-    }
     let analysed = try await user.analyse(
-      opened.file, header, previewSide: previewSide, for: context.caller)
+      opened.content, header, previewSide: previewSide, for: context.caller)
     self.init(
-      analysed: analysed, tags: opened.record.tags,
-      stored: (id, FileID(opened.sealed.storedID) ?? id, opened.record.owner))
+      analysed: analysed, metadata: opened.metadata,
+      stored: (id, opened.view.id, opened.view.record.site))
   }
 
   init(
@@ -88,7 +82,7 @@ extension Query {
     let summary = try await compute {
       ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file).summary : nil
     }
-    tags = FileMetadata(dicom: summary.map(DicomAttributes.init))
+    metadata = FileMetadata(dicom: summary.map(DicomAttributes.init))
     if summary != nil { digest = try await compute(sizeBytes: file.count) { sha256(file) } }
   }
 
@@ -96,9 +90,9 @@ extension Query {
   {
     let index = await user.index.current(timeout: catchUpTimeout).index
     let rows = try await index.series(meeting: Condition(SeriesFilter(names: [uid])), limit: 64)
-    let series = rows.compactMap(\.entry.central).filter { $0.tags?.dicom?.seriesUid == uid }
+    let series = rows.compactMap(\.entry.central).filter { $0.metadata?.dicom?.seriesUid == uid }
     // Another site can claim any UID.
-    let own = series.first { Identity.site(of: $0.owner) == user.site }
+    let own = series.first { $0.site == user.site }
     guard let id = FileID((own ?? series.first)?.fileID ?? []) else {
       throw RPCError(
         .noSuchSeries,

@@ -36,25 +36,28 @@ extension ImageUser {
     }
     let query = try await Query(
       header, previewSide: header.withPreviews ? Preview.side : 0, of: call, at: self)
-    var ranking = try await ranking(for: query, header, call.context)
-    try await CaseChoice(query: query, header: header, site: site).narrow(&ranking)
-    if let index = ranking.index, header.region == nil {
-      let view = CatalogueView(
-        index: index, user: self, context: call.context,
-        maximumAgeMilliseconds: header.maximumAgeMilliseconds)
-      try await OwnSlice(query: query, view: view).replaceNeighbour(in: &ranking)
-    }
-    (ranking.summary.query, ranking.summary.fileID) = (query.tags, query.stored?.image.bytes ?? [])
+    let access = CaseAccess(for: header, at: self, call.context)
+    var ranking = try await CaseChoice(query: query, header: header, access: access).ranking()
+    ranking.summary.query = query.metadata
+    ranking.summary.fileID = query.stored?.file.bytes ?? []
     ranking.summary.query?.width = UInt32(query.analysed.size.width)
     ranking.summary.query?.height = UInt32(query.analysed.size.height)
     ranking.summary.preview = query.analysed.preview.map(Preview.init)
+    let first = ranking.candidates.prefix(Int(header.count)).map(\.file.entry.fileID)
     call.context.audit(
-      images: ranking.candidates.prefix(Int(header.count)).map(\.image.bytes),
-      detail: header.withImages
-        ? "with originals" : header.withPreviews ? "with previews" : "tags only")
+      files: first,
+      detail: header.withFiles
+        ? "with originals" : header.withPreviews ? "with previews" : "metadata only")
     try await call.send(QueryReply(content: .summary(ranking.summary)))
-    let relay = ResultRelay(user: self, ranking: ranking, header: header, context: call.context)
-    try await relay.run(to: call)
+    let audited = Set(first)
+    try await ResultRelay(ranking: ranking, header: header, access: access).run { found in
+      var result = found.result
+      result.preview = found.picture.map(Preview.init)
+      if !audited.contains(result.fileID) { call.context.audit(files: [result.fileID]) }
+      try await call.send(QueryReply(content: .result(result)))
+      try await found.file?.forEachPiece { try await call.send(bulk: $0) }
+      return true
+    }
   }
 
   /// Receives the file of a query, and reads it within the limit for memory. `read` may make one
@@ -68,22 +71,33 @@ extension ImageUser {
         sizeBytes: fileBytes, maximumBytes: limits.wholeFileBytes)
     }
     let (bytes, memory) = try await call.receiveBulk(
-      count: fileBytes, maximum: limits.wholeFileBytes, entering: imagesInMemory,
+      count: fileBytes, maximum: limits.wholeFileBytes, entering: filesInMemory,
       workBytes: 2 * Int(fileBytes))
     defer { memory.leave() }
     return try await read(bytes)
+  }
+
+  func keepQuery(_ call: ServerCall<KeepQueryHeader, KeptQuery>) async throws {
+    let header = try await call.receiveMessage()
+    let caller = call.context.identity
+    let id = try await receiveQuery(header.fileBytes, of: call) { file in
+      _ = try await readers.read(file, .init(.middle), for: caller).picture
+      return try await queries.keep(file, for: caller)
+    }
+    call.context.audit(detail: "query \(id.hex)")
+    try await call.send(KeptQuery(queryID: id))
   }
 
   /// Reads a kept query within the limit for memory.
   func withKeptQuery<Value: Sendable>(
     _ id: [UInt8], _ context: CallContext, read: ([UInt8]) async throws -> Value
   ) async throws -> Value {
-    let sizeBytes = try await shelf.queries.sizeBytes(of: id)
+    let sizeBytes = try await queries.sizeBytes(of: id)
     context.audit(detail: "query \(id.hex)")
     // For the sealed file and two copies while it is opened.
-    let memory = try await imagesInMemory.enter(sizeBytes: 3 * sizeBytes, for: context.caller)
+    let memory = try await filesInMemory.enter(sizeBytes: 3 * sizeBytes, for: context.caller)
     defer { memory.leave() }
-    return try await read(shelf.queries.file(id))
+    return try await read(queries.file(id))
   }
 
   /// - Parameters:

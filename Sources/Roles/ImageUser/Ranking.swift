@@ -10,16 +10,11 @@ import Similarity
 /// Stored pictures in the order of their similarity to a query, with a summary of the search.
 struct Ranking: Sendable {
   struct Candidate: Sendable {
-    var image: FileID
+    /// Invariant: its entry has a valid id.
+    var file: CatalogueFile
     var frame: UInt32 = 0
     /// The Hamming distance, for a search by codes.
     var distance = 0
-    /// A search by codes returns it too.
-    var record: ObjectRecord?
-    /// Not nil for a file of a pack.
-    var place: (pack: FileID, number: UInt32)?
-    /// Not nil for a file of a pack that is no key slice, which the catalogue does not name.
-    var slice: CatalogueSlice?
     /// These are for the other searches.
     var likeness = Messages.Likeness.unspecified
     var percent = 0
@@ -27,40 +22,38 @@ struct Ranking: Sendable {
   }
 
   var summary = QuerySummary()
-  /// More than requested, because an image may be deleted before it is fetched.
+  /// More than requested, because a file may be deleted before it is fetched.
   var candidates: [Candidate] = []
   /// The index that has ranked them. Nil for a search by codes.
   var index: ImageIndex?
-  /// Whether the index has all changes from before the query.
+  /// Whether the candidates have all changes from before the query.
   var isCurrent = false
 }
 
 extension Ranking.Candidate {
-  /// Nil if its file has left the pack since the search.
-  fileprivate init?(_ match: Match, in index: ImageIndex) async throws {
+  /// Returns nil if its file was removed since the search.
+  fileprivate init?(_ match: Match, in object: CatalogueObject?) {
+    guard let file = object?.namedFile(UInt32(match.file)) else { return nil }
     self.init(
-      image: match.image, frame: match.frame, likeness: .init(match.likeness),
-      percent: match.percent,
+      file: file, frame: match.frame, likeness: .init(match.likeness), percent: match.percent,
       isCopy: match.isCopy)
-    guard let file = try await index.file(at: match.frame, of: match.image) else { return nil }
-    if file != image { (image, frame, place) = (file, 0, (match.image, match.frame)) }
   }
 
-  /// Of a pack it takes the file with the nearest code.
-  fileprivate init?(_ result: SearchResult, nearestTo codes: [MaskedCode]) {
-    guard let record = result.record, let id = FileID(record.fileID) else { return nil }
-    self.init(image: id, distance: Int(result.distance), record: record)
-    guard record.isPack else { return }
+  /// Takes the picture of the object with the nearest code.
+  fileprivate init?(_ result: SearchResult, nearestTo codes: [MaskedCode], keys: KeyRing) {
+    guard let record = result.record, let id = ObjectID(record.objectID) else { return nil }
+    let object = OpenedRecord(record, id: id, keys: keys).object
     func distance(_ picture: SearchablePicture) -> Int {
       guard let code = picture.code,
         let own = codes.first(where: { $0.indexKeyVersion == code.indexKeyVersion })
       else { return .max }
       return (code.code ^ own.code).nonzeroBitCount
     }
-    guard let number = record.pictures.min(by: { distance($0) < distance($1) })?.frame,
-      let file = FileID(record.files.first { $0.number == number }?.fileID ?? [])
-    else { return nil }
-    (image, self.record, place) = (file, nil, (id, number))
+    let pictures = record.pictures.sorted { distance($0) < distance($1) }
+    guard let nearest = pictures.first(where: { object.namedFile($0.file) != nil }) else {
+      return nil
+    }
+    self.init(file: object.file(nearest.file), frame: nearest.frame, distance: Int(result.distance))
   }
 }
 
@@ -86,10 +79,14 @@ extension ImageUser {
       var snapshot = await self.index.snapshot
       if !snapshot.isComplete { snapshot = await self.index.current(timeout: Self.countTimeout) }
       let records = try await nearestByCode(analysed, Int(header.count), header, context)
-      ranking.summary.imagesToRecode = UInt64(snapshot.imagesToRecode)
+      ranking.summary.filesToRecode = UInt64(snapshot.filesToRecode)
       if !snapshot.isComplete { ranking.summary.problem = snapshot.problem }
       ranking.summary.byCode = true
-      ranking.candidates = records.compactMap { Ranking.Candidate($0, nearestTo: analysed.codes) }
+      ranking.isCurrent = true
+      let ring = await keys.ring(opening: records.compactMap(\.record))
+      ranking.candidates = try await compute(sizeBytes: records.count << 12) {
+        records.compactMap { Ranking.Candidate($0, nearestTo: analysed.codes, keys: ring) }
+      }
       return ranking
     }
     var filter = header.filter ?? SeriesFilter()
@@ -100,12 +97,12 @@ extension ImageUser {
       filter.modalities + kind.modalities, filter.planes + kind.planes
     )
     var condition = try Condition(filter)
-    if !header.anyKind, let dicom = query.tags.dicom { condition.prefer(regionOf: dicom) }
+    if !header.anyKind, let dicom = query.metadata.dicom { condition.prefer(regionOf: dicom) }
     let snapshot = await index.current(timeout: Self.catchUpTimeout)
     ranking.summary.ownKind = kind
-    ranking.summary.storedImages = max(snapshot.storedImages, UInt64(snapshot.images))
-    ranking.summary.rankedImages = UInt64(snapshot.images)
-    ranking.summary.imagesToRecode = UInt64(snapshot.imagesToRecode)
+    ranking.summary.storedFiles = max(snapshot.storedFiles, UInt64(snapshot.files))
+    ranking.summary.rankedFiles = UInt64(snapshot.files)
+    ranking.summary.filesToRecode = UInt64(snapshot.filesToRecode)
     ranking.summary.unreadablePictures = snapshot.unreadablePictures
     ranking.summary.problem = snapshot.problem
     if snapshot.isComplete {
@@ -120,10 +117,13 @@ extension ImageUser {
     }
     // The records that are nearest by code replace the index during its initial fill or an outage.
     let records = try await nearestByCode(analysed, Self.preselected, header, context)
-    let changes = records.compactMap(\.record).map { ObjectChange(fileID: $0.fileID, record: $0) }
+    let changes = records.compactMap(\.record).map {
+      ObjectChange(objectID: $0.objectID, record: $0)
+    }
     let index = ImageIndex(for: models)
-    let progress = try await index.apply(ObjectChanges(changes: changes), keys: keys.ring)
-    ranking.summary.rankedImages = UInt64(progress?.counts.searchable ?? 0)
+    let progress = try await index.apply(
+      ObjectChanges(changes: changes), keys: keys.ring(opening: records.compactMap(\.record)))
+    ranking.summary.rankedFiles = UInt64(progress?.counts.searchable ?? 0)
     (ranking.index, ranking.isCurrent) = (index, ranking.summary.problem.isEmpty)
     try await rank(into: &ranking, query, condition, snapshot, header, context)
     return ranking
@@ -131,13 +131,15 @@ extension ImageUser {
 
   private func rank(
     into ranking: inout Ranking, _ query: Query, _ condition: Condition,
-    _ snapshot: PictureIndex.Snapshot,
+    _ snapshot: IndexKeeper.Snapshot,
     _ header: QueryImagesHeader, _ context: CallContext
   ) async throws {
     let (analysed, index) = (query.analysed, ranking.index ?? snapshot.index)
+    let view = CatalogueView(index: index, access: CaseAccess(for: header, at: self, context))
+    let condition = try await view.narrowed(condition, to: header.filter?.ids ?? [])
     var pictures = try await index.pictures(meeting: condition)
     let unit: ResultUnit = header.everySeries ? .series : .patient
-    if let stored = query.stored, let own = try await index.picture(of: stored.record) {
+    if let stored = query.stored, let own = try await index.picture(of: stored.object) {
       if unit == .series {
         pictures.scope.omittedSeries = own.place.series
       } else {
@@ -168,21 +170,20 @@ extension ImageUser {
     } else if header.region != nil {
       ranking.summary.remarks.append(.regionIgnored)
     }
-    if header.region == nil, let own = try await ownSeries(of: query, condition, in: index, encoded)
+    if header.region == nil,
+      let own = try await ownSeries(of: query, before: matches.first, condition, in: index, encoded)
     {
       matches = unit.first(count, of: [own] + matches)
     }
-    for match in matches {
-      if let candidate = try await Ranking.Candidate(match, in: index) {
-        ranking.candidates.append(candidate)
-      }
+    ranking.candidates = zip(matches, try await index.objects(matches.map(\.object))).compactMap {
+      Ranking.Candidate($0, in: $1)
     }
     if result.usesEmbeddings {
       (ranking.summary.encoder, ranking.summary.head) = (
         encoder?.configuration.name ?? "", head.map(HeadStatus.init)
       )
     }
-    if !header.robust { ranking.summary.imagesToEmbed = UInt64(snapshot.imagesToEmbed) }
+    if !header.robust { ranking.summary.filesToEmbed = UInt64(snapshot.filesToEmbed) }
     let remarks: [(Bool, PictureRemark)] = [
       (result.mayBeManipulated, .mayBeManipulated), (result.hasNothingAlike, .nothingAlike),
       (analysed.embedding == nil && !header.robust, .noEncoder),
@@ -190,28 +191,27 @@ extension ImageUser {
     ranking.summary.remarks += remarks.filter(\.0).map(\.1)
   }
 
-  /// The nearest key slice of the query's own series, if that is stored in a pack. The query may be
+  /// The nearest key slice of the query's own series, unless that is first. The query may be
   /// no key slice, and then another series could be nearer.
   private func ownSeries(
-    of query: Query, _ condition: Condition, in index: ImageIndex, _ encoded: Search.Encoded?
+    of query: Query, before first: Match?, _ condition: Condition, in index: ImageIndex,
+    _ encoded: Search.Encoded?
   ) async throws -> Match? {
-    guard query.stored == nil, let uid = query.tags.dicom?.seriesUid, !uid.isEmpty,
-      await index.hasPacks,
+    guard query.stored == nil, let uid = query.metadata.dicom?.seriesUid, !uid.isEmpty,
       case let own = condition.narrowed(toSeries: uid, at: site),
-      try await !index.series(meeting: own, limit: 1).isEmpty
+      let series = try await index.series(meeting: own, limit: 1).first,
+      series.number != first?.series
     else { return nil }
     let search = try await index.pictures(meeting: own).search(
       for: query.analysed.views, encoded?.embedding, count: 1, of: .picture)
-    let match = try await compute {
+    return try await compute {
       search.nearest(1, oneFor: .picture, encoded: encoded, isGuarded: false).matches.first
     }
-    guard let match, try await index.isPack(match.image) else { return nil }
-    return match
   }
 
   /// The head that the request names, or else the one that suits the query.
   private func head(
-    for query: AnalysedQuery, _ header: QueryImagesHeader, _ snapshot: PictureIndex.Snapshot
+    for query: AnalysedQuery, _ header: QueryImagesHeader, _ snapshot: IndexKeeper.Snapshot
   )
     async throws -> Head?
   {

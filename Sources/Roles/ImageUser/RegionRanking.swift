@@ -1,5 +1,6 @@
 import Base
 import ImageCipher
+import ImagePipeline
 import Messages
 import RPC
 import Similarity
@@ -15,35 +16,38 @@ struct RegionRanking: Sendable {
   func sorted(_ pictures: [Match], _ header: QueryImagesHeader, _ context: CallContext) async throws
     -> [Match]
   {
-    let images = Set(pictures.filter { $0.embeddingDistance != nil }.map(\.image))
+    let objects = Set(pictures.filter { $0.embeddingDistance != nil }.map(\.object.bytes))
     let request = FetchRegionsRequest(
-      fileIDs: images.map(\.bytes), maximumAgeMilliseconds: header.maximumAgeMilliseconds)
-    let wanted = Set(pictures.map { Place(image: $0.image.bytes, frame: $0.frame) })
-    let sealed = try await user.reads.ask(
+      objectIDs: Array(objects), maximumAgeMilliseconds: header.maximumAgeMilliseconds)
+    let wanted = Set(pictures.map(Place.init))
+    let (sealed, keys) = try await user.reads.ask(
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context
     ) { master in
       let call = try await master.open(
         MasterCloudMethods.fetchRegions, CallOptions(within: context))
       try await call.sendLast(request)
       var sealed: [Place: DescribedRegions] = [:]
+      var keys: [[UInt8]: ObjectRecord] = [:]
       while let message = try await call.receiveMessage() {
         for regions in message.regions
         where regions.sealedRegions.count == SealedDescriptor.Part.regions.sealedBytes {
-          let place = Place(image: regions.fileID, frame: regions.frame)
-          if wanted.contains(place) { sealed[place] = regions }
+          if wanted.contains(Place(regions)) { sealed[Place(regions)] = regions }
+        }
+        for record in message.keys
+        where objects.contains(record.objectID) && record.encoded().count <= RowLimits.sealedBytes {
+          keys[record.objectID] = record
         }
       }
-      return sealed
+      return (sealed, keys)
     }
+    let ring = await user.keys.ring(opening: Array(keys.values))
     return try await compute {
-      let opener = DescriptorOpener(user.keys.ring)
-      var (compared, others): ([(Match, PatchCells)], [Match]) = ([], [])
+      let ciphers = keys.compactMapValues { try? PictureCipher(keysOf: $0, ring: ring) }
+      var compared: [(Match, PatchCells)] = []
+      var others: [Match] = []
       for match in pictures {
-        let text = sealed[Place(image: match.image.bytes, frame: match.frame)].flatMap {
-          try? opener.open(
-            $0.sealedRegions, .regions,
-            of: .init(fileID: match.image, frame: match.frame, encoder: encoder),
-            owner: $0.owner, collection: $0.collection)
+        let text = sealed[Place(match)].flatMap {
+          $0.encoder == encoder ? ciphers[$0.objectID]?.regions($0) : nil
         }
         if let cells = text.flatMap(PatchCells.init(bytes:)) {
           compared.append((match, cells))
@@ -56,7 +60,17 @@ struct RegionRanking: Sendable {
   }
 
   private struct Place: Hashable {
-    let image: [UInt8]
-    let frame: UInt32
+    let object: [UInt8]
+    let picture: PictureIndex
+
+    init(_ match: Match) {
+      object = match.object.bytes
+      picture = PictureIndex(file: UInt32(match.file), frame: match.frame)
+    }
+
+    init(_ regions: DescribedRegions) {
+      object = regions.objectID
+      picture = PictureIndex(file: regions.file, frame: regions.frame)
+    }
   }
 }

@@ -1,16 +1,17 @@
 import Base
 import Catalogue
 import ImagePipeline
+import Imaging
 import Messages
+import PictureReading
 import RPC
 import Similarity
 
-/// Sends the ranked images in order. While one batch is decrypted and sent, the next is fetched.
+/// Sends the ranked files in order. While one batch is decrypted and sent, the next is fetched.
 struct ResultRelay: Sendable {
-  let user: ImageUser
   let ranking: Ranking
   let header: QueryImagesHeader
-  let context: CallContext
+  let access: CaseAccess
 
   /// A candidate, and what is known about it so far.
   private struct Item: Sendable {
@@ -19,7 +20,7 @@ struct ResultRelay: Sendable {
       case gone
       case catalogue
       case masters
-      case sealed(ObjectRecord, image: SealedBatch.Image?)
+      case sealed(FetchedFile)
       case failed(RPCError)
     }
 
@@ -32,21 +33,24 @@ struct ResultRelay: Sendable {
 
   /// Consecutive items that need no further call, and the pass for their memory.
   private typealias Batch = (items: [Item], memory: AdmissionPass?)
-  private typealias Answer = (result: QueryResult, file: PlainFile?)
+  /// Takes a case, and returns whether it counts as a result.
+  typealias Receiver = (FoundCase) async throws -> Bool
 
-  private var needsFiles: Bool { header.withImages || header.withPreviews }
+  private var user: ImageUser { access.user }
+  private var context: CallContext { access.context }
 
-  /// The candidates that the catalogue alone describes. An outdated one may have images that this
+  private var needsFiles: Bool { header.withFiles || header.withPreviews }
+
+  /// The candidates that the catalogue alone describes. An outdated one may have files that this
   /// site may no longer open.
   private var described: ArraySlice<Ranking.Candidate> {
     ranking.candidates.prefix(needsFiles || !ranking.isCurrent ? 0 : Int(header.count))
   }
 
-  /// One call tells the masters' audit which images of other sites the reader sees.
+  /// One call tells the masters' audit which files of other sites the reader sees.
   private func reportOtherSites() async throws {
-    guard let index = ranking.index, !described.isEmpty else { return }
-    let ids = try await index.images(described.map(\.image), outside: user.site).map(\.bytes)
-    if ids.isEmpty { return }
+    let ids = described.map(\.file.entry).filter { $0.site != user.site }.map(\.fileID)
+    if ids.isEmpty || header.byCode { return }
     _ = try await user.reads.ask(
       maximumAgeMilliseconds: header.maximumAgeMilliseconds, within: context
     ) {
@@ -56,7 +60,7 @@ struct ResultRelay: Sendable {
     }
   }
 
-  func run(to call: ImageUser.QueryCall) async throws {
+  func run(_ receive: Receiver) async throws {
     try await reportOtherSites()
     var (numbers, sent) = (ranking.candidates.indices, 0)
     // The next candidates replace those that were left out.
@@ -69,7 +73,7 @@ struct ResultRelay: Sendable {
         // Batches take memory in order, so no query holds memory that its earlier result needs.
         let later = rest
         async let following = batch(from: later)
-        sent = try await send(current.items, after: sent, to: call)
+        sent = try await send(current.items, after: sent, to: receive)
         current.memory?.leave()
         next = try await following
       }
@@ -78,30 +82,28 @@ struct ResultRelay: Sendable {
 
   private func items(_ numbers: Range<Int>) async throws -> [Item] {
     let candidates = ranking.candidates[numbers]
-    let slices = try await ranking.index?.slices(candidates.map(\.image))
+    let slices = try await ranking.index?.slices(of: candidates.map(\.file))
     return zip(numbers, candidates).map { number, candidate in
-      var item = Item(
-        number: number, result: QueryResult(fileID: candidate.image.bytes, frame: candidate.frame))
-      (item.result.distance, item.result.similarity, item.result.likeness) = (
-        UInt32(candidate.distance), UInt32(candidate.percent), candidate.likeness
-      )
-      if let record = candidate.record, !needsFiles { item.source = .sealed(record, image: nil) }
+      let entry = candidate.file.entry
+      // These metadata stay if the shadows cannot be read.
+      let result = QueryResult(
+        distance: UInt32(candidate.distance), fileID: entry.fileID, site: entry.site,
+        metadata: entry.metadata, likeness: candidate.likeness,
+        similarity: UInt32(candidate.percent), frame: candidate.frame, seriesID: entry.seriesID,
+        studyID: entry.studyID, patientID: entry.patientID)
+      var item = Item(number: number, result: result)
+      if number < described.count, !candidate.file.isPartial, entry.problem.isEmpty {
+        item.source = .catalogue
+      }
       guard let slices else { return item }
-      guard let known = candidate.slice ?? slices[number - numbers.lowerBound] else {
+      guard let slice = slices[number - numbers.lowerBound] else {
         item.source = .gone
         return item
       }
       let frame = Int(candidate.frame)
-      let placeInFile = known.file.tags?.frameGeometry?.order.firstIndex(of: frame) ?? frame
-      item.result.series = known.series
-      item.result.slice = known.slicesBefore + UInt64(placeInFile) + 1
-      if known.isPartial {
-        // It stays if the shadows cannot be read.
-        (item.result.owner, item.result.tags) = (known.file.owner, known.file.tags)
-      } else if number < described.count, known.file.problem.isEmpty {
-        (item.result.owner, item.result.tags) = (known.file.owner, known.file.tags)
-        item.source = .catalogue
-      }
+      let placeInFile = entry.metadata?.frameGeometry?.order.firstIndex(of: frame) ?? frame
+      item.result.series = slice.series
+      item.result.slice = slice.slicesBefore + UInt64(placeInFile) + 1
       return item
     }
   }
@@ -111,14 +113,10 @@ struct ResultRelay: Sendable {
     guard var first = items.first else { return nil }
     guard first.needsMasters else { return (items.prefix { !$0.needsMasters }.map { $0 }, nil) }
     do {
-      let ids = items.prefix(while: \.needsMasters).map { ranking.candidates[$0.number].image }
-      let fetched = try await SealedBatch(
-        ids, header.maximumAgeMilliseconds, withFiles: needsFiles, for: user, context)
-      var taken = Array(items.prefix(fetched.records.count))
-      for at in taken.indices {
-        taken[at].source = .sealed(
-          fetched.records[at], image: needsFiles ? fetched.images[at] : nil)
-      }
+      let ids = items.prefix(while: \.needsMasters).compactMap { FileID($0.result.fileID) }
+      let fetched = try await SealedBatch(ids, withContents: needsFiles, access)
+      var taken = Array(items.prefix(fetched.files.count))
+      for at in taken.indices { taken[at].source = .sealed(fetched.files[at]) }
       return (taken, fetched.memory)
     } catch {
       let failure = RPCError(answering: error)
@@ -129,11 +127,11 @@ struct ResultRelay: Sendable {
   }
 
   /// Opens a few items at a time, and sends them in order. Returns the last rank.
-  private func send(_ items: [Item], after lastRank: Int, to call: ImageUser.QueryCall) async throws
+  private func send(_ items: [Item], after lastRank: Int, to receive: Receiver) async throws
     -> Int
   {
-    try await withThrowingTaskGroup(of: (Int, Answer?).self) { group in
-      var (rank, unopened, ready) = (lastRank, items[...], [Int: Answer?]())
+    try await withThrowingTaskGroup(of: (Int, FoundCase?).self) { group in
+      var (rank, unopened, ready) = (lastRank, items[...], [Int: FoundCase?]())
       for item in items {
         while let next = unopened.first, next.number < item.number + ImageUserLimits.resultsInWork {
           unopened.removeFirst()
@@ -143,75 +141,76 @@ struct ResultRelay: Sendable {
           ready[number] = .some(answer)
         }
         guard var answer = ready.removeValue(forKey: item.number) ?? nil else { continue }
-        rank += 1
-        answer.result.rank = UInt32(rank)
-        // The entry of the search names the first candidates already.
-        if item.number >= Int(header.count) { context.audit(images: [answer.result.fileID]) }
-        try await call.send(QueryReply(content: .result(answer.result)))
-        try await answer.file?.forEachPiece { try await call.send(bulk: $0) }
+        answer.result.rank = UInt32(rank + 1)
+        if try await receive(answer) { rank += 1 }
       }
       return rank
     }
   }
 
-  /// Nil if the image was removed. If it cannot be fetched or decrypted, the result contains the
-  /// problem.
-  private func answer(for item: Item) async throws -> Answer? {
-    var result = item.result
-    let candidate = ranking.candidates[item.number]
+  /// Returns nil if the file was removed or withheld. If it cannot be fetched or decrypted, the
+  /// result contains the problem.
+  private func answer(for item: Item) async throws -> FoundCase? {
+    var found = FoundCase(result: item.result)
     do {
       switch item.source {
       case .gone, .masters: return nil
-      case .catalogue: return (result, nil)
+      case .catalogue: break
       case .failed(let failure): throw failure
-      case .sealed(let record, let image):
-        if let (pack, number) = candidate.place,
-          record.packID != pack.bytes || record.packedFile?.number != number
-        {
-          return nil
-        }
-        let opened = try await user.open(record, image)
-        (result.owner, result.tags) = (opened.record.owner, opened.record.tags)
-        if header.withPreviews {
-          result.preview = Preview(
-            try await user.picture(of: opened, candidate.frame, side: Preview.side))
-        }
-        let file = header.withImages ? opened.file : nil
-        result.fileBytes = UInt64(file?.byteCount ?? 0)
-        return (result, file)
+      case .sealed(let fetched):
+        try await complete(&found, ranking.candidates[item.number], with: fetched)
       }
     } catch {
       let failure = RPCError(answering: error)
       if failure.code == .notFound { return nil }
       if Task.isCancelled || Self.endsQuery(failure) { throw failure }
-      result.imageStatus = failure.code.rawValue
-      result.problem = failure.reason.map { "\(failure.message) (\($0))" } ?? failure.message
-      if needsFiles, result.tags == nil, let record = try? await record(of: item) {
-        (result.owner, result.tags) = (record.owner, record.tags)
-      }
-      return (result, nil)
+      found.failure = failure
+      found.result.fileStatus = failure.code.rawValue
+      found.result.problem = failure.reason.map { "\(failure.message) (\($0))" } ?? failure.message
     }
+    return found
   }
 
-  /// If the masters cannot rebuild an image, they do not send its record either.
-  private func record(of item: Item) async throws -> OpenedRecord {
-    if case .sealed(let record, _) = item.source { return try await user.open(record, nil).record }
-    let id = ranking.candidates[item.number].image
-    return try await user.fetch(id, header.maximumAgeMilliseconds, withFile: false, context).record
+  private func complete(
+    _ found: inout FoundCase, _ candidate: Ranking.Candidate, with fetched: FetchedFile
+  ) async throws {
+    guard try fetched.view.get().id == candidate.file.object,
+      fetched.file.number == candidate.file.number
+    else { throw CaseAccess.unavailable }
+    let opened = try await access.open(fetched)
+    found.result.metadata = opened.metadata
+    if header.withPreviews {
+      let job = ReadJob(.listed, frames: [candidate.frame], previewSide: Preview.side)
+      let reading = try await user.readers.read(opened.content, job, for: nil)
+      guard let preview = reading.preview else { throw reading.failure ?? .crashed }
+      found.picture = preview
+    }
+    guard header.withFiles else { return }
+    found.file = opened.content
+    found.result.fileBytes = UInt64(opened.content.byteCount)
   }
 
-  /// Reasons of UNAVAILABLE errors that concern one image, not the masters as a whole.
-  private static let imageReasons: Set<Reason?> = [
+  /// Reasons of UNAVAILABLE errors that concern one file, not the masters as a whole.
+  private static let fileReasons: Set<Reason?> = [
     .notEnoughShadows, .keyControlUnreachable, .keysNotFresh,
   ]
 
   static func endsQuery(_ error: RPCError) -> Bool {
     switch error.code {
     case .cancelled, .deadlineExceeded: true
-    case .unavailable: !imageReasons.contains(error.reason)
+    case .unavailable: !fileReasons.contains(error.reason)
     default: false
     }
   }
+}
+
+/// A result, with its picture and its file if the search asks for them.
+struct FoundCase: Sendable {
+  var result: QueryResult
+  var picture: ShownImage?
+  var file: PlainFile?
+  /// Why picture or file are missing.
+  var failure: RPCError?
 }
 
 extension Messages.Likeness {

@@ -3,86 +3,94 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// One answer of the masters: the first of the requested images, still encrypted.
+/// One answer of the masters: the first of the requested files, with encrypted contents.
 struct SealedBatch: Sendable {
-  struct Image: Sendable {
-    /// Nil if it must be fetched from `source`.
-    var bytes: [UInt8]?
-    let source: SealedSource
-  }
-
   /// In the requested order. Invariant: not empty.
-  var records: [ObjectRecord]
-  /// One for each record, or none if only records were requested.
-  var images: [Image] = []
-  /// Counts the images, and the files that are made of them.
-  var memory: AdmissionPass?
-}
+  private(set) var files: [FetchedFile] = []
+  /// Counts the encrypted contents, and the files that are made of them.
+  private(set) var memory: AdmissionPass?
 
-extension SealedBatch {
-  /// Fetches as many of the images as one call returns. An error is about the first one.
-  init(
-    _ ids: [FileID], _ maximumAgeMilliseconds: UInt64, withFiles: Bool,
-    withRemainders: Bool = false, for user: ImageUser,
-    _ context: CallContext
-  ) async throws {
+  private static let memoryBytes = 24 << 20
+
+  /// Fetches as many of the files as one call returns. An error is about the first one.
+  init(_ ids: [FileID], withContents: Bool, _ access: CaseAccess) async throws {
+    let age = access.maximumAgeMilliseconds
     let request = FetchFilesRequest(
-      fileIDs: ids.prefix(FetchBatch.maximumImages).map(\.bytes),
-      maximumAgeMilliseconds: maximumAgeMilliseconds, withoutImage: !withFiles,
-      withRemainder: withRemainders)
-    self = try await user.reads.ask(maximumAgeMilliseconds: maximumAgeMilliseconds, within: context)
-    { master in
-      let call = try await master.open(MasterCloudMethods.fetchFiles, CallOptions(within: context))
+      fileIDs: ids.prefix(FetchBatch.maximumFiles).map(\.bytes), maximumAgeMilliseconds: age,
+      withoutContent: !withContents)
+    self = try await access.user.reads.ask(maximumAgeMilliseconds: age, within: access.context) {
+      master in
+      let call = try await master.open(
+        MasterCloudMethods.fetchFiles, CallOptions(within: access.context))
       return try await withTaskExecutorPreference(call.executor) {
         try await call.sendLast(request)
-        var batch = try SealedBatch(try await call.receiveMessage(), answering: request)
-        if withFiles { try await batch.receiveImages(of: request, from: call, for: user, context) }
+        let records = try await call.receiveMessage()?.records ?? []
+        var batch = try await SealedBatch(records, answering: request, at: access.user)
+        if withContents { try await batch.receiveContents(from: call, access) }
         return batch
       }
     }
   }
 
-  private init(_ header: FetchFilesHeader?, answering request: FetchFilesRequest) throws {
-    guard let records = header?.records, (1...request.fileIDs.count).contains(records.count) else {
+  private init(_ records: [ObjectRecord], answering request: FetchFilesRequest, at user: ImageUser)
+    async throws
+  {
+    let named = records.flatMap(\.files)
+    guard (1...request.fileIDs.count).contains(named.count) else {
       throw RPCError(.internalError, "the master sent no record of \(request.fileIDs[0].hex)")
     }
-    for (record, id) in zip(records, request.fileIDs) where record.fileID != id {
-      throw PipelineError.foreignRecord("asked for \(id.hex), got \(record.fileID.hex)")
+    for (file, id) in zip(named, request.fileIDs) where file.fileID != id {
+      throw PipelineError.foreignRecord(
+        "asked for \(id.hex), got \(Array(file.fileID.prefix(16)).hex)")
     }
-    self.records = records
-  }
-
-  private mutating func receiveImages(
-    of request: FetchFilesRequest, from call: ClientCall<FetchFilesRequest, FetchFilesHeader>,
-    for user: ImageUser, _ context: CallContext
-  ) async throws {
-    // Only the sealed tags tell how large a file becomes. One that does not fit begins the next
-    // batch.
-    var (count, sealedRoom, memoryBytes) = (0, FetchBatch.imageBytes, 0)
-    for record in records {
-      let opened = try? await ImageOpener(for: record, keys: user.keys).open(record)
-      let needed =
-        opened?.memoryBytes(for: user.limits.wholeFileBytes)
-        ?? Int(min(record.sealedBytes, sealedRoom))
-      let fits = record.sealedBytes <= sealedRoom && memoryBytes + needed <= Self.memoryBytes
-      guard fits || count == 0 else { break }
-      (count, memoryBytes) = (count + 1, memoryBytes + needed)
-      guard fits else { break }
-      sealedRoom -= record.sealedBytes
-    }
-    records.removeLast(records.count - count)
-    memory = try await user.imagesInMemory.enter(sizeBytes: memoryBytes, for: context.caller)
-    for record in records {
-      var image = Image(
-        source: user.reads.source(
-          of: record.fileID, maximumAgeMilliseconds: request.maximumAgeMilliseconds
-        ) { context })
-      if record.sealedBytes <= FetchBatch.imageBytes {
-        image.bytes = try await call.receiveBulk(count: record.sealedBytes, maximum: .max)
+    for record in records where !record.files.isEmpty {
+      let ring = await user.keys.ring(opening: record.rows, at: record.site)
+      let view = Result { () throws(PipelineError) in try CaseView(record, keys: ring) }
+      files += record.files.map { file in
+        FetchedFile(
+          file: file, view: view,
+          description: Result { () throws(PipelineError) in try view.get().open(file) },
+          wantsContent: !request.withoutContent)
       }
-      images.append(image)
     }
   }
 
-  private static let memoryBytes = 24 << 20
+  private mutating func receiveContents(
+    from call: ClientCall<FetchFilesRequest, FetchFilesHeader>, _ access: CaseAccess
+  ) async throws {
+    // Only its description tells how large a file becomes. One that does not fit begins the next
+    // batch.
+    var count = 0
+    var sealedRoom = FetchBatch.contentBytes
+    var memoryBytes = 0
+    for fetched in files {
+      let sealedBytes = fetched.file.sealedBytes
+      let stated = try? fetched.description.get().memoryBytes(
+        for: access.user.limits.wholeFileBytes)
+      let needed = stated ?? Int(min(sealedBytes, sealedRoom))
+      let fits = sealedBytes <= sealedRoom && memoryBytes + needed <= Self.memoryBytes
+      guard fits || count == 0 else { break }
+      count += 1
+      memoryBytes += needed
+      guard fits else { break }
+      sealedRoom -= sealedBytes
+    }
+    files.removeLast(files.count - count)
+    memory = try await access.user.filesInMemory.enter(
+      sizeBytes: memoryBytes, for: access.context.caller)
+    for at in files.indices where files[at].file.sealedBytes <= FetchBatch.contentBytes {
+      files[at].content = try await call.receiveBulk(
+        count: files[at].file.sealedBytes, maximum: .max)
+    }
+  }
+}
+
+/// A file of a batch. ``CaseAccess`` admits and decrypts it.
+struct FetchedFile: Sendable {
+  let file: ObjectFile
+  let view: Result<CaseView, PipelineError>
+  let description: Result<OpenedFile, PipelineError>
+  let wantsContent: Bool
+  /// Encrypted. Absent if it must be fetched by ranges.
+  var content: [UInt8]?
 }

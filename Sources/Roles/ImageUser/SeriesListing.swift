@@ -11,17 +11,23 @@ struct SeriesListing {
   private var index: ImageIndex { view.index }
   private var reply = ListSeriesReply()
   private var replyBytes = 0
+  /// The listed series by their numbers, and their patients and studies.
+  private var numbers: Set<UInt32> = []
+  private var patients: Set<PatientID> = []
+  private var studies: Set<StudyID> = []
+  private var files: UInt64 = 0
 
-  /// Rows that are read at once. Queries wait for the catalogue meanwhile.
-  private static let pageRows = 200
   /// With one more item, a message still fits into a frame.
   private static let maximumReplyBytes = 256 << 10
-  private static let maximumNamed = 1000
 
   private init(
     call: ServerCall<ListSeriesRequest, ListSeriesReply>, request: ListSeriesRequest,
     view: CatalogueView
-  ) { (self.call, self.request, self.view) = (call, request, view) }
+  ) {
+    self.call = call
+    self.request = request
+    self.view = view
+  }
 
   static func run(_ call: ServerCall<ListSeriesRequest, ListSeriesReply>, at user: ImageUser)
     async throws
@@ -29,20 +35,20 @@ struct SeriesListing {
     let request = try await call.receiveMessage()
     let site = call.context.identity.roles.contains(.reader) ? nil : user.site
     let condition = try Condition(request.filter ?? SeriesFilter(), site: site)
-    guard request.fileIDs.count <= maximumNamed else {
-      throw RPCError(.invalidArgument, "at most \(maximumNamed) files can be named")
-    }
-    let index = try await user.currentCatalogue(
-      call.context, maximumAgeMilliseconds: request.maximumAgeMilliseconds)
-    let view = CatalogueView(
-      index: index, user: user, context: call.context,
+    let subjects = try CatalogueView.subjects(request.ids)
+    let access = CaseAccess(
+      user: user, context: call.context, showsWithheld: request.filter?.consented != true,
       maximumAgeMilliseconds: request.maximumAgeMilliseconds)
+    let view = try await CatalogueView(current: access)
     var listing = SeriesListing(call: call, request: request, view: view)
-    if request.fileIDs.isEmpty {
-      try await listing.add(meeting: condition)
+    if request.ids.isEmpty {
+      try await listing.add(meeting: view.narrowed(condition, to: request.filter?.ids ?? []))
     } else {
-      try await listing.addNamed(at: site)
+      try await listing.add(subjects, at: site)
     }
+    listing.reply.listed = SubjectCounts(
+      patients: UInt64(listing.patients.count), studies: UInt64(listing.studies.count),
+      series: UInt64(listing.numbers.count), files: listing.files)
     try await call.send(listing.reply)
   }
 
@@ -51,7 +57,7 @@ struct SeriesListing {
     var position = Int64(min(request.after, 1 << 62))
     while true {
       // One more row shows whether the limit cuts the list.
-      let wanted = min(left + 1, Self.pageRows)
+      let wanted = min(left + 1, CatalogueView.pageRows)
       let rows = try await index.series(meeting: condition, after: position, limit: wanted)
       for row in rows.prefix(left) {
         try await add(row.entry, number: row.number)
@@ -64,26 +70,29 @@ struct SeriesListing {
     if request.withCounts { reply.counts = try await index.counts(meeting: condition) }
   }
 
-  /// - Parameter site: admits only the series of this site's owners.
-  private mutating func addNamed(at site: String?) async throws {
-    for id in request.fileIDs.compactMap(FileID.init) {
-      guard let slice = try await view.slice(id),
-        site == nil || site == Identity.site(of: slice.file.owner),
-        !(slice.file.withheld && request.filter?.consented == true)
-      else { continue }
-      var entry = slice.series
-      entry.central = slice.file
-      try await add(entry, number: slice.seriesNumber)
+  /// - Parameter site: admits only the series of this site.
+  private mutating func add(_ subjects: [Subject], at site: String?) async throws {
+    let view = view
+    for subject in subjects {
+      try await view.forEachSeries(of: subject) { entry, number in
+        guard site == nil || site == entry.central?.site,
+          subject.level == .file || !numbers.contains(number)
+        else { return }
+        try await add(entry, number: number)
+      }
     }
   }
 
   private mutating func add(_ entry: SeriesEntry, number: UInt32) async throws {
+    if numbers.insert(number).inserted { files += entry.files }
+    if let patient = PatientID(entry.central?.patientID ?? []) { patients.insert(patient) }
+    if let study = StudyID(entry.central?.studyID ?? []) { studies.insert(study) }
     try await add(.series(entry), naming: request.withFiles ? nil : entry.central)
     guard request.withFiles else { return }
     for file in try await view.files(ofSeries: number) { try await add(.file(file), naming: file) }
   }
 
-  private mutating func add(_ item: ListedItem.Item, naming image: FileEntry?) async throws {
+  private mutating func add(_ item: ListedItem.Item, naming file: FileEntry?) async throws {
     if replyBytes >= Self.maximumReplyBytes {
       try await call.send(reply)
       (reply, replyBytes) = (ListSeriesReply(), 0)
@@ -91,7 +100,7 @@ struct SeriesListing {
     let listed = ListedItem(item: item)
     reply.items.append(listed)
     replyBytes += listed.encoded().count
-    if let image { call.context.audit(images: [image.fileID]) }
+    if let file { call.context.audit(files: [file.fileID]) }
   }
 }
 
@@ -118,8 +127,8 @@ extension ImageUser {
     guard snapshot.isComplete, age > 0 || snapshot.problem.isEmpty else {
       throw RPCError(
         .catalogueBehind,
-        "the catalogue is not up to date (\(snapshot.images) of \(snapshot.storedImages) "
-          + "images): \(snapshot.problem)")
+        "the catalogue is not up to date (\(snapshot.files) of \(snapshot.storedFiles) "
+          + "files): \(snapshot.problem)")
     }
     return snapshot.index
   }

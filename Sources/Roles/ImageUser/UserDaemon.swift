@@ -47,15 +47,15 @@ extension NodeDaemon {
       try await models.checkCodeSpace(with: keys)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)
       await readers.prepare(1, with: models.model, encoder: models.encoder)
-      let shelf = try await blocking {
-        try Shelf(stateDirectory: settings.stateDirectory, keys: keys, logger: node.logger)
+      let queries = try await blocking {
+        try KeptQueries(stateDirectory: settings.stateDirectory, keys: keys)
       }
       let user = ImageUser(
         identity: node.identity,
         certificateExpiresAtMilliseconds: {
           node.certificates.identity.expiresAtMilliseconds
         }, models: models, readers: readers, keys: keys, master: leader,
-        anyMaster: anyMaster, shelf: shelf, limits: limits,
+        anyMaster: anyMaster, queries: queries, limits: limits,
         indexPath: settings.stateDirectory + "/pictures.index", database: database,
         summaryLabels: summaryLabels,
         pageURL: pageURL, audit: node.audit, logger: node.logger)

@@ -44,7 +44,7 @@ enum Phantoms {
       let query = DescriptorQuery(canvas: canvas, content: Phantoms.noContent)
       stored.append(
         DescriptorSet.Entry(
-          image: RandomDescriptors.image(number), frame: 0, descriptor: query.descriptor,
+          object: RandomDescriptors.object(number), frame: 0, descriptor: query.descriptor,
           patient: UInt64(number)))
       #expect(query.descriptor.distance(to: query.descriptor) == 0)
     }
@@ -52,7 +52,7 @@ enum Phantoms {
       let changed = Thumbnail.changed(pictures[number], by: view).map { min(1, 1.2 * $0 + 0.05) }
       let query = DescriptorQuery(canvas: changed, content: Phantoms.noContent)
       return stored.nearest(200, oneFor: .patient, to: query).firstIndex {
-        $0.image == RandomDescriptors.image(number)
+        $0.object == RandomDescriptors.object(number)
       }
     }
     for number in stride(from: 0, to: 200, by: 7) {
@@ -71,7 +71,7 @@ enum Phantoms {
     let turned = DescriptorQuery(
       canvas: Thumbnail.changed(canvas, by: QueryView(degrees: 8)), content: Phantoms.noContent)
     var set = DescriptorSet()
-    set.append(.init(image: RandomDescriptors.image(1), frame: 0, descriptor: stored, patient: 1))
+    set.append(.init(object: RandomDescriptors.object(1), frame: 0, descriptor: stored, patient: 1))
     let distance = set.nearest(1, oneFor: .patient, to: turned)[0].descriptorDistance
     #expect(distance * 4 < turned.descriptor.distance(to: stored))
     let mirrored = DescriptorQuery(

@@ -22,20 +22,20 @@ struct RandomDescriptors {
     return Descriptor(appearance: numbers[..<48], content: Array(numbers[48...]))
   }
 
-  static func image(_ number: Int) -> ObjectID {
+  static func object(_ number: Int) -> ObjectID {
     guard let id = ObjectID((0..<16).map { UInt8(truncatingIfNeeded: number >> (8 * (15 - $0))) })
-    else { preconditionFailure("16 bytes are an image id") }
+    else { preconditionFailure("16 bytes are an object id") }
     return id
   }
 }
 
 @Suite(.computes) struct DescriptorSetTests {
   private static func entry(
-    _ image: Int, frame: UInt32 = 0, _ descriptor: Descriptor, patient: UInt64? = nil
+    _ object: Int, frame: UInt32 = 0, _ descriptor: Descriptor, patient: UInt64? = nil
   ) -> DescriptorSet.Entry {
     DescriptorSet.Entry(
-      image: RandomDescriptors.image(image), frame: frame, descriptor: descriptor,
-      patient: patient ?? UInt64(image))
+      object: RandomDescriptors.object(object), frame: frame, descriptor: descriptor,
+      patient: patient ?? UInt64(object))
   }
 
   /// With these values, the distance to a descriptor of zeros is the square of `value`.
@@ -59,7 +59,7 @@ struct RandomDescriptors {
     var expected = descriptors.enumerated().map { (query.distance(to: $1), $0) }
     expected.sort { $0 < $1 }
     #expect(matches.map(\.descriptorDistance) == expected.map(\.0))
-    #expect(matches.map(\.image) == expected.map { RandomDescriptors.image($0.1) })
+    #expect(matches.map(\.object) == expected.map { RandomDescriptors.object($0.1) })
   }
 
   @Test(arguments: [1, 2, 28, 64]) func distanceIsThatOfTheNearestView(views: Int) {
@@ -106,7 +106,7 @@ struct RandomDescriptors {
     }
     let matches = set.nearest(3, oneFor: .patient, to: DescriptorQuery(Self.descriptor(0)))
     #expect(matches.map(\.patient) == [7, 2, 1])
-    #expect(matches.map(\.image) == [0, 6002, 6001].map(RandomDescriptors.image))
+    #expect(matches.map(\.object) == [0, 6002, 6001].map(RandomDescriptors.object))
     #expect(set.nearest(10, oneFor: .patient, to: DescriptorQuery(Self.descriptor(0))).count == 4)
     #expect(
       DescriptorSet().nearest(1, oneFor: .patient, to: DescriptorQuery(Self.descriptor(0))).isEmpty)
@@ -114,10 +114,10 @@ struct RandomDescriptors {
 
   @Test func equalDistancesAreOrderedByImageAndFrame() {
     var set = DescriptorSet()
-    for (image, frame) in [(5, 1), (3, 2), (5, 0), (3, 1), (4, 9)] as [(Int, UInt32)] {
+    for (object, frame) in [(5, 1), (3, 2), (5, 0), (3, 1), (4, 9)] as [(Int, UInt32)] {
       set.append(
         Self.entry(
-          image, frame: frame, Self.descriptor(2), patient: UInt64(10 * image) + UInt64(frame)))
+          object, frame: frame, Self.descriptor(2), patient: UInt64(10 * object) + UInt64(frame)))
     }
     let matches = set.nearest(5, oneFor: .patient, to: DescriptorQuery(Self.descriptor(0)))
     #expect(matches.map(\.patient) == [31, 32, 49, 50, 51])
@@ -127,7 +127,7 @@ struct RandomDescriptors {
 
   /// Every picture of a set as text, to compare sets without regard to order.
   private static func sorted(_ entries: [DescriptorSet.Entry]) -> [DescriptorSet.Entry] {
-    entries.sorted { $0.image == $1.image ? $0.frame < $1.frame : $0.image < $1.image }
+    entries.sorted { $0.object == $1.object ? $0.frame < $1.frame : $0.object < $1.object }
   }
 
   private static func contents(_ set: DescriptorSet) -> [DescriptorSet.Entry] {
@@ -141,23 +141,23 @@ struct RandomDescriptors {
     for round in 0..<12_000 {
       // The table grows beyond a chunk and shrinks, twice.
       let grows = round % 6000 < 4500
-      let image = Int.random(in: 0..<4000, using: &random.random)
+      let object = Int.random(in: 0..<4000, using: &random.random)
       if Int.random(in: 0..<10, using: &random.random) < (grows ? 9 : 1) {
-        let frame = UInt32(model[image]?.count ?? 0)
-        let entry = Self.entry(image, frame: frame, random.next())
-        model[image, default: []].append(entry)
+        let frame = UInt32(model[object]?.count ?? 0)
+        let entry = Self.entry(object, frame: frame, random.next())
+        model[object, default: []].append(entry)
         table.insert(entry)
       } else {
-        model[image] = nil
-        table.remove(RandomDescriptors.image(image))
+        model[object] = nil
+        table.remove(RandomDescriptors.object(object))
       }
       if round % 1500 == 0 || round == 11_999 {
         #expect(Self.contents(table.pictures) == Self.sorted(model.values.flatMap { $0 }))
       }
     }
-    for image in 0..<4000 {
-      #expect(table.contains(RandomDescriptors.image(image)) == (model[image] != nil))
-      table.remove(RandomDescriptors.image(image))
+    for object in 0..<4000 {
+      #expect(table.contains(RandomDescriptors.object(object)) == (model[object] != nil))
+      table.remove(RandomDescriptors.object(object))
     }
     #expect(table.pictures.count == 0)
   }
@@ -168,7 +168,7 @@ struct RandomDescriptors {
     for number in 0..<5000 { table.insert(Self.entry(number, random.next())) }
     let before = table.pictures
     let contents = Self.contents(before)
-    for number in 0..<3000 { table.remove(RandomDescriptors.image(number)) }
+    for number in 0..<3000 { table.remove(RandomDescriptors.object(number)) }
     for number in 9000..<9100 { table.insert(Self.entry(number, random.next())) }
     #expect(Self.contents(before) == contents)
     #expect(table.pictures.count == 2100)

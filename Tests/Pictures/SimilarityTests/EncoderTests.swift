@@ -206,7 +206,7 @@ extension Safetensors {
     }
     let candidates = try (0..<30).map { number in
       let match = Match(
-        image: RandomDescriptors.image(number), frame: 0, patient: UInt64(number), series: 0,
+        object: RandomDescriptors.object(number), frame: 0, patient: UInt64(number), series: 0,
         descriptorDistance: 0, distance: Float(number + 10))
       let corner = number == 17 ? (Int(16 * x), Int(16 * y)) : nil
       return (match, PatchCells(try picture(findingAt: corner)))

@@ -38,7 +38,8 @@ private struct Pictures {
       let place = Double(number) / 100
       set.append(
         .init(
-          image: RandomDescriptors.image(number), frame: 0, descriptor: Self.descriptor(at: place),
+          object: RandomDescriptors.object(number), frame: 0,
+          descriptor: Self.descriptor(at: place),
           patient: UInt64(number), embedding: embedded(number) ? embedding(at: place) : nil))
     }
     return set
@@ -64,22 +65,22 @@ extension DescriptorSet {
     var table = DescriptorTable()
     var entries = (0..<count + 3).map {
       DescriptorSet.Entry(
-        image: RandomDescriptors.image($0), frame: 0, descriptor: descriptors.next(),
+        object: RandomDescriptors.object($0), frame: 0, descriptor: descriptors.next(),
         patient: UInt64($0), embedding: pictures.embedding(at: Double($0 % 97) / 97, kind: $0 % 3))
     }
     for entry in entries { table.insert(entry) }
     // A removal moves the last picture.
-    for _ in 0..<3 { table.remove(entries.removeFirst().image) }
+    for _ in 0..<3 { table.remove(entries.removeFirst().object) }
     let (descriptor, embedding) = (descriptors.next(), pictures.embedding(at: -0.5))
     let expected = try entries.map { entry in
       let e = zip(try #require(entry.embedding).unit, embedding.unit).map(-).length
       let p = Float(descriptor.distance(to: entry.descriptor))
-      return ((e * e + 1e-5) * (p + 20).squareRoot(), entry.image)
+      return ((e * e + 1e-5) * (p + 20).squareRoot(), entry.object)
     }.sorted(by: <).prefix(20)
     let matches = Search(table.pictures, for: DescriptorQuery(descriptor)).nearest(
       20, oneFor: .patient, encoded: .init(embedding, spread: 1), isGuarded: false
     ).matches
-    #expect(matches.map(\.image) == expected.map(\.1))
+    #expect(matches.map(\.object) == expected.map(\.1))
     #expect(zip(matches, expected).allSatisfy { abs($0.distance / $1.0 - 1) < 1e-3 })
   }
 
@@ -127,7 +128,7 @@ extension DescriptorSet {
     for example in examples {
       set.append(
         .init(
-          image: RandomDescriptors.image(set.count), frame: 0, descriptor: example.descriptor,
+          object: RandomDescriptors.object(set.count), frame: 0, descriptor: example.descriptor,
           patient: example.patient, embedding: example.embedding))
     }
     let query = Search.Encoded(pictures.embedding(at: 0.3, label: 4), spread: 1, head: head)
@@ -172,7 +173,7 @@ extension DescriptorSet {
     for example in stored {
       set.append(
         .init(
-          image: RandomDescriptors.image(set.count), frame: 0, descriptor: example.descriptor,
+          object: RandomDescriptors.object(set.count), frame: 0, descriptor: example.descriptor,
           patient: example.patient, embedding: example.embedding))
     }
     // The embedding leads to five pictures of the other class. It can choose only two results.

@@ -16,7 +16,7 @@ final class EmbeddedEngine: IndexEngine {
     database = try Database.inMemory()
     try database.execute(
       IndexSchema.text(
-        replacing: ["FILE_ROW": "rowid INTEGER PRIMARY KEY", "NO_ROW": "WITHOUT ROWID"])
+        replacing: ["OBJECT_ROW": "rowid INTEGER PRIMARY KEY", "NO_ROW": "WITHOUT ROWID"])
           + """
           CREATE VIRTUAL TABLE search USING fts5 (
             facets, words, content = '', columnsize = 0,
@@ -100,12 +100,12 @@ final class EmbeddedEngine: IndexEngine {
     return true
   }
 
-  func removePictures(of image: ObjectID, isKnown: Bool) {
-    if isKnown { table.remove(image) }
+  func removePictures(of object: ObjectID, isKnown: Bool) {
+    if isKnown { table.remove(object) }
   }
 
-  func pictures(of image: ObjectID) -> [DescriptorSet.Entry] {
-    table.entries(of: image)
+  func pictures(of object: ObjectID) -> [DescriptorSet.Entry] {
+    table.entries(of: object)
   }
 
   /// All pictures as they are now, so the search is exact.

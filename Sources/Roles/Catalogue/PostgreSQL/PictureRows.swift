@@ -7,12 +7,12 @@ import Similarity
 enum PictureRows {
   static let parts = 16
   static let definition = """
-    image BYTEA NOT NULL, frame BIGINT NOT NULL, patient BIGINT NOT NULL,
+    object BYTEA NOT NULL, file BIGINT NOT NULL, frame BIGINT NOT NULL, patient BIGINT NOT NULL,
     series BIGINT NOT NULL, plane BIGINT NOT NULL, traits BIGINT NOT NULL,
     descriptor BYTEA NOT NULL, embedding halfvec(\(Embedding.count)),
     appearance halfvec(\(Descriptor.appearanceBytes)) NOT NULL
     """
-  static let columns = "image, frame, patient, series, plane, traits, descriptor, embedding"
+  static let columns = "object, frame, patient, series, plane, traits, file, descriptor, embedding"
 
   /// A search compares this many pictures for each vector, as ``Search`` does.
   private static let shortlist = 1024
@@ -21,25 +21,25 @@ enum PictureRows {
   /// One patient may have all nearest pictures. Further rounds leave out the patients so far.
   private static let maximumRounds = 16
 
-  static func part(of image: ObjectID) -> Int { Int(image.bytes[0]) % parts }
+  static func part(of object: ObjectID) -> Int { Int(object.bytes[15]) % parts }
 
   static func insertion(of pictures: [DescriptorSet.Entry]) -> (
     sql: String, values: [Connection.Value]
   ) {
-    let rows = pictures.map { "(?, ?, ?, ?, ?, ?, ?, ?, \($0.embedding == nil ? "NULL" : "?"))" }
+    let rows = pictures.map { "(?, ?, ?, ?, ?, ?, ?, ?, ?, \($0.embedding == nil ? "NULL" : "?"))" }
     let values = pictures.flatMap { picture in
       let (place, descriptor) = (picture.place, picture.descriptor)
       let numbers = [
         Int64(picture.frame), Int64(bitPattern: picture.patient), Int64(place.series),
-        Int64(place.plane), Int64(place.traits),
+        Int64(place.plane), Int64(place.traits), Int64(picture.file),
       ]
-      return [Connection.Value.bytes(picture.image.bytes)] + numbers.map { .integer($0) } + [
+      return [Connection.Value.bytes(picture.object.bytes)] + numbers.map { .integer($0) } + [
         .bytes(descriptor.bytes), vector(descriptor.values.prefix(Descriptor.appearanceBytes)),
       ] + (picture.embedding.map { [vector($0.values[...])] } ?? [])
     }
     return (
       """
-      INSERT INTO pictures_\(part(of: pictures[0].image))
+      INSERT INTO pictures_\(part(of: pictures[0].object))
       (\(columns.replacing("embedding", with: "appearance, embedding")))
       VALUES \(rows.joined(separator: ", "))
       """, values
@@ -47,7 +47,7 @@ enum PictureRows {
   }
 
   static func read(_ row: some SQLRow) -> DescriptorSet.Entry? {
-    guard let image = ObjectID(row.blob(0)), let descriptor = Descriptor(bytes: row.blob(6)) else {
+    guard let object = ObjectID(row.blob(0)), let descriptor = Descriptor(bytes: row.blob(7)) else {
       return nil
     }
     let place = SeriesPlace(
@@ -55,9 +55,10 @@ enum PictureRows {
       plane: UInt8(truncatingIfNeeded: row.integer(4)),
       traits: UInt8(truncatingIfNeeded: row.integer(5)))
     return DescriptorSet.Entry(
-      image: image, frame: UInt32(truncatingIfNeeded: row.integer(1)), descriptor: descriptor,
+      object: object, file: UInt16(truncatingIfNeeded: row.integer(6)),
+      frame: UInt32(truncatingIfNeeded: row.integer(1)), descriptor: descriptor,
       patient: UInt64(bitPattern: row.integer(2)), place: place,
-      embedding: Embedding(bytes: bytes(ofVector: row.blob(7))))
+      embedding: Embedding(bytes: bytes(ofVector: row.blob(8))))
   }
 
   /// The pictures that are nearest by embedding, by appearance, and by that of the mirror image.
@@ -76,7 +77,8 @@ enum PictureRows {
         let found = try connection.all(sql, [value] + values) { read($0) }
         for case let entry? in found {
           units.insert(query.unit == .patient ? entry.patient : UInt64(entry.place.series))
-          if !table.entries(of: entry.image).contains(where: { $0.frame == entry.frame }) {
+          let known = table.entries(of: entry.object)
+          if !known.contains(where: { $0.file == entry.file && $0.frame == entry.frame }) {
             table.insert(entry)
           }
         }

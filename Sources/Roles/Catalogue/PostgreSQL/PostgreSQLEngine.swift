@@ -60,7 +60,7 @@ final class PostgreSQLEngine: IndexEngine {
       try connection.transaction {
         guard try first("SELECT revision FROM state FOR UPDATE", [], { $0.integer(0) }) == revision
         else { return nil }
-        // The rows of an older copy of the database may be those of erased images.
+        // The rows of an older copy of the database may be those of erased objects.
         if startsAgain, revision != 0 { try run("UPDATE parts SET removals = removals + 1") }
         let progress = try body()
         for (part, change) in changes {
@@ -78,9 +78,9 @@ final class PostgreSQLEngine: IndexEngine {
     return progress
   }
 
-  /// Makes the next purge rewrite the files that may have this image.
-  func noteRemoval(of image: ObjectID) {
-    changes[PictureRows.part(of: image), default: (0, 0)].removals += 1
+  /// Makes the next purge rewrite the files that may have this object.
+  func noteRemoval(of object: ObjectID) {
+    changes[PictureRows.part(of: object), default: (0, 0)].removals += 1
   }
 
   // MARK: Series
@@ -187,27 +187,27 @@ final class PostgreSQLEngine: IndexEngine {
   // MARK: Pictures
 
   func insert(_ pictures: [DescriptorSet.Entry]) throws -> Bool {
-    let part = PictureRows.part(of: pictures[0].image)
+    let part = PictureRows.part(of: pictures[0].object)
     let (sql, values) = PictureRows.insertion(of: pictures)
     try connection.query(Self.numbered(sql), values, isReused: pictures.count == 1)
     changes[part, default: (0, 0)].pictures += Int64(pictures.count)
     return true
   }
 
-  func removePictures(of image: ObjectID, isKnown: Bool) throws {
+  func removePictures(of object: ObjectID, isKnown: Bool) throws {
     // Shards commit first, so they may have the rows of an update that has failed.
     guard isKnown || hasShards else { return }
-    let part = PictureRows.part(of: image)
-    try query("DELETE FROM pictures_\(part) WHERE image = ? RETURNING 1", [.blob(image.bytes)]) {
+    let part = PictureRows.part(of: object)
+    try query("DELETE FROM pictures_\(part) WHERE object = ? RETURNING 1", [.blob(object.bytes)]) {
       _ in
       if isKnown { changes[part, default: (0, 0)].pictures -= 1 }
     }
   }
 
-  func pictures(of image: ObjectID) throws -> [DescriptorSet.Entry] {
+  func pictures(of object: ObjectID) throws -> [DescriptorSet.Entry] {
     try all(
-      "SELECT \(PictureRows.columns) FROM pictures_\(PictureRows.part(of: image)) WHERE image = ?",
-      [.blob(image.bytes)]
+      "SELECT \(PictureRows.columns) FROM pictures_\(PictureRows.part(of: object)) WHERE object = ?",
+      [.blob(object.bytes)]
     ) { PictureRows.read($0) }.compactMap { $0 }
   }
 

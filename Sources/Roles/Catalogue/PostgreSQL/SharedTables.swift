@@ -14,10 +14,12 @@ package final class SharedTables: Sendable {
     name: "searches in PostgreSQL", places: 4, bytes: 1, queueLimit: 4096)
 
   /// Changes with the tables, so that another version fills its own.
-  private static let format = 3
+  private static let format = 4
   /// A smaller part is scanned as a whole.
   private static let leastIndexedPictures = 2000
-  private static let catalogueTables = ["series", "files", "named", "reports", "images", "labels"]
+  private static let catalogueTables = [
+    "series", "objects", "named", "reports", "records", "labels",
+  ]
 
   init(_ database: IndexDatabase, coding: Coding) {
     self.database = database
@@ -55,8 +57,8 @@ package final class SharedTables: Sendable {
         try connection.execute(
           """
           CREATE TABLE \(table) (\(PictureRows.definition));
-          CREATE INDEX ON \(table) (image); CREATE INDEX ON \(table) (series);
-          \(Self.withoutStatistics(table, "image, patient, descriptor, appearance"))
+          CREATE INDEX ON \(table) (object); CREATE INDEX ON \(table) (series);
+          \(Self.withoutStatistics(table, "object, patient, descriptor, appearance"))
           """, on: shard)
         if let shard {
           try connection.execute(
@@ -81,7 +83,7 @@ package final class SharedTables: Sendable {
 
   private static let catalogue =
     IndexSchema.text(replacing: [
-      "FILE_ROW": "rowid INTEGER GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "NO_ROW": "",
+      "OBJECT_ROW": "rowid INTEGER GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "NO_ROW": "",
       "INTEGER": "BIGINT", "BLOB": "BYTEA",
     ]) + """
       CREATE TABLE state (seed BYTEA, revision BIGINT, shards BIGINT, progress BYTEA);
@@ -98,9 +100,10 @@ package final class SharedTables: Sendable {
       ALTER INDEX series_by_facet ALTER 1 SET STATISTICS 0;
       """
     + [
-      ("series", "central, entry, facets, words, counted, names, terms"), ("named", "id"),
-      ("files", "id, place, pack, image"), ("reports", "text"), ("images", "id"),
-      ("labels", "id, value"),
+      ("series", "entry, facets, words, counted, names, terms"), ("named", "id"),
+      ("objects", "id, places, files, entry, labels"), ("reports", "text"),
+      ("records", "id, versions"),
+      ("labels", "id, classes"),
     ].map(withoutStatistics).joined()
 
   /// The planner's statistics keep samples, which no erasure would reach.

@@ -3,39 +3,40 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Removes withheld patients and the query's own patient from a ranking, on request.
+/// Chooses the cases for a query. Every search goes through it, and then through ``ResultRelay``.
 struct CaseChoice {
   let query: Query
   let header: QueryImagesHeader
-  let site: String
+  let access: CaseAccess
 
   /// Two cases that share one of these texts are of one patient.
-  static func marks(of tags: FileMetadata, at site: String) -> Set<String> {
-    let study = tags.dicom?.studyUid ?? ""
-    return Set(tags.patientIDs.map { "patient \(site) \($0)" })
+  static func marks(of metadata: FileMetadata, at site: String) -> Set<String> {
+    let study = metadata.dicom?.studyUid ?? ""
+    return Set(metadata.patientIDs.map { "patient \(site) \($0)" })
       .union(study.isEmpty ? [] : ["study \(study)"])
   }
 
-  /// Those of the query. A file counts as one of this site.
-  var ownMarks: Set<String> {
-    Self.marks(of: query.tags, at: query.stored.map { Identity.site(of: $0.owner) } ?? site)
+  /// The ranking without those whom the call may not see and, on request, the query's patient.
+  func ranking() async throws -> Ranking {
+    var ranking = try await access.user.ranking(for: query, header, access.context)
+    if header.otherPatients { ranking.candidates = ofOtherPatients(ranking.candidates) }
+    ranking.candidates.removeAll { !access.admits($0.file.entry) }
+    if let index = ranking.index, header.region == nil {
+      await OwnSlice(query: query, view: CatalogueView(index: index, access: access))
+        .replaceNeighbour(in: &ranking)
+    }
+    return ranking
   }
 
-  func narrow(_ ranking: inout Ranking) async throws {
-    let omitsWithheld = header.filter?.consented == true
-    guard omitsWithheld || header.otherPatients, let index = ranking.index else { return }
-    let files = try await index.files(ranking.candidates.map(\.image))
-    let known = Dictionary(files.map { ($0.fileID, $0) }) { $1 }
-    var own = ownMarks
-    ranking.candidates = ranking.candidates.filter { candidate in
-      guard let file = known[candidate.image.bytes] else { return false }
-      let marks = Self.marks(of: file.tags ?? FileMetadata(), at: Identity.site(of: file.owner))
+  private func ofOtherPatients(_ candidates: [Ranking.Candidate]) -> [Ranking.Candidate] {
+    var own = Self.marks(of: query.metadata, at: query.stored?.site ?? access.user.site)
+    return candidates.filter { candidate in
+      let entry = candidate.file.entry
+      let marks = Self.marks(of: entry.metadata ?? FileMetadata(), at: entry.site)
       // The query's own picture reveals its patient under any pseudonym.
-      if header.otherPatients, candidate.isCopy || !own.isDisjoint(with: marks) {
-        own.formUnion(marks)
-        return false
-      }
-      return !(omitsWithheld && file.withheld)
+      guard candidate.isCopy || !own.isDisjoint(with: marks) else { return true }
+      own.formUnion(marks)
+      return false
     }
   }
 }

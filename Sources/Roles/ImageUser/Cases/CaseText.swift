@@ -4,7 +4,7 @@ import Messages
 
 /// The words of the summary picture.
 enum CaseText {
-  /// More than a card can show. Tags of other sites can have any length.
+  /// More than a card can show. Metadata of other sites can have any length.
   private static let maximumPartBytes = 64
 
   static func joined(_ parts: String..., separator: String = ", ") -> String {
@@ -32,8 +32,8 @@ enum CaseText {
       .noEncoder: "Less accurate: no encoder.",
     ]
     notes += summary.remarks.compactMap { texts[$0] }
-    if summary.imagesToRecode > 0 { notes.append("Cases of another model may be missing.") }
-    if summary.imagesToEmbed > 0 { notes.append("New pictures were compared only roughly.") }
+    if summary.filesToRecode > 0 { notes.append("Cases of another model may be missing.") }
+    if summary.filesToEmbed > 0 { notes.append("New pictures were compared only roughly.") }
     if let head = summary.head, !head.byDescriptors {
       notes.append("Ranked with the label \(head.key).")
     }

@@ -28,7 +28,7 @@ extension ImageUser {
       return (query, attributes, await keptLink(to: file, for: call.context.identity))
     }
     call.context.audit(detail: "summary picture for the PACS")
-    let search = try await findCases(like: query, QueryImagesHeader(), call.context)
+    let search = try await findCases(like: query, call.context)
     let file = try await computing.run(for: nil) {
       try await compute { [summaryLabels] in
         search.answer(in: study, link: link, showing: summaryLabels)
@@ -41,7 +41,7 @@ extension ImageUser {
   /// The search for this file on the page. A full disk must not keep cases from readers.
   private func keptLink(to file: [UInt8], for gateway: Identity) async -> String? {
     guard let pageURL else { return nil }
-    do { return "\(pageURL)/#q/\(try await shelf.queries.keep(file, for: gateway).hex)" } catch {
+    do { return "\(pageURL)/#q/\(try await queries.keep(file, for: gateway).hex)" } catch {
       logger.warning("a query cannot be kept", metadata: ["reason": "\(error)"])
       return nil
     }
@@ -69,21 +69,23 @@ extension CaseSearch {
   }
 }
 
-extension CaseSearch.Case {
+extension FoundCase {
   /// The card enters another patient's record, so it has no name, number, date, site or free text.
   /// - Parameter keys: of the labels that the administrator allows besides a coded diagnosis.
   func card(rank: Int, showing keys: Set<String> = []) -> CaseSheet.Card {
-    let (dicom, labels) = (tags.dicom ?? DicomAttributes(), tags.summaryLabels(adding: keys))
+    let metadata = result.metadata ?? FileMetadata()
+    let dicom = metadata.dicom ?? DicomAttributes()
+    let labels = metadata.summaryLabels(adding: keys)
     // Without DICOM attributes, nothing says whether a name is burnt into the pixels.
-    let mayShowName = tags.dicom == nil || tags.burntInText || !tags.staysAtSite.isEmpty
-    let diagnosis = labels[Label.diagnosis].map {
-      CaseText.joined($0, labels[Label.system].map { "(\($0))" } ?? "", separator: " ")
-    }
+    let mayShowName = metadata.dicom == nil || metadata.burntInText || !metadata.staysAtSite.isEmpty
+    let codes = labels.values(of: Label.diagnosis).joined(separator: ", ")
+    let system = codes.isEmpty ? nil : labels[Label.system]
+    let diagnosis = CaseText.joined(codes, system.map { "(\($0))" } ?? "", separator: " ")
     let others = labels.filter { $0.key != Label.diagnosis }.text
-    let title = [diagnosis ?? "", others].filter { !$0.isEmpty }.joined(separator: "  ")
+    let title = [diagnosis, others].filter { !$0.isEmpty }.joined(separator: "  ")
     return CaseSheet.Card(
-      image: mayShowName ? nil : thumbnail,
+      image: mayShowName ? nil : picture,
       title: "\(rank).  " + (title.isEmpty ? "No label" : String(title.prefix(64))),
-      note: candidate.likeness.term, detail: CaseText.joined(dicom.kind, dicom.ageAndSex))
+      note: result.likeness.term, detail: CaseText.joined(dicom.kind, dicom.ageAndSex))
   }
 }

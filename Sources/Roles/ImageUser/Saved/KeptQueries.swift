@@ -1,11 +1,12 @@
 import Base
+import Keys
 import Messages
 import RPC
 
 /// The files of searches, so that their links outlast a restart.
 ///
 /// It has a thread of its own, because it blocks on the disk.
-actor KeptQueries {
+public actor KeptQueries {
   private struct Entry {
     let id: String
     /// A hash of the name of the person or gateway.
@@ -27,9 +28,13 @@ actor KeptQueries {
   private let quotaBytes: Int
   private var entries: [String: Entry] = [:]
 
-  nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
+  public nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
   /// Blocks on the disk.
+  public init(stateDirectory: String, keys: KeySource) throws {
+    try self.init(SealedFolder(stateDirectory + "/queries", keys: keys))
+  }
+
   init(_ folder: SealedFolder, quotaBytes: Int = 2 << 30, clock: any Clock = Runtime.clock) throws {
     (self.folder, self.quotaBytes, self.clock) = (folder, quotaBytes, clock)
     var found: [String: Entry] = [:]
@@ -65,7 +70,7 @@ actor KeptQueries {
   /// Throws `NoSuchQuery`.
   func file(_ id: [UInt8]) throws -> [UInt8] {
     let name = try entry(id).name
-    guard let file = try? folder.read(name).bytes else { throw Self.unknown }
+    guard let file = try? folder.read(name) else { throw Self.unknown }
     return file
   }
 

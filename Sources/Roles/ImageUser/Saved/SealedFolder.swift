@@ -17,7 +17,7 @@ struct SealedFolder: Sendable {
     try AtomicFile.removeTemporaryFiles(in: path)
   }
 
-  var currentVersion: UInt32 { keys.ring.current(.index)?.version ?? 0 }
+  private var currentVersion: UInt32 { keys.ring.current(.index)?.version ?? 0 }
 
   func names() throws -> [String] { try Runtime.disk.names(in: path) }
   func sizeBytes(of name: String) throws -> Int { try FileReader("\(path)/\(name)").sizeBytes }
@@ -40,18 +40,16 @@ struct SealedFolder: Sendable {
     try file.commit(replacing: true)
   }
 
-  /// Also returns the version of the file's key.
-  func read(_ name: String) throws -> (bytes: [UInt8], version: UInt32) {
+  func read(_ name: String) throws -> [UInt8] {
     let file = try Runtime.disk.readSecret("\(path)/\(name)", maximumBytes: 1 << 30)
     guard file.count >= Self.headerBytes, let version = UInt32(bigEndian: file, at: 0) else {
       throw AuthenticationFailure()
     }
-    let bytes = try withKey(version, for: "seal") {
+    return try withKey(version, for: "seal") {
       try AES256GCM.open(
         Array(file[Self.headerBytes...]), key: $0,
         nonce: Array(file[Self.versionBytes..<Self.headerBytes]), authenticating: Array(name.utf8))
     }
-    return (bytes, version)
   }
 
   /// A hash that reveals nothing about the bytes to those without the key.
@@ -67,7 +65,7 @@ struct SealedFolder: Sendable {
     }
     var key = source.withBytes {
       HKDF.derive(
-        salt: [], inputKeyMaterial: $0, info: "SFMedIR/shelf/1 \(use)",
+        salt: [], inputKeyMaterial: $0, info: "SFMedIR/queries/1 \(use)",
         byteCount: AES256GCM.keyBytes)
     }
     defer { zero(&key) }

@@ -8,18 +8,18 @@ import Messages
 import RPC
 
 /// Keeps the descriptors and the catalogue up to date, from the masters' stream of changes.
-actor PictureIndex {
+actor IndexKeeper {
   /// The state of the index for one search.
   struct Snapshot: Sendable {
     var index: ImageIndex
-    var images: Int
+    var files: Int
     /// False during the initial fill.
     var isComplete: Bool
-    /// Number of stored images according to the masters, except those without a picture.
-    var storedImages: UInt64
+    /// Number of stored files according to the masters, except those without a picture.
+    var storedFiles: UInt64
     var unreadablePictures: UInt64
-    var imagesToRecode: Int
-    var imagesToEmbed: Int
+    var filesToRecode: Int
+    var filesToEmbed: Int
     /// Why the last update failed. Empty if it succeeded.
     var problem = ""
   }
@@ -29,7 +29,7 @@ actor PictureIndex {
     var progress = IndexProgress()
 
     var counts: IndexProgress.Counts { progress.counts }
-    var images: Int { counts.searchable + counts.others }
+    var files: Int { counts.searchable + counts.others }
   }
 
   /// Requests changes from a master and passes each message to `take`.
@@ -43,13 +43,14 @@ actor PictureIndex {
   private let sources: [Source]
   private let file: ChangeFile?
   private let database: IndexDatabase?
+  private let alarms: RecordAlarms
   private let logger: Logger
 
   private var latest: Filling
   /// The previous index. Searches use it while a complete listing is fetched again.
   private var previous: Filling?
   private var position = ChangePosition()
-  private var storedImages: UInt64 = 0
+  private var storedFiles: UInt64 = 0
   /// Whether the initial fill is complete.
   private var isComplete = false
   private var completedAtMilliseconds: UInt64 = 0
@@ -57,7 +58,7 @@ actor PictureIndex {
   /// Calls that wait for all changes from before the call.
   private var waiting: [AsyncStream<Void>.Continuation] = []
   private var isCatchingUp = false
-  private var hasReplayed = false
+  private var hasReadFile = false
   /// The next update from the leader starts a new listing, which replaces the file.
   private var mustListAgain = false
   /// How often the file was replaced for ``mustListAgain``.
@@ -75,10 +76,11 @@ actor PictureIndex {
   ///   - sources: the first one is the leader. The others are used if it does not answer.
   init(
     models: ModelSet, keys: KeySource, path: String?, database: IndexDatabase?,
-    sources: [Source], logger: Logger
+    sources: [Source], alarms: RecordAlarms, logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
     self.database = database
+    self.alarms = alarms
     latest = Filling(index: ImageIndex(for: models, in: database))
     do {
       // The file of an earlier configuration would outlive erasures.
@@ -114,19 +116,35 @@ actor PictureIndex {
   }
 
   /// Reports and other objects without a picture are not missing from the index.
-  private var searchableImages: UInt64 {
-    storedImages - min(storedImages, UInt64(latest.counts.withoutPictures))
+  private var searchableFiles: UInt64 {
+    storedFiles - min(storedFiles, UInt64(latest.counts.withoutPictures))
   }
 
   /// The index as it is, without a call to the masters.
   var snapshot: Snapshot {
     let searched = previous ?? latest
     return Snapshot(
-      index: searched.index, images: searched.counts.searchable,
-      isComplete: outage.isEmpty && (isComplete || previous != nil), storedImages: searchableImages,
+      index: searched.index, files: searched.counts.searchable,
+      isComplete: outage.isEmpty && (isComplete || previous != nil), storedFiles: searchableFiles,
       unreadablePictures: latest.counts.unreadablePictures,
-      imagesToRecode: searched.counts.toRecode, imagesToEmbed: searched.counts.toEmbed,
+      filesToRecode: searched.counts.toRecode, filesToEmbed: searched.counts.toEmbed,
       problem: problem.isEmpty && previous != nil ? Self.catchingUp : problem)
+  }
+
+  /// Whether the catalogue knows of a withholding that the rows of a fetched record lack.
+  func contradictsConsent(of view: CaseView) async -> Bool {
+    func isKnown() async -> Bool {
+      let searched = previous ?? latest
+      // Without its database the daemon has only the masters' word.
+      guard outage.isEmpty, searched.counts.withheld > 0 || !searched.counts.unopened.isEmpty else {
+        return false
+      }
+      return (try? await searched.index.contradictsConsent(of: view)) ?? false
+    }
+    guard await isKnown() else { return false }
+    // The patient may have been released a moment ago.
+    _ = await current(timeout: .seconds(5))
+    return await isKnown()
   }
 
   /// Says how many records of a site cannot be opened; nil if all can.
@@ -138,10 +156,10 @@ actor PictureIndex {
 
   /// For the daemon's status.
   func describe(in reply: inout NodeStatusReply) {
-    reply.indexedImages = UInt64(latest.counts.searchable)
-    reply.storedImages = searchableImages
-    reply.imagesToRecode = UInt64(snapshot.imagesToRecode)
-    reply.imagesToEmbed = UInt64(snapshot.imagesToEmbed)
+    reply.indexedFiles = UInt64(latest.counts.searchable)
+    reply.storedFiles = searchableFiles
+    reply.filesToRecode = UInt64(snapshot.filesToRecode)
+    reply.filesToEmbed = UInt64(snapshot.filesToEmbed)
     reply.indexCompleteMilliseconds = completedAtMilliseconds
     reply.indexProblem = problem
   }
@@ -173,10 +191,10 @@ actor PictureIndex {
     isCatchingUp = true
     Task {
       // Apply the changes on disk first, because later changes refer to them.
-      if !hasReplayed { await replay() }
+      if !hasReadFile { await readFile() }
       while !waiting.isEmpty {
         // Calls that arrive during this round wait for the next one. This round may have started
-        // before their images were stored.
+        // before their files were stored.
         let served = waiting
         waiting = []
         await catchUp()
@@ -214,7 +232,7 @@ actor PictureIndex {
 
   private func adopt(_ progress: IndexProgress) {
     (latest.progress, position) = (progress, progress.position)
-    (storedImages, isComplete) = (progress.storedImages, progress.isComplete)
+    (storedFiles, isComplete) = (progress.storedFiles, progress.isComplete)
     // The rows of the last listing stay in a database until the next one ends.
     if progress.wasComplete || previous?.index === latest.index {
       previous = progress.wasComplete && !isComplete ? latest : nil
@@ -293,7 +311,7 @@ actor PictureIndex {
     }
   }
 
-  /// Fetches a complete listing if the number of images is wrong, because a master has omitted
+  /// Fetches a complete listing if the number of files is wrong, because a master has omitted
   /// changes. This is limited to one listing per interval.
   private func startAgainIfIncomplete() {
     let now = Runtime.clock.monotonicNanoseconds()
@@ -301,12 +319,12 @@ actor PictureIndex {
     nextListingNanoseconds = now + UInt64(Self.listingInterval.components.seconds) * 1_000_000_000
     if database == nil { position = ChangePosition() } else { mustListAgain = true }
     logger.warning(
-      "the index does not match the stored images and is fetched again",
-      metadata: ["indexed": "\(latest.images)", "stored": "\(storedImages)"])
+      "the index does not match the stored files and is fetched again",
+      metadata: ["indexed": "\(latest.files)", "stored": "\(storedFiles)"])
   }
 
   private var isIncomplete: Bool {
-    position.listedThrough.isEmpty && !latest.counts.isFull && latest.images != storedImages
+    position.listedThrough.isEmpty && !latest.counts.isFull && latest.files != storedFiles
   }
 
   /// Marks the index as complete if no listing is in progress. A master may end a listing early,
@@ -326,8 +344,8 @@ actor PictureIndex {
     }
   }
 
-  private func replay() async {
-    defer { hasReplayed = true }
+  private func readFile() async {
+    defer { hasReadFile = true }
     guard let file else { return }
     let begin = Runtime.clock.monotonicNanoseconds()
     var changes = 0
@@ -341,21 +359,23 @@ actor PictureIndex {
       logger.warning("the index on disk cannot be read", metadata: ["reason": "\(error)"])
     }
     if position.index > 0 { noteComplete() }
-    // Most changes are for deleted images. Fetch a new listing to shorten the file.
-    if changes > 2 * latest.images + 10_000 { position = ChangePosition() }
+    // Most changes are for deleted files. Fetch a new listing to shorten the file.
+    if changes > 2 * latest.files + 10_000 { position = ChangePosition() }
     logger.notice(
       "the index was read from disk",
       metadata: [
-        "images": "\(latest.images)",
+        "files": "\(latest.files)",
         "after_milliseconds": "\((Runtime.clock.monotonicNanoseconds() - begin) / 1_000_000)",
       ])
   }
 
   /// Applies a message. Applying it twice has no effect.
   private func apply(_ message: ObjectChanges) async throws {
+    let ring = await keys.ring(opening: message.changes.compactMap(\.record))
     if database != nil {
       if message.startsAgain { completedAtMilliseconds = 0 }
-      guard let progress = try await latest.index.apply(message, keys: keysOpening(message)) else {
+      guard let progress = try await latest.index.apply(message, keys: ring, watch: watch(message))
+      else {
         wasOvertaken = true
         throw RPCError(.catalogueBehind, Self.catchingUp)
       }
@@ -369,10 +389,10 @@ actor PictureIndex {
     let (index, next) = (latest.index, message.position ?? ChangePosition())
     // The file may be much older than the masters' state, so the index is complete only after the
     // whole file has been read.
-    let isListed = hasReplayed && next.index > 0
+    let isListed = hasReadFile && next.index > 0
     do {
       if !message.changes.isEmpty {
-        let progress = try await index.apply(message, keys: keysOpening(message))
+        let progress = try await index.apply(message, keys: ring, watch: watch(message))
         latest.progress = progress ?? latest.progress
       }
       if isListed, next.listedThrough.isEmpty, hasNews(message) { try await index.commit() }
@@ -380,15 +400,24 @@ actor PictureIndex {
       position = ChangePosition()
       throw error
     }
-    (position, storedImages) = (next, message.images)
+    (position, storedFiles) = (next, message.files)
     if isListed { noteComplete() }
   }
 
-  /// The keys for a message. Fetches newer keys if a record needs them.
-  private func keysOpening(_ message: ObjectChanges) async -> KeyRing {
-    for key in Set(message.changes.compactMap(\.record).flatMap(\.neededKeys)) {
-      _ = await keys.ring(holding: key.name, version: key.version)
+  private func watch(_ message: ObjectChanges) async -> ReplayWatch {
+    // The changes on disk have raised their alarms when they arrived.
+    guard hasReadFile else { return ReplayWatch() }
+    let former = database == nil ? try? await previous?.index.versions(ofObjectsIn: message) : nil
+    return ReplayWatch(formerVersions: former ?? [:], report: alarms.noteReplay)
+  }
+}
+
+extension KeySource {
+  /// The keys, fetched again if the records need newer ones.
+  func ring(opening records: [ObjectRecord]) async -> KeyRing {
+    for (site, records) in Dictionary(grouping: records, by: \.site) {
+      _ = await ring(opening: records.flatMap(\.rows), at: site)
     }
-    return keys.ring
+    return ring
   }
 }

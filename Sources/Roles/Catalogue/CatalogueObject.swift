@@ -1,0 +1,180 @@
+import Base
+import Dicom
+import ImagePipeline
+import Messages
+
+/// What the catalogue keeps of a record: a row of the table `objects`. Its labels have no report.
+package struct CatalogueObject: Sendable {
+  package let id: ObjectID
+  let isOwn: Bool
+  let layout: ObjectLayout
+  /// The entry of a file without an id, and without labels of its own.
+  package private(set) var common: FileEntry
+  /// The labels that files have themselves, by their ids.
+  private(set) var fileLabels: [[UInt8]: [Label]] = [:]
+  /// The labels of patient and study that a narrower level overrides.
+  private(set) var overridden: [Label] = []
+
+  init(_ view: CaseView) {
+    id = view.id
+    isOwn = !view.rows.isEmpty
+    layout = ObjectLayout(view.record, view.summary, hidden: view.hidden)
+    common = view.summarisedEntry(of: ObjectFile())
+    let applying = common.metadata?.labels ?? []
+    common.metadata?.labels = applying.withoutReport
+    overridden = view.storedLabels().withoutReport.filter { !applying.contains($0) }
+    for file in view.labelledFiles {
+      let own = view.storedLabels(of: FileID(file.fileID)).filter { $0.level == .file }
+      fileLabels[file.fileID] = own.withoutReport
+    }
+  }
+
+  /// Takes the masters' word for a record that does not open.
+  init(_ id: ObjectID, unopened record: ObjectRecord, _ problem: PipelineError) {
+    let count = min(Int(record.fileCount), ObjectLimits.files)
+    let hidden = record.files.filter { $0.isGone || $0.removedAtMilliseconds > 0 }.map(\.number)
+    self.id = id
+    isOwn = false
+    layout = ObjectLayout(
+      record, ObjectSummary(instanceNumbers: Array(repeating: 0, count: count)), hidden: Set(hidden)
+    )
+    common = FileEntry(of: ObjectFile(), in: record, problem: "\(problem)")
+  }
+
+  // MARK: Files
+
+  /// Whether names, sizes, digests and UIDs of its files are only in the shadows.
+  package var isPartial: Bool { layout.instanceNumbers.count > 1 }
+
+  /// Returns nil unless the record names the file, and it is not removed.
+  package func namedFile(_ number: UInt32) -> CatalogueFile? {
+    layout.id(of: number) == nil ? nil : file(number)
+  }
+
+  /// The entry has no id unless the record names the file.
+  package func file(_ number: UInt32) -> CatalogueFile {
+    var entry = common
+    entry.fileID = layout.id(of: number) ?? []
+    entry.metadata?.labels = labels(of: entry.fileID)
+    entry.metadata?.dicom?.instanceNumber = layout.instanceNumbers.dropFirst(Int(number)).first ?? 0
+    return CatalogueFile(object: id, number: number, entry: entry, isPartial: isPartial)
+  }
+
+  /// Joins a description from the masters with the rows as the catalogue has accepted them.
+  package func entry(describedBy fetched: FileEntry) -> FileEntry {
+    var entry = common
+    entry.fileID = fetched.fileID
+    entry.sealedBytes = fetched.sealedBytes
+    entry.metadata = fetched.metadata
+    entry.metadata?.labels = labels(of: fetched.fileID)
+    entry.isUnreadable = fetched.isUnreadable
+    if !fetched.problem.isEmpty { entry.problem = fetched.problem }
+    return entry
+  }
+
+  func labels(of file: [UInt8]) -> [Label] {
+    (common.metadata?.labels ?? []).overridden(by: fileLabels[file] ?? [])
+  }
+
+  // MARK: Storage
+
+  static let columns = "objects.id, own, places, files, entry, labels"
+
+  /// Returns nil if the database is damaged.
+  init?(_ row: any SQLRow) {
+    guard let id = ObjectID(row.blob(0)),
+      let layout = ObjectLayout(places: row.blob(2), files: row.blob(3)),
+      let common = try? FileEntry(decoding: row.blob(4)),
+      let labels = try? ListEntriesReply(decoding: row.blob(5))
+    else { return nil }
+    self.id = id
+    self.layout = layout
+    self.common = common
+    isOwn = row.integer(1) != 0
+    for file in labels.files { fileLabels[file.fileID] = file.metadata?.labels ?? [] }
+    overridden = fileLabels.removeValue(forKey: []) ?? []
+  }
+
+  /// The column `labels`: an entry for each labelled file, and one without an id for `overridden`.
+  var encodedLabels: [UInt8] {
+    var all = fileLabels
+    if !overridden.isEmpty { all[[]] = overridden }
+    let entries = all.map { FileEntry(fileID: $0, metadata: FileMetadata(labels: $1)) }
+    return entries.isEmpty ? [] : ListEntriesReply(files: entries).encoded()
+  }
+}
+
+/// The files of an object, and where they lie in the patient.
+struct ObjectLayout: Sendable {
+  /// Without the common metadata.
+  private let summary: ObjectSummary
+  /// The files that the record names, and without ids the removed ones. Invariant: each number
+  /// occurs once, and has an instance number.
+  private let files: [ObjectFile]
+
+  fileprivate init(_ record: ObjectRecord, _ summary: ObjectSummary, hidden: Set<UInt32>) {
+    self.summary = ObjectSummary(instanceNumbers: summary.instanceNumbers, places: summary.places)
+    var seen = hidden
+    let named = record.files.filter { FileID($0.fileID) != nil && seen.insert($0.number).inserted }
+    let all =
+      named.map { ObjectFile(number: $0.number, fileID: $0.fileID) }
+      + hidden.map { ObjectFile(number: $0) }
+    files = all.filter { $0.number < summary.instanceNumbers.count }
+  }
+
+  init?(places: [UInt8], files: [UInt8]) {
+    guard let summary = try? ObjectSummary(decoding: places),
+      let record = try? ObjectRecord(decoding: files)
+    else { return nil }
+    self.summary = summary
+    self.files = record.files
+  }
+
+  var encodedPlaces: [UInt8] { summary.encoded() }
+  var encodedFiles: [UInt8] { ObjectRecord(files: files).encoded() }
+
+  var instanceNumbers: [UInt32] { summary.instanceNumbers }
+  var named: [ObjectFile] { files.filter { !$0.isGone } }
+  var visibleCount: Int { instanceNumbers.count - files.count(where: \.isGone) }
+
+  func id(of number: UInt32) -> [UInt8]? {
+    files.first { $0.number == number && !$0.isGone }?.fileID
+  }
+
+  func visibleFiles(inRow row: Int64, slices: UInt32) -> [SeriesOrder.File] {
+    let isHidden = Dictionary(files.map { ($0.number, $0.isGone) }) { $1 }
+    return zip(UInt32(0)..., summary.filePlaces).compactMap { number, place in
+      if isHidden[number] == true { return nil }
+      return SeriesOrder.File(
+        row: row, number: number, slices: slices, place: place, isNamed: isHidden[number] != nil)
+    }
+  }
+}
+
+extension [Label] {
+  fileprivate var withoutReport: [Label] { filter { $0.key != Label.report } }
+}
+
+extension CaseView {
+  /// The files that are not removed and have a row of labels.
+  var labelledFiles: [ObjectFile] {
+    let ids = Set(record.rows.lazy.filter { $0.kind == .labels }.map(\.id))
+    return record.files.filter { ids.contains($0.fileID) && !hidden.contains($0.number) }
+  }
+
+  /// The first reports that apply to its files, or an empty text.
+  var reports: String {
+    let own = labelledFiles.map { FileID($0.fileID) }
+    let labels = ((own.count < visibleFiles ? [nil] : []) + own).flatMap(labels(of:))
+    return labels.values(of: Label.report).prefix(4).joined(separator: "\n\n")
+  }
+
+  /// As much of the record as `replayedRow(since:)` needs.
+  var versions: ObjectRecord {
+    ObjectRecord(
+      files: labelledFiles.map { ObjectFile(number: $0.number, fileID: $0.fileID) },
+      rows: record.rows.map {
+        SealedRow(kind: $0.kind, id: $0.id, version: $0.version, command: $0.command)
+      })
+  }
+}

@@ -1,0 +1,36 @@
+import Base
+import Messages
+import RPC
+
+/// The alarms about what a stolen master or owner has done to rows. Only a user's daemon reads all
+/// records of its site, so only it can tell.
+final class RecordAlarms: Sendable {
+  private let audit: (any AuditTrail)?
+  /// A text about the first replay since the last alarm.
+  private let replay = Locked<String?>(nil)
+  private let wasSound = Locked(true)
+
+  init(audit: (any AuditTrail)?) { self.audit = audit }
+
+  /// - Parameter isAccepted: the daemon uses the older version from now on.
+  func noteReplay(of row: RowName, isAccepted: Bool) {
+    let outcome =
+      isAccepted
+      ? "accepted, as after the restore of a backup" : "the catalogue keeps the newer one"
+    replay.withLock { $0 = $0 ?? "a master sent an older state of '\(row)'; \(outcome)" }
+  }
+
+  /// Records the alarms that are due. After a failure they stay due.
+  ///
+  /// - Parameter unopened: says how many records do not open, if there are any.
+  func raise(unopened: String?) async throws {
+    if let unopened, wasSound.withLock({ $0 }) {
+      try await audit?.record(
+        AuditEvent(action: "records unreadable", detail: unopened, isAlarm: true))
+    }
+    wasSound.withLock { $0 = unopened == nil }
+    guard let detail = replay.withLock({ $0 }) else { return }
+    try await audit?.record(AuditEvent(action: "rows replayed", detail: detail, isAlarm: true))
+    replay.withLock { $0 = nil }
+  }
+}

@@ -1,0 +1,146 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// The lists of cases of a site's readers. Each is one row at the masters.
+struct CaseLists: Sendable {
+  let rows: ValueRows
+
+  static let maximumEntries = 1000
+  private static let (maximumOfAuthor, maximumLists) = (100, 2000)
+  private static let (maximumNameBytes, maximumNoteBytes) = (200, 4000)
+  /// A list fits into one row.
+  private static let maximumBytes = 500 << 10
+  /// One read returns all lists. Beyond their total limit, only small lists can grow.
+  private static let maximumTotalBytes = 32 << 20
+  private static let smallBytes = 16 << 10
+  private static let unknown = RPCError(.noSuchList, "there is no such list")
+
+  /// The latest change first.
+  func all(_ context: CallContext) async throws -> [CaseList] {
+    try await rows.all(context).compactMap(Self.list).sorted {
+      $0.changedAtMilliseconds > $1.changedAtMilliseconds
+    }
+  }
+
+  func list(_ id: [UInt8], _ context: CallContext) async throws -> CaseList {
+    guard let list = Self.list(in: try await rows.row(id, context)) else { throw Self.unknown }
+    return list
+  }
+
+  /// Returns the list when the change is committed. A deleted list has no entries.
+  ///
+  /// - Parameter change: names only files, and has its author.
+  func apply(_ change: ChangeListRequest, _ context: CallContext) async throws -> CaseList {
+    let id = change.listID
+    return try await rows.retryingConflicts {
+      let row = try await rows.row(id, context)
+      let old = Self.list(in: row)
+      if let old, old.author != change.author {
+        throw RPCError(.permissionDenied, "only \(old.author) can change this list")
+      }
+      if change.deleteList {
+        if old != nil { try await rows.write([(row, [])], by: context.identity.node, context) }
+        return CaseList(listID: id)
+      }
+      guard old != nil || change.create else { throw Self.unknown }
+      var list = old ?? CaseList(listID: id, author: change.author)
+      Self.edit(&list, by: change)
+      if list == old { return list }
+      list.changedAtMilliseconds = Runtime.clock.wallMilliseconds()
+      try Self.check(list)
+      try await checkRoom(for: list, replacing: old, context)
+      try await rows.write([(row, list.encoded())], by: context.identity.node, context)
+      return list
+    }
+  }
+
+  /// Deletes the entries of files that are gone, with their notes.
+  ///
+  /// - Returns: sentences about what is left.
+  func purge(keeping view: CatalogueView) async throws -> [String] {
+    let context = view.access.context
+    var undoDays: UInt32 = 0
+    for list in try await all(context) {
+      let saved = list.entries.map(\.fileID)
+      let known = try await view.entries(saved.compactMap { FileID($0) })
+      let gone = Set(saved).subtracting(known.stored.map(\.fileID) + known.unreadable)
+      if gone.isEmpty { continue }
+      try await rows.retryingConflicts {
+        let row = try await rows.row(list.listID, context)
+        guard var present = Self.list(in: row) else { return }
+        present.entries.removeAll { gone.contains($0.fileID) }
+        undoDays = try await rows.write(
+          [(row, present.encoded())], by: view.access.user.identity.node, context
+        ).undoDays
+      }
+    }
+    return undoDays == 0
+      ? [] : ["masters keep former versions of lists, with their notes, for \(undoDays) days"]
+  }
+
+  private static func list(in row: PlainRow) -> CaseList? {
+    (try? CaseList(decoding: row.content.value)).flatMap {
+      $0.listID == row.name.id && !$0.listID.isEmpty ? $0 : nil
+    }
+  }
+
+  private static func edit(_ list: inout CaseList, by change: ChangeListRequest) {
+    if !change.name.isEmpty { list.name = change.name }
+    let removed = Set(change.remove)
+    list.entries.removeAll { removed.contains($0.fileID) }
+    var places = Dictionary(list.entries.enumerated().map { ($1.fileID, $0) }) { $1 }
+    for entry in change.put {
+      if let place = places[entry.fileID] {
+        list.entries[place] = entry
+      } else {
+        places[entry.fileID] = list.entries.count
+        list.entries.append(entry)
+      }
+    }
+  }
+
+  private func checkRoom(for list: CaseList, replacing old: CaseList?, _ context: CallContext)
+    async throws
+  {
+    let growsLarge = list.encoded().count > max(Self.smallBytes, old?.encoded().count ?? 0)
+    guard old == nil || growsLarge else { return }
+    let lists = try await all(context)
+    let ofAuthor = lists.count { $0.author == list.author }
+    if old == nil, ofAuthor >= Self.maximumOfAuthor || lists.count >= Self.maximumLists {
+      throw RPCError(
+        .listFull,
+        "a person can have \(Self.maximumOfAuthor) lists, and a site \(Self.maximumLists)")
+    }
+    if growsLarge, lists.reduce(0, { $0 + $1.encoded().count }) >= Self.maximumTotalBytes {
+      throw RPCError(.listFull, "the lists of a site can have \(Self.maximumTotalBytes >> 20) MiB")
+    }
+  }
+
+  private static func check(_ list: CaseList) throws(RPCError) {
+    guard list.listID.count == ObjectLimits.tokenBytes else {
+      throw RPCError(.invalidArgument, "the id of a list has 16 bytes")
+    }
+    guard list.author.utf8.count <= maximumNameBytes else {
+      throw RPCError(.invalidArgument, "an author's name may have \(maximumNameBytes) bytes")
+    }
+    guard (1...maximumNameBytes).contains(list.name.utf8.count) else {
+      throw RPCError(.invalidArgument, "the name of a list has 1 to \(maximumNameBytes) bytes")
+    }
+    guard
+      list.entries.allSatisfy({
+        $0.label.utf8.count <= maximumNameBytes && $0.note.utf8.count <= maximumNoteBytes
+      })
+    else {
+      throw RPCError(
+        .invalidArgument,
+        "a label may have \(maximumNameBytes) bytes, and a note \(maximumNoteBytes)")
+    }
+    guard list.entries.count <= maximumEntries, list.encoded().count <= maximumBytes else {
+      throw RPCError(
+        .listFull, "a list may have \(maximumEntries) cases and \(maximumBytes >> 10) KiB of notes")
+    }
+  }
+
+}

@@ -1,0 +1,95 @@
+import Base
+import Messages
+import RPC
+
+/// Answers `GetLists` and `ChangeList`.
+struct ListService {
+  let user: ImageUser
+
+  private static let full = RPCError(.listFull, "a list may have \(CaseLists.maximumEntries) cases")
+
+  func register(on router: inout Router) {
+    router.streaming(ImageUserMethods.getLists) { try await getLists($0) }
+    router.unary(ImageUserMethods.changeList) { try await change($0, $1) }
+  }
+
+  private func getLists(_ call: ServerCall<GetListsRequest, CaseList>) async throws {
+    let request = try await call.receiveMessage()
+    let context = call.context
+    let view = try await catalogue(context, forSite: request.ofSite)
+    var lists: [CaseList]
+    if request.listID.isEmpty {
+      lists = try await user.lists.all(context)
+      if request.ofSite {
+        context.audit(detail: "all lists of the site")
+      } else {
+        lists.removeAll { $0.author != context.identity.node }
+      }
+    } else {
+      lists = [try await user.lists.list(request.listID, context)]
+      context.audit(detail: "list \(request.listID.hex)")
+    }
+    for list in lists { try await call.send(shown(list, in: view)) }
+  }
+
+  private func change(_ request: ChangeListRequest, _ context: CallContext) async throws -> CaseList
+  {
+    guard request.put.count <= CaseLists.maximumEntries else { throw Self.full }
+    let view = try await catalogue(context, forSite: !request.author.isEmpty)
+    var change = request
+    if change.author.isEmpty { change.author = context.identity.node }
+    change.put = try await files(of: request.put, in: view)
+    let wider = Set(request.remove.filter { Subject($0)?.level ?? .file != .file })
+    if !wider.isEmpty {
+      let saved = try await user.lists.list(request.listID, context).entries
+      change.remove += try await view.entries(saved.compactMap { FileID($0.fileID) }).stored
+        .filter { !wider.isDisjoint(with: [$0.seriesID, $0.studyID, $0.patientID]) }.map(\.fileID)
+    }
+    context.audit(
+      files: change.put.map(\.fileID), detail: "list \(Array(request.listID.prefix(16)).hex)")
+    return try await shown(user.lists.apply(change, context), in: view)
+  }
+
+  /// Replaces each entry of a wider level by one for the central file of each of its series.
+  private func files(of entries: [CaseListEntry], in view: CatalogueView) async throws
+    -> [CaseListEntry]
+  {
+    var files: [CaseListEntry] = []
+    for entry in entries {
+      let count = files.count
+      switch Subject(entry.fileID) {
+      case nil: break
+      case .file: files += try await shown(CaseList(entries: [entry]), in: view).entries
+      case let subject?:
+        try await view.forEachSeries(of: subject) { series, _ in
+          guard files.count < CaseLists.maximumEntries else { throw Self.full }
+          var central = entry
+          central.fileID = series.central?.fileID ?? []
+          files.append(central)
+        }
+      }
+      guard files.count > count else { throw CaseAccess.unavailable }
+    }
+    return files
+  }
+
+  /// - Parameter forSite: the call is part of an export or an import.
+  private func catalogue(_ context: CallContext, forSite: Bool) async throws -> CatalogueView {
+    let needed: [Role] = forSite ? [.uploader, .admin] : [.reader]
+    guard needed.allSatisfy(context.identity.roles.contains) else {
+      let roles = forSite ? "roles uploader and admin" : "role reader"
+      throw RPCError(.permissionDenied, "these lists need the \(roles)")
+    }
+    return try await CatalogueView(
+      current: CaseAccess(user: user, context: context, showsWithheld: forSite))
+  }
+
+  private func shown(_ list: CaseList, in view: CatalogueView) async throws -> CaseList {
+    let known = try await view.entries(list.entries.compactMap { FileID($0.fileID) })
+    // An export must not lose an entry because its file cannot be read now.
+    let ids = Set(known.stored.map(\.fileID) + (view.access.showsWithheld ? known.unreadable : []))
+    var list = list
+    list.entries.removeAll { !ids.contains($0.fileID) }
+    return list
+  }
+}
