@@ -65,7 +65,8 @@ package struct CatalogueObject: Sendable {
     var entry = common
     entry.fileID = fetched.fileID
     entry.sealedBytes = fetched.sealedBytes
-    entry.metadata = fetched.metadata
+    // If its own record does not open, the catalogue cannot vouch for the consent.
+    if common.metadata != nil { entry.metadata = fetched.metadata }
     entry.metadata?.labels = labels(of: fetched.fileID)
     entry.isUnreadable = fetched.isUnreadable
     if !fetched.problem.isEmpty { entry.problem = fetched.problem }

@@ -24,13 +24,13 @@ func scan(
 }
 
 extension UserFixture {
-  func cases(like file: [UInt8]) async throws -> [CaseSearch.Case] {
+  func cases(like file: [UInt8]) async throws -> [FoundCase] {
     let context = CallContext(
       method: "test", caller: nil,
       deadlineNanoseconds: SystemClock().monotonicNanoseconds() + 300_000_000_000)
     let query = try await Query(
       file: file, QueryImagesHeader(), previewSide: 64, at: user, for: nil)
-    return try await user.findCases(like: query, QueryImagesHeader(anyKind: true), context).cases
+    return try await user.findCases(like: query, anyKind: true, context).cases
   }
 
   func similar(_ file: [UInt8]) async throws -> DataSet {
@@ -45,12 +45,11 @@ extension UserFixture {
       .dataSet
   }
 
-  /// Marks the only record of a patient, as its owner would.
-  func withhold(patientOf image: FileID) async throws {
-    let old = try await network.fetch(image).record
-    var record = try RecordResealer(keys: TestImages.keys()).resealed(old, into: "default")
-    record.withheld = true
-    let request = ResealImageRequest(record: record, previousDigest: old.revision)
-    _ = try await masterChannel.unary(MasterCloudMethods.resealImage, request, options)
+  /// Stores slices of a patient's series as one object.
+  @discardableResult
+  func store(
+    slices: ClosedRange<Int>, patient: Int, _ changes: KeyValuePairs<DicomTag, String> = [:]
+  ) async throws -> TestObject {
+    try await site.store(slices.map { try scan($0, patient: patient, changes) })
   }
 }

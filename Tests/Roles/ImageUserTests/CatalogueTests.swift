@@ -15,12 +15,12 @@ private let orientation = DicomTag(0x0020, 0x0037, .ds)
 private let (axial, sagittal) = ("1\\0\\0\\0\\1\\0", "0\\1\\0\\0\\0\\-1")
 
 extension ListedItem {
-  fileprivate var series: SeriesEntry? { if case .series(let entry) = item { entry } else { nil } }
-  fileprivate var file: FileEntry? { if case .file(let image) = item { image } else { nil } }
+  var series: SeriesEntry? { if case .series(let entry) = item { entry } else { nil } }
+  var file: FileEntry? { if case .file(let file) = item { file } else { nil } }
 }
 
 extension UserFixture {
-  fileprivate func items(_ request: ListSeriesRequest, over channel: Channel? = nil) async throws
+  func items(_ request: ListSeriesRequest, over channel: Channel? = nil) async throws
     -> (items: [ListedItem], more: Bool)
   {
     let call = try await (channel ?? client).open(ImageUserMethods.listSeries, options)
@@ -32,20 +32,20 @@ extension UserFixture {
     return (items, more)
   }
 
-  fileprivate func series(_ filter: SeriesFilter = SeriesFilter()) async throws -> [SeriesEntry] {
+  func series(_ filter: SeriesFilter = SeriesFilter()) async throws -> [SeriesEntry] {
     try await items(ListSeriesRequest(filter: filter)).items.compactMap(\.series)
   }
 
   /// The patients of the series in a list, in order.
-  fileprivate func patients(_ filter: SeriesFilter) async throws -> [String] {
-    try await series(filter).map { $0.central?.tags?.shownPatient ?? "" }
+  func patients(_ filter: SeriesFilter) async throws -> [String] {
+    try await series(filter).map { $0.central?.metadata?.shownPatient ?? "" }
   }
 
-  fileprivate func found(_ header: QueryImagesHeader, file: [UInt8] = []) async throws -> [String] {
+  func found(_ header: QueryImagesHeader, file: [UInt8] = []) async throws -> [String] {
     try await search(file) { [size = file.count] in
       $0 = header
       ($0.count, $0.fileBytes) = (max(header.count, 1), UInt64(size))
-    }.results.map { $0.tags?.shownPatient ?? "" }
+    }.results.map { $0.metadata?.shownPatient ?? "" }
   }
 }
 
@@ -53,7 +53,7 @@ extension UserFixture {
 @Suite(.calls) struct CatalogueTests {
   /// An axial CT with a report, a sagittal CT, an axial MR and a PNG file.
   private func hospital() async throws -> UserFixture {
-    let fixture = try UserFixture(network: await .withRealMaster())
+    let fixture = try UserFixture()
     let chest: KeyValuePairs<DicomTag, String> = [
       .modality: "CT", .bodyPart: "CHEST", orientation: axial, .studyDate: "20240301",
     ]
@@ -71,7 +71,7 @@ extension UserFixture {
           orientation: axial, .studyDate: "20230301", .accession: "A3",
           .age: "006M",
         ]),
-      labels: ["diagnosis": "C71.1", "grade": "4"], owner: "mo-2")
+      labels: ["diagnosis": "C71.1", "grade": "4"])
     try await fixture.store(
       TestImages.png(), name: "knee.png", patient: "png", labels: ["grade": "2"])
     return fixture
@@ -80,7 +80,7 @@ extension UserFixture {
   private func report(_ text: String, patient: Int = 1) -> [UInt8] {
     var set = DataSet([
       .classUID: "1.2.840.10008.5.1.4.1.1.88.11", .instanceUID: "1.5.\(patient)",
-      .studyUID: "1.2.1",
+      .studyUID: "1.2.\(patient)",
       .seriesUID: "1.6", .patientID: "ID-\(patient)", .modality: "SR", .studyDate: "20240301",
     ])
     set.set(DicomTag(0x0040, 0xA730, .sq), items: [DataSet([DicomTag(0x0040, 0xA160, .ut): text])])
@@ -95,7 +95,8 @@ extension UserFixture {
       (.init(modalities: ["MR", ""]), ["ID-3", "png"]),
       (.init(modalities: ["CT"], planes: ["axial"]), ["ID-1"]), (.init(modalities: ["US"]), []),
       (.init(bodyParts: ["chest"]), ["ID-1"]), (.init(sexes: ["M"]), ["ID-2"]),
-      (.init(owners: ["mo-2"]), ["ID-3"]), (.init(collections: ["research"]), ["ID-2"]),
+      (.init(sexes: ["M"], sites: ["main"]), ["ID-2"]), (.init(sites: ["north"]), []),
+      (.init(collections: ["research"]), ["ID-2"]),
       (.init(patients: ["png", "id-1"]), ["png"]),
       (.init(names: ["A3", "1.3.2"]), ["ID-2", "ID-3"]),
       (.init(labels: .init(["grade": ""])), ["ID-3", "png"]),
@@ -140,20 +141,20 @@ extension UserFixture {
     let fixture = try UserFixture()
     var ids: [FileID] = []
     for index in [3, 1, 2] { ids.append(try await fixture.store(scan(index, patient: 1))) }
-    // The same study UID does not give another patient's report to the series.
+    // The same Series Instance UID does not join the reports of two studies.
     try await fixture.store(report("fracture", patient: 2))
     let document = try await fixture.store(report("nodule"))
     let row = try #require(
       try await fixture.series(.init(modalities: ["MR"], text: "nodule")).first)
     #expect(
       row.central?.fileID == ids[2].bytes && row.slices == 3 && row.labels["report"] == "nodule")
-    for id in [document, ids[2]] { fixture.master.delete(id) }
+    for id in [document, ids[2]] { try await fixture.remove(id) }
     #expect(try await fixture.series(.init(text: "nodule")).isEmpty)
     let request = ListSeriesRequest(filter: .init(modalities: ["MR"]), withFiles: true)
     let items = try await fixture.items(request).items
     #expect(items.first?.series?.files == 2 && items.first?.series?.labels == [])
     #expect(items.compactMap(\.file?.fileID) == [ids[1].bytes, ids[0].bytes])
-    for id in ids { fixture.master.delete(id) }
+    for id in ids[..<2] { try await fixture.remove(id) }
     #expect(try await fixture.items(request).items.isEmpty)
     await fixture.stop()
   }
@@ -203,8 +204,8 @@ extension UserFixture {
     noise.set(.pixelData, bytes: SeededEntropy(seed: 1).bytes(64 * 64 * 2))
     try await fixture.store(noise.file())
     let results = try await fixture.search(scan(0, patient: 1), count: 20).results
-    let place = try #require(results.firstIndex { $0.tags?.shownPatient == "ID-2" })
-    #expect(results.first?.tags?.shownPatient == "copy" && results.count == 11 && place < 10)
+    let place = try #require(results.firstIndex { $0.metadata?.shownPatient == "ID-2" })
+    #expect(results.first?.metadata?.shownPatient == "copy" && results.count == 11 && place < 10)
     #expect(results[..<place].allSatisfy { $0.likeness != .hardlyAlike })
     #expect(results[(place + 1)...].contains { $0.similarity > results[place].similarity })
     await fixture.stop()
@@ -234,7 +235,8 @@ extension UserFixture {
   @Test func aResultIsASeriesAtItsBestSliceAndNeedsNoCall() async throws {
     let fixture = try UserFixture()
     for index in 1...4 {
-      try await fixture.store(scan(index, patient: 1), labels: ["n\(index)": "x"])
+      let id = try await fixture.store(scan(index, patient: 1))
+      try await fixture.site.label(.file(id), .init(["n\(index)": "x"]))
     }
     try await fixture.store(scan(5, patient: 1, [.seriesUID: "1.7"]))
     #expect(try await fixture.search(scan(3, patient: 9)).results.count == 1)
@@ -253,7 +255,7 @@ extension UserFixture {
       try await fixture.store(scan(index, patient: 10 + index))
     }
     try await fixture.store(scan(1, patient: 1, [.seriesUID: "1.7", .instanceUID: "1.8"]))
-    let first = QueryImagesHeader.Stored.fileID(ids[0].bytes)
+    let first = QueryImagesHeader.Stored.id(ids[0].bytes)
     let others = try await fixture.found(.init(count: 9, stored: first))
     #expect(others.first == "ID-11" && others.count == 3)
     #expect(try await fixture.found(.init(count: 9, everySeries: true, stored: first)).count == 4)
@@ -268,10 +270,10 @@ extension UserFixture {
     try await home.store(
       scan(6, patient: 4), labels: ["diagnosis": "C34", "grade": "3", "report": "nodule"],
       into: "research")
-    let grants = [Grant(collection: "mo-1:research", site: "north")]
+    let grants = [Grant(collection: "main:research", site: "north")]
     try await home.network.publish(TestImages.keys(grants: grants))
     let north = try UserFixture(
-      keys: TestImages.keys(collections: ["research"]), network: home.network, node: "north/mu-1")
+      keys: TestImages.keys(site: "north"), network: home.network, node: "north/mu-1")
     #expect(try await north.series(.init(text: "C34")).map(\.labels.text) == ["diagnosis=C34"])
     for filter in [
       SeriesFilter(patients: ["ID-4"]), .init(labels: .init(["grade": ""])), .init(text: "nodule"),

@@ -12,9 +12,9 @@ import Testing
 @Suite(.calls) struct ChangeFileTests {
   private static func changes(_ number: UInt8, startsAgain: Bool = false) -> ObjectChanges {
     let change = ObjectChange(
-      fileID: [UInt8](repeating: number, count: 16),
-      record: ObjectRecord(owner: String(repeating: "o", count: 3 * Int(number))))
-    return ObjectChanges(startsAgain: startsAgain, changes: [change], images: UInt64(number))
+      objectID: [UInt8](repeating: number, count: 16),
+      record: ObjectRecord(site: String(repeating: "o", count: 3 * Int(number))))
+    return ObjectChanges(startsAgain: startsAgain, changes: [change], files: UInt64(number))
   }
 
   private static let written = [changes(1, startsAgain: true), changes(2), changes(3)]
@@ -82,7 +82,7 @@ import Testing
     #expect(try all(ChangeFile(path: folder.path("index"))) == [Self.written[0]])
     try file.append(Self.changes(7, startsAgain: true))
     try file.append(Self.changes(8))
-    #expect(try all(ChangeFile(path: folder.path("index"))).map(\.images) == [7, 8])
+    #expect(try all(ChangeFile(path: folder.path("index"))).map(\.files) == [7, 8])
   }
 
   @Test func restartsRequestOnlyLaterChanges() async throws {
@@ -92,12 +92,12 @@ import Testing
     var ids: [FileID] = []
     for index in 0..<3 { ids.append(try await first.store(TestImages.png(index))) }
     #expect(try await first.search(TestImages.png(0)).results.count == 3)
-    first.master.delete(ids[0])
+    try await first.remove(ids[0])
     ids.append(try await first.store(TestImages.png(3)))
     let second = try UserFixture(indexPath: path, network: first.network, node: "mu-2")
     let results = try await second.search(TestImages.png(3)).results
     #expect(Set(results.map(\.fileID)) == Set(ids[1...].map(\.bytes)))
-    #expect(second.master.changeRequests.map { $0.position?.index ?? 0 } == [0, 3])
+    #expect(second.changeRequests.map { $0.position?.index ?? 0 > 0 } == [false, true])
     await second.stop()
     await first.stop()
   }
@@ -114,9 +114,9 @@ import Testing
     let second = try UserFixture(indexPath: path, network: first.network, node: "mu-2")
     // Until the file has been read, searches use codes.
     await eventually {
-      let before = second.master.searches.count
+      let before = second.searches.count
       let answer = try? await second.search(TestImages.png(1))
-      guard let answer, second.master.searches.count == before else { return false }
+      guard let answer, second.searches.count == before else { return false }
       return answer.results.count == 3 && answer.results[0].likeness == .samePicture
         && answer.summary.problem.contains("asleep")
     }

@@ -1,9 +1,11 @@
 import Base
+import Dicom
 import ImageEncoder
 import ImageTestSupport
 import Imaging
 import Messages
 import RPC
+import Similarity
 import TestScheduling
 import TestSupport
 import Testing
@@ -21,17 +23,38 @@ import Testing
     fixture = try UserFixture(models: ModelSet(TestImages.model(), encoder: encoder))
   }
 
-  /// Replaces the embedding in a record with that of another file.
-  private func claim(embeddingOf file: [UInt8], in record: inout ObjectRecord, owner: String)
-    async throws
-  {
+  /// Replaces the embedding of an object with that of another file.
+  private func claim(embeddingOf file: [UInt8], in object: inout TestObject) async throws {
     let input = ShownImage(try ImageDecoder.decode(file).image).fitted(side: 224)
     let seen = try #require(try await fixture.user.readers.encode(input, with: encoder, for: nil))
-    let (id, key) = try record.sealingKey(in: TestImages.keys())
-    record.pictures[0].sealedEmbedding =
-      PlainPicture(
-        frame: 0, encoder: encoder.id, embedding: seen.embedding.bytes, regions: []
-      ).sealed(in: id, owner: owner, under: key, entropy: SystemEntropy()).sealedEmbedding
+    let regions = [UInt8](repeating: 0, count: PatchCells.byteCount)
+    try CaseView(object.answer(), keys: TestImages.keys()).pictureCipher().add(
+      embedding: seen.embedding.bytes, regions: regions, to: &object.record.pictures[0])
+  }
+
+  @Test func aHeadLearnsFromTheNarrowestLevelAndOmitsFilesWithSeveralValues() async throws {
+    let slices = try (1...3).map {
+      try scan($0, patient: 1, [DicomTag(0x0020, 0x0032, .ds): "0\\0\\\(40 * $0)"])
+    }
+    let object = try await fixture.site.store(slices, labels: ["stain": "a"], encoder: encoder)
+    func learned() async throws -> (classSizes: [Int], withdrawals: UInt64?) {
+      let found = try await fixture.user.index.current(timeout: .seconds(300)).index
+        .labelledPictures(of: "stain")
+      return (
+        Dictionary(grouping: found?.1 ?? [], by: \.label).values.map(\.count).sorted(),
+        found?.0.withdrawals
+      )
+    }
+    let first = try await learned()
+    #expect(first.classSizes == [3])
+    try await fixture.site.label(.file(object.fileIDs[0]), .init(["stain": "b"]))
+    #expect(try await learned() == ([1, 2], first.withdrawals))
+    try await fixture.site.label(.file(object.fileIDs[0]), .init(["stain": "a", "stain": "b"]))
+    let last = try await learned()
+    #expect(last.classSizes == [2] && last.withdrawals != first.withdrawals)
+    try await fixture.site.withhold("ID-1")
+    #expect(try await learned().classSizes == [])
+    await fixture.stop()
   }
 
   @Test func picturesOfAnyEncoderOrNoneAreFound() async throws {
@@ -46,7 +69,7 @@ import Testing
       for (index, id) in ids.enumerated() {
         let (summary, results) = try await fixture.search(TestImages.png(index))
         #expect(results.count == 4 && results[0].fileID == id.bytes)
-        #expect(results[0].likeness == .samePicture && summary.imagesToEmbed == waiting)
+        #expect(results[0].likeness == .samePicture && summary.filesToEmbed == waiting)
         #expect(summary.encoder == own?.configuration.name ?? "")
         #expect(summary.remarks.contains(.noEncoder) == (own == nil))
       }
@@ -83,7 +106,7 @@ import Testing
     for key in ["ward", "absent"] {
       #expect(await refusalOf { _ = try await search { $0.head = key } }?.reason == .noSuchHead)
     }
-    fixture.master.delete(ids[0])
+    try await fixture.remove(ids[0])
     #expect(try await search().head?.pictures != 60, "not even once")
     try await eventually { try await search().head?.pictures == 59 }
     await fixture.stop()
@@ -95,9 +118,10 @@ import Testing
       Phantom.pngFile(seed: 9, index: 4 * (index / 2) + 3 * (index % 2), side: 64)
     }
     for index in 0..<60 {
-      try await fixture.store(picture(index), labels: ["kind": "k\(index % 2)"], encoder: encoder) {
-        try await claim(embeddingOf: TestImages.png(index / 2), in: &$0, owner: "mo-1")
-      }
+      var object = try await TestObject(
+        [picture(index)], labels: .init(["kind": "k\(index % 2)"]), encoder: encoder)
+      try await claim(embeddingOf: TestImages.png(index / 2), in: &object)
+      try await fixture.site.put(object)
     }
     func head(_ region: PictureRegion?) async throws -> HeadStatus? {
       try await fixture.search(picture(70)) { $0.region = region }.summary.head
@@ -132,7 +156,12 @@ import Testing
     #expect(results.first?.fileID == sought.bytes && results.count == 13)
     #expect(!summary.remarks.contains(.regionIgnored))
     // Damaged tokens cost the place, but not the result.
-    fixture.master.alter(sought) { $0.record.pictures[0].sealedRegions[100] ^= 1 }
+    let object = try await fixture.site.view(of: sought).id.bytes
+    fixture.master.alter(MasterCloudMethods.fetchRegions) { reply in
+      for at in reply.regions.indices where reply.regions[at].objectID == object {
+        reply.regions[at].sealedRegions[100] ^= 1
+      }
+    }
     #expect(try await search().results.firstIndex { $0.fileID == sought.bytes } ?? 0 > 10)
     await fixture.stop()
   }

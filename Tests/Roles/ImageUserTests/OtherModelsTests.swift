@@ -12,31 +12,30 @@ import Testing
 /// A user whose models differ from those of the owners, with a real master.
 @Suite(.calls) struct OtherModelsTests {
   @Test(arguments: ["radiology-1", "new"])
-  func searchesAndStatusCountTheImagesOfAnotherModel(codeSpace: String) async throws {
-    let fixture = try UserFixture(network: await .withRealMaster())
+  func searchesAndStatusCountTheFilesOfAnotherModel(codeSpace: String) async throws {
+    let fixture = try UserFixture()
     let query = TestImages.png(0)
     func expectReports(of count: UInt64) async throws {
       for byCode in [false, true] {
         #expect(
-          try await fixture.search(query) { $0.byCode = byCode }.summary.imagesToRecode == count)
+          try await fixture.search(query) { $0.byCode = byCode }.summary.filesToRecode == count)
       }
       let status = try await fixture.client.unary(
         ImageUserMethods.userStatus, Empty(), fixture.options)
-      #expect(status.imagesToRecode == count)
+      #expect(status.filesToRecode == count)
     }
     try await fixture.store(query)
     try await expectReports(of: 0)
 
     let other = try TestImages.model(seed: 8, codeSpace: codeSpace)
     let id = try await fixture.store(TestImages.png(1), model: other)
-    try await fixture.store(TestImages.png(2), owner: "mo-2", model: other)
+    try await fixture.store(TestImages.png(2), model: other)
     try await expectReports(of: 2)
     #expect(try await fixture.search(query).results.count == 3)
     let byCode = try await fixture.search(query) { $0.byCode = true }.results
     #expect(byCode.count == (codeSpace == "new" ? 1 : 3))
 
-    _ = try await fixture.masterChannel.unary(
-      MasterCloudMethods.deleteImage, DeleteImageRequest(fileID: id.bytes), fixture.options)
+    try await fixture.remove(id)
     try await expectReports(of: 1)
     await fixture.stop()
   }

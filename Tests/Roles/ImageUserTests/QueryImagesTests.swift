@@ -12,7 +12,7 @@ import Testing
   }
 
   @Test func resultsComeInOrderWithTheirOriginals() async throws {
-    let (fixture, _) = try await UserFixture.storing(8, network: .withRealMaster())
+    let (fixture, _) = try await UserFixture.storing(8)
     let answers = try await fixture.query(TestImages.png(3), count: 6)
     #expect(answers.map(\.result.rank) == [1, 2, 3, 4, 5, 6])
     let similarities = answers.map(\.result.similarity)
@@ -20,26 +20,26 @@ import Testing
     #expect(answers[0].file == TestImages.png(3))
     #expect(answers[0].result.likeness == .samePicture && similarities[0] == 100)
     for answer in answers {
-      #expect(answer.result.imageStatus == 0)
+      #expect(answer.result.fileStatus == 0)
       #expect(answer.result.problem == "")
-      #expect(answer.result.tags?.fileDigest == sha256(answer.file))
+      #expect(answer.result.metadata?.fileDigest == sha256(answer.file))
     }
     #expect(Set(answers.map(\.file)).isSubset(of: originals(8)))
     #expect(Set(answers.map(\.result.fileID)).count == 6)
     await fixture.stop()
   }
 
-  @Test func searchesWithoutImagesSendNoBytes() async throws {
-    let (fixture, _) = try await UserFixture.storing(4, network: .withRealMaster())
-    let answers = try await fixture.query(TestImages.jpeg, withImages: false)
+  @Test func searchesWithoutFilesSendNoBytes() async throws {
+    let (fixture, _) = try await UserFixture.storing(4)
+    let answers = try await fixture.query(TestImages.jpeg, withFiles: false)
     #expect(answers.count == 4)
     #expect(answers.allSatisfy { $0.file.isEmpty && $0.result.fileBytes == 0 })
-    #expect(answers.allSatisfy { $0.result.tags?.fileName.hasSuffix(".png") == true })
+    #expect(answers.allSatisfy { $0.result.metadata?.fileName.hasSuffix(".png") == true })
     await fixture.stop()
   }
 
   @Test func anEmptyStoreHasNoResults() async throws {
-    let fixture = try UserFixture(network: await .withRealMaster())
+    let fixture = try UserFixture()
     #expect(try await fixture.query(TestImages.png()).isEmpty)
     await fixture.stop()
   }
@@ -48,27 +48,28 @@ import Testing
     let keys = TestImages.keys(indexVersions: 2)
     let fixture = try UserFixture(keys: keys)
     let old = try await fixture.store(TestImages.png(0))
-    let new = try await fixture.store(TestImages.png(1), keys: keys)
+    try await fixture.network.publish(keys)
+    let new = try await fixture.store(TestImages.png(1))
     let (summary, results) = try await fixture.search(TestImages.png(1)) { $0.byCode = true }
     #expect(summary.byCode)
     #expect(Set(results.map(\.fileID)) == [old.bytes, new.bytes])
     #expect(results.first { $0.fileID == new.bytes }?.distance == 0)
     #expect(results.map(\.distance) == results.map(\.distance).sorted())
     #expect(results.allSatisfy { $0.likeness == .unspecified })
-    #expect(fixture.master.searches.map { $0.codes.map(\.indexKeyVersion) } == [[1, 2]])
+    #expect(fixture.searches.map { $0.codes.map(\.indexKeyVersion) } == [[1, 2]])
     await fixture.stop()
   }
 
   /// The caller already has the first result while the master works on the second.
   @Test func slowResultsDelayOnlyLaterOnes() async throws {
     let (fixture, _) = try await UserFixture.storing(4)
-    let plan = try await fixture.query(TestImages.png(0), withImages: false)
+    let plan = try await fixture.query(TestImages.png(0), withFiles: false)
     let gate = TestGate()
     fixture.master.stopBulk(of: try #require(FileID(plan[1].result.fileID)), at: gate)
     let call = try await fixture.open(TestImages.png(0))
     let first = try #require(try await fixture.next(call))
     #expect(first.result.fileID == plan[0].result.fileID)
-    #expect(sha256(first.file) == first.result.tags?.fileDigest)
+    #expect(sha256(first.file) == first.result.metadata?.fileDigest)
     await gate.reached()
     gate.open()
     var rest: [UserFixture.Answer] = []
@@ -80,35 +81,35 @@ import Testing
 
   @Test func failedResultsAreListedAndOthersFollow() async throws {
     let (fixture, _) = try await UserFixture.storing(6)
-    let plan = try await fixture.query(TestImages.png(0), withImages: false)
+    let plan = try await fixture.query(TestImages.png(0), withFiles: false)
     let ids = try plan.map { try #require(FileID($0.result.fileID)) }
-    fixture.master.failImage(
-      ids[0], with: RPCError(.notEnoughShadows, "only 2 of 3 slaves"))
-    fixture.master.alter(ids[2]) { $0.sealed[200] ^= 1 }
-    fixture.master.alter(ids[3]) { $0.record.wrappedDataKey[30] ^= 1 }
+    fixture.master.failContent(of: ids[0], with: RPCError(.notEnoughShadows, "only 2 of 3 slaves"))
+    fixture.master.spoilContent(of: ids[2])
+    fixture.master.alter(ids[3]) { $0.sealedSummary[30] ^= 1 }
     let answers = try await fixture.query(TestImages.png(0))
     #expect(answers.map(\.result.fileID) == ids.map(\.bytes))
     #expect(answers.map(\.result.rank) == [1, 2, 3, 4, 5, 6])
-    let statuses = answers.map(\.result.imageStatus)
+    let statuses = answers.map(\.result.fileStatus)
     #expect(
       statuses == [
         StatusCode.unavailable.rawValue, 0, StatusCode.dataLoss.rawValue,
         StatusCode.dataLoss.rawValue, 0, 0,
       ])
     #expect(answers[0].result.problem == "only 2 of 3 slaves (NotEnoughShadows)")
-    #expect(answers[0].result.tags != nil)
+    #expect(answers[0].result.metadata != nil)
     #expect(answers[2].result.problem.contains("SealBroken"))
-    #expect(answers[2].result.tags != nil)
-    #expect(answers[3].result.tags == nil)
+    #expect(answers[2].result.metadata != nil)
+    #expect(answers[3].result.metadata == plan[3].result.metadata)
     for (answer, status) in zip(answers, statuses) { #expect(answer.file.isEmpty == (status != 0)) }
     await fixture.stop()
   }
 
   /// An original takes time and memory, so only the results are fetched, and with one call.
-  @Test func fetchesNoMoreImagesThanRequested() async throws {
+  @Test func fetchesNoMoreFilesThanRequested() async throws {
     let (fixture, _) = try await UserFixture.storing(6)
     let found = try await fixture.query(TestImages.png(0), count: 2)
-    #expect(found.count == 2 && fixture.master.requestedImages == [found.map(\.result.fileID)])
+    let requested = fixture.master.requests(MasterCloudMethods.fetchFiles).map(\.fileIDs)
+    #expect(found.count == 2 && requested == [found.map(\.result.fileID)])
     await fixture.stop()
   }
 
@@ -120,7 +121,7 @@ import Testing
     #expect(TestImages.png(0).count < 8000)
     let answers = try await fixture.query(TestImages.png(0))
     #expect(answers.count == 3)
-    #expect(answers.allSatisfy { $0.result.imageStatus == 0 })
+    #expect(answers.allSatisfy { $0.result.fileStatus == 0 })
     #expect(answers.contains { $0.file == TestImages.dicom(side: 128) })
     await fixture.stop()
   }
@@ -143,7 +144,7 @@ import Testing
       }
     }
     #expect(both?.code == .invalidArgument)
-    #expect(fixture.master.searches.isEmpty && fixture.master.changeRequests.isEmpty)
+    #expect(fixture.searches.isEmpty && fixture.changeRequests.isEmpty)
     await fixture.stop()
   }
 
@@ -162,7 +163,7 @@ import Testing
 
   @Test func cancellingTheCallStopsTheSearch() async throws {
     let (fixture, _) = try await UserFixture.storing(4)
-    let plan = try await fixture.query(TestImages.png(0), withImages: false)
+    let plan = try await fixture.query(TestImages.png(0), withFiles: false)
     let gate = TestGate()
     fixture.master.stopBulk(of: try #require(FileID(plan[1].result.fileID)), at: gate)
     let call = try await fixture.open(TestImages.png(0))

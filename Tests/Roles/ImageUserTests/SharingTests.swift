@@ -1,6 +1,5 @@
 import Base
 import Enrollment
-import ImageCipher
 import ImagePipeline
 import ImageTestSupport
 import Imaging
@@ -15,63 +14,33 @@ import Testing
 
 /// A user among several sites and dishonest owners, with a real master.
 @Suite(.calls) struct SharingTests {
-  private static let grants = [Grant(collection: "mo-1:research", site: "north")]
+  private static let grants = [Grant(collection: "main:research", site: "north")]
   private let network: TestNetwork
 
-  init() async throws { network = try await .withRealMaster() }
+  init() throws { network = try TestNetwork() }
 
-  /// Updates the index and returns the number of its images.
+  /// Updates the index and returns the number of its files.
   private func indexed(_ fixture: UserFixture) async -> Int {
-    var images = 0
+    var files = 0
     await eventually {
       let snapshot = await fixture.user.index.current(timeout: .seconds(300))
-      images = snapshot.images
+      files = snapshot.files
       return snapshot.problem.isEmpty
     }
-    return images
-  }
-
-  private func move(_ id: FileID, to collection: String, _ fixture: UserFixture) async throws {
-    let old = try await network.fetch(id).record
-    let request = ResealImageRequest(
-      record: try RecordResealer(keys: TestImages.keys()).resealed(old, into: collection),
-      previousDigest: old.revision)
-    _ = try await fixture.masterChannel.unary(
-      MasterCloudMethods.resealImage, request, fixture.options)
-  }
-
-  /// Copies bytes from the victim's descriptor and seals the result correctly.
-  private func copy(_ bytes: Range<Int>, of victim: ObjectRecord, to record: inout ObjectRecord)
-    throws
-  {
-    let keys = TestImages.keys()
-    func place(_ record: ObjectRecord) throws -> SealedDescriptor.Place {
-      .init(fileID: try #require(FileID(record.fileID)), frame: 0, codeSpace: "radiology-1")
-    }
-    func text(_ record: ObjectRecord) throws -> [UInt8] {
-      try DescriptorOpener(keys).open(
-        record.pictures[0].sealedDescriptor, .whole, of: place(record), owner: record.owner,
-        collection: record.collection)
-    }
-    var forged = try text(record)
-    forged[bytes] = try text(victim)[bytes]
-    let key = try #require(keys.key(.image(record.collectionName), version: 1))
-    record.pictures[0].sealedDescriptor = SealedDescriptor.seal(
-      forged, .whole, of: try place(record), owner: record.owner, under: key, keyVersion: 1,
-      entropy: SystemEntropy())
+    return files
   }
 
   @Test func theIndexFollowsGrantMoveAndWithdrawal() async throws {
     let fixture = try UserFixture(
-      keys: TestImages.keys(collections: ["research"]), network: network, node: "north/mu-1")
+      keys: TestImages.keys(site: "north"), network: network, node: "north/mu-1")
     let shared = try await fixture.store(TestImages.png(0), into: "research")
     let closed = try await fixture.store(TestImages.png(1))
     #expect(await indexed(fixture) == 0)
     try await network.publish(TestImages.keys(grants: Self.grants))
     #expect(await indexed(fixture) == 1)
-    try await move(closed, to: "research", fixture)
+    try await fixture.site.move(.file(closed), to: "research")
     #expect(await indexed(fixture) == 2)
-    try await move(shared, to: "default", fixture)
+    try await fixture.site.move(.file(shared), to: "default")
     #expect(await indexed(fixture) == 1)
     let clean = try #require(CleanPicture(TestImages.png(1))).file
     #expect(try await fixture.query(TestImages.png(0)).map(\.file) == [clean])
@@ -93,26 +62,51 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func aCopiedPatientTokenHidesNoPictureOfAnotherOwner() async throws {
+  @Test func copiedIDsHideNothingOfTheOwnSite() async throws {
     let fixture = try UserFixture(network: network)
-    let victim = try await network.fetch(fixture.store(TestImages.png(0), patient: "A")).record
-    try await fixture.store(TestImages.png(1), owner: "mo-2") {
-      try copy(64..<80, of: victim, to: &$0)
+    try await network.publish(
+      TestImages.keys(grants: [Grant(collection: "north:research", site: "main")]))
+    let own = try await fixture.store(slices: 1...40, patient: 1)
+    // With the id secret of the main site, north makes the same ids on all levels.
+    let honest = TestImages.keys(site: "north")
+    var keys: [KeyID: SecretBytes] = [:]
+    for name in [KeyName.index]
+      + ["default", "research"].map({ .image(CollectionName(site: "north", name: $0)) })
+    {
+      keys[KeyID(name, 1)] = honest.key(name, version: 1)
     }
-    #expect(await indexed(fixture) == 2)
-    #expect(try await fixture.search(TestImages.png(1)).results.map(\.owner) == ["mo-2", "mo-1"])
+    keys[KeyID(.identity(of: "north"), 1)] = TestImages.keys().key(
+      .identity(of: "main"), version: 1)
+    let thief = network.site(
+      "north",
+      keys: KeyRing(keys: keys, codeSpaces: ["radiology-1"], known: honest.inventory?.keys ?? []))
+    let named = own.record.pictures.map { Int($0.file) }
+    let unnamed = try #require((0..<19).first { !named.contains($0) })
+    let copy = try await thief.store(
+      [named[0], unnamed].map { try scan($0 + 1, patient: 1) }, into: "research")
+    #expect(copy.lineage == own.lineage && Set(copy.fileIDs).isSubset(of: own.fileIDs))
+
+    #expect(try await fixture.series().map(\.files).sorted() == [2, 40])
+    for id in own.lineage.subjects.map(\.bytes) + copy.fileIDs.map(\.bytes) {
+      #expect(try await fixture.series(.init(ids: [id])).map(\.central?.site) == ["main"])
+      #expect(
+        try await fixture.items(.init(ids: [id])).items.map(\.series?.central?.site) == ["main"])
+    }
+    try await thief.store([scan(50, patient: 1)], into: "research")
+    #expect(
+      try await fixture.search(scan(50, patient: 9)).results.map(\.site) == ["north", "main"])
     await fixture.stop()
   }
 
-  @Test func aPurgeLeavesNothingOfARemovedImageInTheIndexFile() async throws {
+  @Test func aPurgeLeavesNothingOfARemovedFileInTheIndexFile() async throws {
     let folder = try TemporaryDirectory("index")
     let fixture = try UserFixture(indexPath: folder.path("pictures.index"), network: network)
-    let gone = try await network.fetch(fixture.store(TestImages.png(0))).record
+    let gone = try await fixture.store(TestImages.png(0))
+    let record = try await fixture.site.view(of: gone).record
     let kept = try await fixture.store(TestImages.png(1))
     #expect(await indexed(fixture) == 2)
-    _ = try await fixture.masterChannel.unary(
-      MasterCloudMethods.deleteImage, DeleteImageRequest(fileID: gone.fileID), fixture.options)
-    let traces = [gone.fileID, gone.pictures[0].sealedDescriptor]
+    try await fixture.remove(gone)
+    let traces = [gone.bytes, record.pictures[0].sealedDescriptor]
     for trace in traces { #expect(try folder.files(containing: trace) != []) }
     // A purge can time out on a busy machine. The daemon retries it too.
     await eventually { (try? await fixture.user.purge(through: 0)) == [] }

@@ -31,16 +31,17 @@ import Testing
   }
 
   @Test func casesAreOfDifferentPatientsAndNeverOfTheQueryOrWithheld() async throws {
-    let fixture = try UserFixture(network: await .withRealMaster())
+    let fixture = try UserFixture()
     try await fixture.store(scan(1, patient: 1, [.studyUID: "1.9"]))
     // The query's picture under another id, and a further picture of that patient.
     try await fixture.store(scan(0, patient: 2))
-    try await fixture.store(scan(2, patient: 2), owner: "mo-2")
-    try await fixture.withhold(patientOf: fixture.store(scan(3, patient: 3)))
+    try await fixture.store(scan(2, patient: 2, [.studyUID: "1.10", .birthDate: "19510101"]))
+    try await fixture.store(scan(3, patient: 3))
+    try await fixture.site.withhold("ID-3")
     try await fixture.store(scan(4, patient: 4))
-    try await fixture.store(scan(5, patient: 4), owner: "mo-2")
+    try await fixture.store(scan(5, patient: 4, [.studyUID: "1.11", .birthDate: "19510101"]))
     let cases = try await fixture.cases(like: scan(0, patient: 1))
-    #expect(cases.map(\.tags.dicom?.patientID) == ["ID-4"])
+    #expect(cases.map(\.result.metadata?.dicom?.patientID) == ["ID-4"])
     for index in 10..<21 { try await fixture.store(scan(index, patient: index)) }
     #expect(try await fixture.cases(like: scan(0, patient: 1)).count == 10)
     await fixture.stop()
@@ -54,7 +55,7 @@ import Testing
     try await fixture.store(TestImages.png())
     let cases = try await fixture.cases(like: scan(0, patient: 1))
     #expect(cases.count == 4)
-    #expect(cases.filter { $0.card(rank: 1).image != nil }.map(\.candidate.image) == [plain])
+    #expect(cases.filter { $0.card(rank: 1).image != nil }.map(\.result.fileID) == [plain.bytes])
     await fixture.stop()
   }
 
@@ -68,21 +69,23 @@ import Testing
     for index in 4..<10 {
       let found = try #require(try await fixture.cases(like: scan(index, patient: 1)).first)
       #expect(
-        found.thumbnail == (try PictureFile(set.file()).frame(Int(found.candidate.frame)).shown))
-      shown.insert(found.candidate.frame)
+        found.picture == (try PictureFile(set.file()).frame(Int(found.result.frame)).shown))
+      shown.insert(found.result.frame)
     }
     #expect(shown != [1])
     await fixture.stop()
   }
 
-  @Test func aCardShowsKindAgeAndTheLabelsOfItsSeriesButNoName() async throws {
+  @Test func aCardShowsKindAgeAndTheLabelsOfAllLevelsButNoName() async throws {
     let fixture = try UserFixture()
-    try await fixture.store(
-      scan(1, patient: 2), labels: ["diagnosis": "glioma", "mrn": "20260101"])
-    try await fixture.store(scan(2, patient: 2), labels: ["grade": "4", "note": "Name"])
+    let lineage = try await fixture.store(slices: 1...2, patient: 2).lineage
+    try await fixture.site.label(
+      .series(lineage.series),
+      .init(["diagnosis": "glioma", "diagnosis": "cyst", "mrn": "20260101"]))
+    try await fixture.site.label(.patient(lineage.patient), .init(["grade": "4", "note": "Name"]))
     let card = try #require(try await fixture.cases(like: scan(0, patient: 1)).first).card(
       rank: 1, showing: ["grade", "note"])
-    #expect(card.title == "1.  glioma  grade=4" && card.detail.hasPrefix("MR"))
+    #expect(card.title == "1.  glioma, cyst  grade=4" && card.detail.hasPrefix("MR"))
     #expect(card.detail.hasSuffix("54 y F"))
     await fixture.stop()
   }

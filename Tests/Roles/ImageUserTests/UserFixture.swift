@@ -15,22 +15,25 @@ import Testing
 
 @testable import ImageUser
 
-/// A user's server with a master that has sealed images.
+/// A user's server with a master that has sealed files.
 final class UserFixture: Sendable {
   let network: TestNetwork
   let user: ImageUser
   let server: Server
   let client: Channel
-  let masterChannel: Channel
-  /// Has the shelf.
+  /// Has the kept queries.
   let folder: TemporaryDirectory
-  var master: FakeMaster { network.master }
+  var master: MasterProxy { network.master }
+  /// Acts as an owner of the main site.
+  var site: TestSite { network.site() }
+  var searches: [SearchCodesRequest] { master.requests(MasterCloudMethods.searchCodes) }
+  var changeRequests: [StreamChangesRequest] { master.requests(MasterCloudMethods.streamChanges) }
   let options = CallOptions(timeout: .seconds(300))
 
   /// - Parameters:
   ///   - node: another name creates another user of the same masters.
   ///   - indexPath: file of the index. Nil keeps it in memory.
-  ///   - network: nil for a fake master.
+  ///   - network: nil starts another master.
   init(
     keys: KeyRing = TestImages.keys(), indexPath: String? = nil, network: TestNetwork? = nil,
     node: String = "mu-1", folder: TemporaryDirectory? = nil, models: ModelSet? = nil,
@@ -40,7 +43,6 @@ final class UserFixture: Sendable {
     var limits = ImageUserLimits()
     limits.wholeFileBytes = 4 << 20
     change(&limits)
-    masterChannel = try self.network.masterChannel(as: .imageOwner, "mo-1")
     self.folder = try folder ?? TemporaryDirectory()
     let source = self.network.keySource(keys)
     let user = ImageUser(
@@ -50,8 +52,7 @@ final class UserFixture: Sendable {
       master: ServiceClient(
         over: [try self.network.masterChannel(as: .imageUser, node)],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      shelf: try Shelf(
-        stateDirectory: self.folder.path, keys: source, logger: self.network.log.logger),
+      queries: try KeptQueries(stateDirectory: self.folder.path, keys: source),
       limits: limits, indexPath: indexPath,
       database: indexPath == nil ? Self.database(site: self.folder.path) : nil,
       pageURL: "https://cases.example",
@@ -71,65 +72,48 @@ final class UserFixture: Sendable {
   /// Stops all servers. Checks first that no call has left any work, memory or call to the master.
   func stop() async {
     await eventually {
-      self.user.imagesInMemory.load == (0, 0, 0) && self.master.runningCalls == 0
+      self.user.filesInMemory.load == (0, 0, 0) && self.master.runningCalls == 0
     }
     await network.stop([server])
   }
 
-  /// A fixture whose master has the first images of ``TestImages/png(_:)``.
+  /// A fixture whose master has the first files of ``TestImages/png(_:)``.
   static func storing(
-    _ count: Int, network: TestNetwork? = nil
+    _ count: Int
   ) async throws -> (UserFixture, [FileID]) {
-    let fixture = try UserFixture(network: network)
+    let fixture = try UserFixture()
     var ids: [FileID] = []
     for index in 0..<count { ids.append(try await fixture.store(TestImages.png(index))) }
     return (fixture, ids)
   }
 
-  /// Stores an image as an owner would.
+  /// Stores a file as an owner would.
   @discardableResult
   func store(
     _ bytes: [UInt8], name: String = "a.png", patient: String? = nil,
     labels: KeyValuePairs<String, String> = [:],
-    keys: KeyRing = TestImages.keys(), owner: String = "mo-1", into collection: String = "default",
+    into collection: String = "default",
     model: HashModel? = nil, encoder: EncoderModel? = nil,
     forge: (inout ObjectRecord) async throws -> Void = { _ in }
   ) async throws -> FileID {
-    let sealer = ImageSealer(
-      owner: owner, model: try model ?? TestImages.model(), keys: keys)
-    let labels = [Label](labels) + [Label(key: "patient", value: patient ?? "")]
-    var sealed = try sealer.seal(
-      IncomingFile(bytes: bytes, path: name, labels: labels), into: collection)
-    if let encoder {
-      sealed.record.pictures = try await RecordEmbedder(encoder: encoder, keys: keys).embedded(
-        sealed.record, frames: [0], from: .file(.whole(bytes)), by: user.readers
-      ).pictures
-    }
-    try await forge(&sealed.record)
-    return try await put(sealed, as: owner)
+    try await site.store(
+      [bytes], name: name, patient: patient, labels: labels, into: collection, model: model,
+      encoder: encoder, forge: forge
+    ).fileIDs[0]
   }
 
-  func put(_ sealed: SealedObject, as owner: String = "mo-1") async throws -> FileID {
-    let channel = try network.masterChannel(as: .imageOwner, owner)
-    defer { channel.close() }
-    let call = try await channel.open(MasterCloudMethods.putObject, options)
-    try await call.send(PutObjectHeader(record: sealed.record))
-    try await call.send(bulk: sealed.bytes)
-    try await call.finishSending()
-    _ = try await call.receiveOnly()
-    return try #require(FileID(sealed.record.fileID))
-  }
+  func remove(_ id: FileID) async throws { try await site.remove(.file(id)) }
 
   typealias QueryCall = ClientCall<QueryImagesHeader, QueryReply>
 
   func open(
-    _ query: [UInt8], count: UInt32 = 10, withImages: Bool = true,
+    _ query: [UInt8], count: UInt32 = 10, withFiles: Bool = true,
     timeout: Duration = .seconds(300), change: (inout QueryImagesHeader) -> Void = { _ in }
   ) async throws -> QueryCall {
     let call = try await client.open(
       ImageUserMethods.queryImages, CallOptions(timeout: timeout))
     var header = QueryImagesHeader(
-      count: count, withImages: withImages, fileBytes: UInt64(query.count))
+      count: count, withFiles: withFiles, fileBytes: UInt64(query.count))
     change(&header)
     try await call.send(header)
     try await call.send(bulk: query)
@@ -149,9 +133,9 @@ final class UserFixture: Sendable {
   }
 
   func query(
-    _ query: [UInt8], count: UInt32 = 10, withImages: Bool = true
+    _ query: [UInt8], count: UInt32 = 10, withFiles: Bool = true
   ) async throws -> [Answer] {
-    let call = try await open(query, count: count, withImages: withImages)
+    let call = try await open(query, count: count, withFiles: withFiles)
     var answers: [Answer] = []
     while let answer = try await next(call) { answers.append(answer) }
     return answers
@@ -161,7 +145,7 @@ final class UserFixture: Sendable {
   func search(
     _ query: [UInt8], count: UInt32 = 10, change: (inout QueryImagesHeader) -> Void = { _ in }
   ) async throws -> (summary: QuerySummary, results: [QueryResult]) {
-    let call = try await open(query, count: count, withImages: false, change: change)
+    let call = try await open(query, count: count, withFiles: false, change: change)
     let summary = try #require(try await call.receiveMessage()?.summary)
     var results: [QueryResult] = []
     while let reply = try await call.receiveMessage() {

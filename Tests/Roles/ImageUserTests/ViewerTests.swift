@@ -22,6 +22,18 @@ extension UserFixture {
     return (header, try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 24))
   }
 
+  /// The ids of the files whose headers are returned.
+  func headers(_ request: GetHeadersRequest) async throws -> [[UInt8]] {
+    let call = try await client.open(ImageUserMethods.getHeaders, options)
+    try await call.sendLast(request)
+    var ids: [[UInt8]] = []
+    while let header = try await call.receiveMessage() {
+      _ = try await DicomObject(prefix: call.receiveBulk(count: header.fileBytes, maximum: 1 << 24))
+      ids.append(header.fileID)
+    }
+    return ids
+  }
+
   func listing(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
     let call = try await client.open(ImageUserMethods.listSeries, options)
     try await call.sendLast(request)
@@ -39,21 +51,18 @@ extension UserFixture {
       return bytes.withUnsafeBytes { Array($0.bindMemory(to: UInt16.self)) }
     }
     let file = TestFiles.ct(frames: frames, side: 512, number: 1)
-    let sealer = ImageSealer(
-      owner: "mo-1", model: try TestImages.model(), keys: TestImages.keys(),
-      pseudonymises: false)
-    let id = try await fixture.put(
-      sealer.seal(IncomingFile(bytes: file, path: "a.dcm", labels: [])))
+    var object = try await TestObject([file], name: "a.dcm", pseudonymises: false)
+    let id = object.fileIDs[0]
     // All stripes are destroyed but the header's, and those of the seventh frame.
-    fixture.master.alter(id) { stored in
-      for stripe in [1, 2, 3, 4, 5, 8, 9, 10, 11] { stored.sealed[stripe << 19 + 9000] ^= 1 }
-    }
-    let (header, bytes) = try await fixture.frame(.fileID(id.bytes), values: true, number: 7)
+    let start = Int(object.record.partBytes[0])
+    for stripe in [1, 2, 3, 4, 5, 8, 9, 10, 11] { object.bytes[start + stripe << 19 + 9000] ^= 1 }
+    try await fixture.site.put(object)
+    let (header, bytes) = try await fixture.frame(.id(id.bytes), values: true, number: 7)
     #expect((header.frameNumber, header.frames) == (7, 12))
     #expect(sha256(bytes) == sha256(frames[6].withUnsafeBytes { Array($0) }))
     for (number, reason) in [(UInt32(3), Reason.sealBroken), (13, .noSuchFrame)] {
       let error = await refusalOf {
-        _ = try await fixture.frame(.fileID(id.bytes), number: number)
+        _ = try await fixture.frame(.id(id.bytes), number: number)
       }
       #expect(error?.reason == reason)
     }
@@ -72,7 +81,7 @@ extension UserFixture {
         DicomTag(0x0020, 0x0037, .ds): "0\\1\\0\\-0.6\\0\\-0.8",
       ])
     let id = try await fixture.store(file).bytes
-    let (header, bytes) = try await fixture.frame(.fileID(id), values: true)
+    let (header, bytes) = try await fixture.frame(.id(id), values: true)
     let display = try #require(header.display)
     func words(_ bytes: [UInt8]) -> [Double] {
       bytes.withUnsafeBytes { $0.bindMemory(to: UInt16.self).map(Double.init) }
@@ -87,20 +96,20 @@ extension UserFixture {
     #expect([display.right, display.down] == ["P", "FR"])
     #expect(
       [header.width, header.height, header.displayWidth, header.displayHeight] == [64, 64, 64, 128])
-    #expect(try await ImageDecoder.decode(fixture.frame(.fileID(id)).bytes).image.height == 128)
+    #expect(try await ImageDecoder.decode(fixture.frame(.id(id)).bytes).image.height == 128)
     #expect(
-      await refusalOf { _ = try await fixture.frame(.fileID(id), number: 2) }?.reason
+      await refusalOf { _ = try await fixture.frame(.id(id), number: 2) }?.reason
         == .noSuchFrame)
     await fixture.stop()
   }
 
   @Test func withheldPatientsAndTheQuerysOwnAreLeftOut() async throws {
-    let fixture = try UserFixture(network: await .withRealMaster())
+    let fixture = try UserFixture()
     var ids: [FileID] = []
     for (index, patient) in [(1, 1), (2, 2), (3, 3), (0, 4)] {
       ids.append(try await fixture.store(scan(index, patient: patient)))
     }
-    try await fixture.withhold(patientOf: ids[1])
+    try await fixture.site.withhold("ID-2")
     let consented = SeriesFilter(consented: true)
     // Patient 4 has the query's own picture.
     let found = try await fixture.search(scan(0, patient: 1)) {
@@ -110,10 +119,10 @@ extension UserFixture {
     #expect(try await fixture.search(scan(0, patient: 1)).results.count == 4)
     #expect(try await fixture.listing(ListSeriesRequest(filter: consented)).items.count == 3)
     #expect(
-      try await fixture.listing(ListSeriesRequest(filter: consented, fileIDs: [ids[1].bytes]))
+      try await fixture.listing(ListSeriesRequest(filter: consented, ids: [ids[1].bytes]))
         .items.isEmpty)
     #expect(
-      await refusalOf { _ = try await fixture.frame(.fileID(ids[1].bytes)) }?.reason
+      await refusalOf { _ = try await fixture.frame(.id(ids[1].bytes)) }?.reason
         == .notStored)
     await fixture.stop()
   }
@@ -145,18 +154,18 @@ extension UserFixture {
   }
 
   @Test func anotherSiteGetsAllSlicesThatTheOwnerShares() async throws {
-    let network = try await TestNetwork.withRealMaster()
+    let network = try TestNetwork()
     try await network.publish(
-      TestImages.keys(grants: [Grant(collection: "mo-1:research", site: "north")]))
+      TestImages.keys(grants: [Grant(collection: "main:research", site: "north")]))
     let fixture = try UserFixture(
-      keys: TestImages.keys(collections: ["research"]), network: network, node: "north/mu-1")
+      keys: TestImages.keys(site: "north"), network: network, node: "north/mu-1")
     for index in 1...7 {
       let id = try await fixture.store(scan(index, patient: 2), into: "research")
-      _ = try await fixture.frame(.fileID(id.bytes))
+      _ = try await fixture.frame(.id(id.bytes))
     }
     let closed = try await fixture.store(scan(9, patient: 3))
     #expect(
-      await refusalOf { _ = try await fixture.frame(.fileID(closed.bytes)) }?.reason
+      await refusalOf { _ = try await fixture.frame(.id(closed.bytes)) }?.reason
         == .notStored)
     await fixture.stop()
   }

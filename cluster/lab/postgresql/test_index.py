@@ -28,9 +28,9 @@ def listed(cluster, *options):
 
 def assert_index(cluster, stored, *options):
     wait_for("a complete list", lambda: listed(cluster, *options) == set(stored))
-    for image, path in list(stored.items())[-3:]:
+    for file, path in list(stored.items())[-3:]:
         lines = cluster.command("query", path, "-k", 1, *options)
-        assert lines[0].get("image_id") == image, f"a picture does not find itself: {lines}"
+        assert lines[0].get("image_id") == file, f"a picture does not find itself: {lines}"
     cluster.command("status", "--wait", 120)
 
 
@@ -53,10 +53,13 @@ def test_an_erasure_leaves_no_byte_in_the_files_of_a_server(lab, shards):
     server = Server(lab, shards)
     cluster, word = lab.cluster(*SMALL, mu=server.settings), secrets.token_hex(8)
     stored = add(lab, cluster, 3)
-    [(image, path)] = add(lab, cluster, 1, "--label", f"report={word}").items()
-    assert_index(cluster, stored | {image: path})
-    table = f"SCHEMA.pictures_{int(image[:2], 16) % 16} WHERE image = '\\x{image}'"
-    holder = server.shards[int(image[:2], 16) % shards] if shards else server
+    [(file, path)] = add(lab, cluster, 1, "--label", f"report={word}").items()
+    assert_index(cluster, stored | {file: path})
+    object_id = server.sql("SELECT encode(objects.id, 'hex') FROM SCHEMA.objects JOIN SCHEMA.named "
+                           f"ON object = rowid WHERE named.id = '\\x{file}'")
+    part = int(object_id[-1], 16)
+    table = f"SCHEMA.pictures_{part} WHERE object = '\\x{object_id}'"
+    holder = server.shards[part % shards] if shards else server
     columns = "encode(descriptor, 'hex'), encode(halfvec_send(appearance), 'hex')"
     descriptor, vector = holder.sql(f"SELECT {columns} FROM {table}").split("|")
     swapped = bytes.fromhex(vector)[4:]
@@ -66,18 +69,18 @@ def test_an_erasure_leaves_no_byte_in_the_files_of_a_server(lab, shards):
         one.sql("ANALYZE")
         one.sql("CHECKPOINT")
     assert all(server.files_with([piece]) for piece in pieces), "the search is blind"
-    others = "SELECT string_agg(xmin::text, ' ' ORDER BY id) FROM SCHEMA.images WHERE id <> "
-    before = server.sql(f"{others}'\\x{image}'")
-    receipt = cluster.command("rm", "--erase", "--wait", image)
+    others = "SELECT string_agg(xmin::text, ' ' ORDER BY id) FROM SCHEMA.records WHERE id <> "
+    before = server.sql(f"{others}'\\x{object_id}'")
+    receipt = cluster.command("rm", "--erase", "--wait", file)
     assert not (left := server.files_with(pieces)), f"{left} has erased bytes after {receipt}"
-    assert server.sql(f"{others}'\\x{image}'") == before, "the index was fetched again"
+    assert server.sql(f"{others}'\\x{object_id}'") == before, "the index was fetched again"
     assert_index(cluster, stored)
 
 
 def assert_outage(cluster, stored, text):
     """Searches go on by code, and the status and --check say why."""
-    image, path = min(stored.items())
-    assert cluster.command("query", path, "-k", 1)[0].get("image_id") == image, "no result"
+    file, path = min(stored.items())
+    assert cluster.command("query", path, "-k", 1)[0].get("image_id") == file, "no result"
     wait_for(f"'{text}' in the status", lambda: text in str(cluster.command("status", check=False)))
     assert text in cluster.check_configuration("mu-1"), f"--check does not say '{text}'"
 
@@ -127,7 +130,7 @@ def test_kills_leave_no_part_of_a_batch(lab):
         new = add(lab, cluster, 5)
         wait_for("a blocked update", lambda: server.sql("SELECT 1 FROM pg_locks WHERE NOT granted"))
         kill()
-        assert server.sql("SELECT count(*) FROM SCHEMA.files") == str(len(stored))
+        assert server.sql("SELECT count(*) FROM SCHEMA.objects") == str(len(stored))
         blocker.communicate(timeout=60)
         stored |= new
         cluster.up(check=False)

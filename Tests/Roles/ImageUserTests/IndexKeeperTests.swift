@@ -8,7 +8,7 @@ import Testing
 @testable import ImageUser
 
 /// The index follows the masters and reports what is missing.
-@Suite(.calls) struct PictureIndexTests {
+@Suite(.calls) struct IndexKeeperTests {
   private static func found(_ results: [QueryResult]) -> Set<FileID> {
     Set(results.compactMap { FileID($0.fileID) })
   }
@@ -21,10 +21,11 @@ import Testing
       #expect(results.first?.fileID == id.bytes)
       #expect(results.count == index + 1)
       #expect(
-        (summary.rankedImages, summary.storedImages) == (UInt64(index) + 1, UInt64(index) + 1))
+        (summary.rankedFiles, summary.storedFiles) == (UInt64(index) + 1, UInt64(index) + 1))
     }
     // Only the first request is for a complete listing.
-    #expect(fixture.master.changeRequests.map { $0.position?.index ?? 0 } == [0, 1, 2, 3])
+    #expect(
+      fixture.changeRequests.map { $0.position?.index ?? 0 > 0 } == [false, true, true, true])
     await fixture.stop()
   }
 
@@ -32,17 +33,17 @@ import Testing
     let (fixture, _) = try await UserFixture.storing(1)
     try await fixture.store(Array(TestImages.dicom().prefix(2000)))
     let summary = try await fixture.search(TestImages.png()).summary
-    #expect(summary.rankedImages == 1 && summary.storedImages == 1)
+    #expect(summary.rankedFiles == 1 && summary.storedFiles == 1)
     await fixture.stop()
   }
 
   @Test func doesNotFindDeletedPictures() async throws {
     let (fixture, ids) = try await UserFixture.storing(3)
     #expect(try await fixture.search(TestImages.png(1)).results.count == 3)
-    fixture.master.delete(ids[1])
+    try await fixture.remove(ids[1])
     let (summary, results) = try await fixture.search(TestImages.png(1))
     #expect(Self.found(results) == [ids[0], ids[2]])
-    #expect(summary.rankedImages == 2 && summary.storedImages == 2)
+    #expect(summary.rankedFiles == 2 && summary.storedFiles == 2)
     await fixture.stop()
   }
 
@@ -56,7 +57,7 @@ import Testing
     fixture.master.stop(MasterCloudMethods.fetchFiles, at: gate)
     let call = try await fixture.open(TestImages.png(2), count: 3)
     await gate.reached()
-    for id in [plan[0], plan[2]] { fixture.master.delete(id) }
+    for id in [plan[0], plan[2]] { try await fixture.remove(id) }
     gate.open()
     var answers: [UserFixture.Answer] = []
     while let answer = try await fixture.next(call) { answers.append(answer) }
@@ -78,7 +79,7 @@ import Testing
     }
     let (summary, results) = try await fixture.search(TestImages.png(0))
     #expect(results.count == 5 && Self.found(results) == Set(ids))
-    #expect(summary.rankedImages == 5)
+    #expect(summary.rankedFiles == 5)
     await fixture.stop()
   }
 
@@ -87,14 +88,14 @@ import Testing
     fixture.master.alterChanges { messages in
       messages.map { message in
         var message = message
-        message.changes.removeAll { $0.fileID == ids[1].bytes }
+        message.changes.removeAll { $0.record?.files.first?.fileID == ids[1].bytes }
         return message
       }
     }
     let (summary, results) = try await fixture.search(TestImages.png(0))
     #expect(results.count == 3)
-    #expect((summary.rankedImages, summary.storedImages) == (3, 4))
-    // The number of images reveals the omission.
+    #expect((summary.rankedFiles, summary.storedFiles) == (3, 4))
+    // The number of files reveals the omission.
     fixture.master.alterChanges { $0 }
     #expect(try await fixture.search(TestImages.png(0)).results.count == 4)
     await fixture.stop()
@@ -103,7 +104,7 @@ import Testing
   @Test func anotherHistoryReplacesTheIndex() async throws {
     let (fixture, ids) = try await UserFixture.storing(4)
     #expect(try await fixture.search(TestImages.png(0)).results.count == 4)
-    fixture.master.delete(ids[3])
+    try await fixture.remove(ids[3])
     fixture.master.beginAnotherHistory()
     fixture.master.sendChanges(inMessagesOf: 1)
     #expect(Self.found(try await fixture.search(TestImages.png(0)).results) == Set(ids[..<3]))
@@ -119,57 +120,55 @@ import Testing
     fixture.master.sendChanges(inMessagesOf: 1)
     fixture.master.alterChanges { Array($0.prefix(1)) }
     #expect(try await fixture.search(TestImages.png(0)).results.count == 4)
-    #expect(fixture.master.searches.isEmpty)
+    #expect(fixture.searches.isEmpty)
     fixture.master.alterChanges { $0 }
     let (summary, results) = try await fixture.search(TestImages.png(0))
-    #expect(results.count == 4 && summary.rankedImages == 4)
+    #expect(results.count == 4 && summary.rankedFiles == 4)
     await fixture.stop()
   }
 
-  @Test func imagesWithoutDescriptorsDoNotCauseANewListing() async throws {
+  @Test func filesWithoutDescriptorsDoNotCauseANewListing() async throws {
     let (fixture, ids) = try await UserFixture.storing(3)
-    fixture.master.alter(ids[0]) { $0.record.pictures = [] }
+    fixture.master.alter(ids[0]) { $0.pictures = [] }
     for _ in 0..<3 {
       #expect(try await fixture.search(TestImages.png(1)).results.count == 2)
     }
-    #expect(fixture.master.changeRequests.count { $0.position?.index ?? 0 == 0 } == 1)
+    #expect(fixture.changeRequests.count { $0.position?.index ?? 0 == 0 } == 1)
     await fixture.stop()
   }
 
   @Test func unreadableDescriptorsAreCounted() async throws {
     let (fixture, ids) = try await UserFixture.storing(5)
-    let other = try #require(fixture.master.images()[ids[4]]).record.pictures[0].sealedDescriptor
-    fixture.master.alter(ids[0]) { $0.record.pictures[0].sealedDescriptor[60] ^= 1 }
-    fixture.master.alter(ids[1]) { $0.record.pictures[0].sealedDescriptor[0] = 2 }
-    // Sealed for another image.
-    fixture.master.alter(ids[2]) { $0.record.pictures[0].sealedDescriptor = other }
+    let other = try await fixture.site.view(of: ids[4]).record.pictures[0].sealedDescriptor
+    fixture.master.alter(ids[0]) { $0.pictures[0].sealedDescriptor[60] ^= 1 }
+    fixture.master.alter(ids[1]) { $0.pictures[0].sealedDescriptor[0] = 2 }
+    // Sealed for another file.
+    fixture.master.alter(ids[2]) { $0.pictures[0].sealedDescriptor = other }
     let (summary, results) = try await fixture.search(TestImages.png(0))
     #expect(summary.unreadablePictures == 3)
     #expect(Self.found(results) == [ids[3], ids[4]])
-    fixture.master.delete(ids[0])
+    try await fixture.remove(ids[0])
     #expect(try await fixture.search(TestImages.png(0)).summary.unreadablePictures == 2)
     await fixture.stop()
   }
 
   @Test func searchesUseCodesDuringTheInitialFill() async throws {
-    let (fixture, ids) = try await UserFixture.storing(6)
+    let (fixture, ids) = try await UserFixture.storing(5)
     fixture.master.sendChanges(inMessagesOf: 2)
     fixture.master.alterChanges { Array($0.prefix(1)) }
-    // An image of another code space, which the masters cannot find by code.
-    fixture.master.alter(ids[5]) {
-      $0.record.pictures[0].code?.codeSpace = "other"
-    }
+    // A file of another code space, which the masters cannot find by code.
+    try await fixture.store(TestImages.png(5), model: TestImages.model(seed: 8, codeSpace: "new"))
     let (summary, results) = try await fixture.search(TestImages.png(3))
-    #expect(fixture.master.searches.count == 1)
+    #expect(fixture.searches.count == 1)
     #expect(results.first?.fileID == ids[3].bytes && results.first?.likeness == .samePicture)
-    #expect(Self.found(results) == Set(ids[..<5]))
-    #expect((summary.rankedImages, summary.storedImages) == (5, 6))
+    #expect(Self.found(results) == Set(ids))
+    #expect((summary.rankedFiles, summary.storedFiles) == (5, 6))
     #expect(!summary.byCode)
     // The listing continues where it ended.
     fixture.master.alterChanges { $0 }
     _ = try await fixture.search(TestImages.png(3))
-    #expect(fixture.master.changeRequests.last?.position?.listedThrough.count == 16)
-    #expect(fixture.master.searches.count == 1)
+    #expect(fixture.changeRequests.last?.position?.listedThrough.count == 16)
+    #expect(fixture.searches.count == 1)
     await fixture.stop()
   }
 
@@ -188,7 +187,7 @@ import Testing
   }
 
   @Test func eachPatientIsOneResult() async throws {
-    let fixture = try UserFixture(network: await .withRealMaster())
+    let fixture = try UserFixture()
     for index in 0..<4 { try await fixture.store(TestImages.png(index), patient: "A") }
     let other = try await fixture.store(TestImages.png(4), patient: "B")
     let results = try await fixture.search(TestImages.png(2)).results

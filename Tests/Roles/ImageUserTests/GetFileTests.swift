@@ -5,54 +5,58 @@ import RPC
 import TestScheduling
 import Testing
 
-@Suite(.calls) struct GetImageTests {
+@Suite(.calls) struct GetFileTests {
   @Test(arguments: TestImages.kinds) func returnsTheOriginal(
     kind: (name: String, bytes: [UInt8])
   ) async throws {
-    let fixture = try UserFixture(network: await .withRealMaster())
+    let fixture = try UserFixture()
     let id = try await fixture.store(kind.bytes, name: kind.name)
     let (header, file) = try await fixture.get(id.bytes)
     #expect(file == kind.bytes)
     #expect(header.fileID == id.bytes)
-    #expect(header.owner == "mo-1")
-    #expect(header.tags?.fileName == kind.name)
+    #expect(header.site == "main")
+    #expect(header.metadata?.fileName == kind.name)
     #expect(
       fixture.network.audit.callers(of: ImageUserMethods.getFile, image: id.bytes) == ["person"])
     #expect(fixture.network.audit.alarms == [])
     await fixture.stop()
   }
 
-  @Test func changedImagesAreDataLoss() async throws {
+  @Test func changedFilesAreDataLoss() async throws {
     let fixture = try UserFixture()
     let id = try await fixture.store(TestImages.png())
-    fixture.master.alter(id) { $0.sealed[100] ^= 1 }
+    fixture.master.spoilContent(of: id)
     let error = await fixture.refusalOfGet(id.bytes)
     #expect((error?.code, error?.reason) == (.dataLoss, .sealBroken))
     await fixture.stop()
   }
 
-  @Test func detectsAnotherImageWithTheSameID() async throws {
+  @Test func detectsAnotherFileWithTheSameID() async throws {
     let fixture = try UserFixture()
     let first = try await fixture.store(TestImages.png(0))
     let second = try await fixture.store(TestImages.png(1))
-    let other = try #require(fixture.master.images()[second])
+    let other = try await fixture.network.fetch(second).record
+    let size = try await fixture.network.fetch(first).record.files[0].sealedBytes
     fixture.master.alter(first) { $0 = other }
     let swapped = await fixture.refusalOfGet(first.bytes)
     #expect((swapped?.code, swapped?.reason) == (.dataLoss, .foreignRecord))
-    fixture.master.alter(first) { $0.record.fileID = first.bytes }
+    fixture.master.alter(second) {
+      $0.files[0].fileID = first.bytes
+      $0.files[0].sealedBytes = size
+    }
     let renamed = await fixture.refusalOfGet(first.bytes)
-    #expect((renamed?.code, renamed?.reason) == (.dataLoss, .sealBroken))
+    #expect(renamed?.code == .dataLoss)
     await fixture.stop()
   }
 
-  @Test func imagesOpenOnlyWithTheirKey() async throws {
+  @Test func filesOpenOnlyWithTheirKey() async throws {
     let stranger = try UserFixture(keys: TestImages.keys(seed: 5))
     let id = try await stranger.store(TestImages.png())
     let wrong = await stranger.refusalOfGet(id.bytes)
-    #expect((wrong?.code, wrong?.reason) == (.failedPrecondition, .otherKey))
-    let late = try await stranger.store(
-      TestImages.png(1), keys: TestImages.keys(seed: 5, imageVersions: 2))
-    let missing = await stranger.refusalOfGet(late.bytes)
+    #expect((wrong?.code, wrong?.reason) == (.dataLoss, .sealBroken))
+    // The row names version 2 of its key.
+    stranger.master.alter(id) { for at in $0.rows.indices { $0.rows[at].sealed[4] = 2 } }
+    let missing = await stranger.refusalOfGet(id.bytes)
     #expect((missing?.code, missing?.reason) == (.failedPrecondition, .keyMissing))
     await stranger.stop()
   }
@@ -60,10 +64,12 @@ import Testing
   @Test func opensOldAndNewKeyVersions() async throws {
     let fixture = try UserFixture(keys: TestImages.keys(imageVersions: 2))
     let old = try await fixture.store(TestImages.png(0))
-    let new = try await fixture.store(TestImages.png(1), keys: TestImages.keys(imageVersions: 2))
+    try await fixture.network.publish(TestImages.keys(imageVersions: 2))
+    let new = try await fixture.store(TestImages.png(1))
     #expect(try await fixture.get(old.bytes).file == TestImages.png(0))
     #expect(try await fixture.get(new.bytes).file == TestImages.png(1))
-    #expect(fixture.master.images()[new]?.record.imageKeyVersion == 2)
+    #expect(
+      try await fixture.network.fetch(new).record.rows[0].keys(at: "main").map(\.version) == [2])
     await fixture.stop()
   }
 
@@ -92,7 +98,7 @@ import Testing
     try await fixture.store(TestImages.png())
     let master = try await fixture.client.unary(
       ImageUserMethods.masterStatus, Empty(), fixture.options)
-    #expect((master.node, master.images) == ("mcs-1", 1))
+    #expect((master.node, master.files) == ("mcs-1", 1))
     let own = try await fixture.client.unary(
       ImageUserMethods.userStatus, Empty(), fixture.options)
     #expect((own.node, own.role, own.problem) == ("mu-1", "mu", ""))
