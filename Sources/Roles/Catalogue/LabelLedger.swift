@@ -28,7 +28,7 @@ package struct LabelLedger: Codable, Sendable {
     Label.withdrawn,
   ]
 
-  /// Replaces all labels of an object. A file with several values of a key is in none of its classes.
+  /// Replaces all labels of an object. A file with several values of a key has no class for it.
   ///
   /// - Parameter labels: by the number of each file with an embedding.
   mutating func set(

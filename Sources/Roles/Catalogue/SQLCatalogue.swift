@@ -330,7 +330,7 @@ final class SQLCatalogue {
     return CatalogueSlice(seriesNumber: UInt32(found.series), series: series, slicesBefore: before)
   }
 
-  /// The facet that selects the series of a patient, study or series: at the own site if it has any.
+  /// The facet of a patient, study or series: that of the own site if it has any.
   func facet(of subject: Subject) throws -> Facet {
     let own = Facet(.ownID, subject.bytes.hex)
     let (sql, values) = engine.matching(

@@ -206,7 +206,8 @@ final class PostgreSQLEngine: IndexEngine {
 
   func pictures(of object: ObjectID) throws -> [DescriptorSet.Entry] {
     try all(
-      "SELECT \(PictureRows.columns) FROM pictures_\(PictureRows.part(of: object)) WHERE object = ?",
+      "SELECT \(PictureRows.columns) FROM pictures_\(PictureRows.part(of: object)) "
+        + "WHERE object = ?",
       [.blob(object.bytes)]
     ) { PictureRows.read($0) }.compactMap { $0 }
   }
