@@ -2,7 +2,7 @@
 enum PermissionRules {
   static let table = "Sources/Cluster/Enrollment/ClusterPermissions.swift"
   static let learningTable = "Sources/Learning/LearningPolicy/LearningPermissions.swift"
-  static let learningSchemas: Set = ["Protos/federation.proto", "Protos/member.proto"]
+  static let learningSchemas: Set = ["Protos/federation.proto", "Protos/participant.proto"]
 
   /// No daemon serves this one: benchmarks and tests use it.
   private static let exemptServices: Set = ["Echo"]

@@ -101,7 +101,7 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: h, severity: critical, runbook: masters-restored }
             exp_annotations:
-              summary: "The masters were restored from an older copy: newer images are missing."
+              summary: "The masters were restored from an older copy: newer files are missing."
       - eval_time: 6m
         alertname: SfmedirStatesDiffer
         exp_alerts:
@@ -161,7 +161,7 @@ tests:
           - exp_labels: { cluster: h, node: scs-1, severity: warning, runbook: slow-or-full-disk }
             exp_annotations: { summary: "The disk of scs-1 is full within a week." }
 
-  - name: slaves fail, and images lose shadows
+  - name: slaves fail, and files lose shadows
     interval: 1m
     input_series:
       - { series: 'sfmedir_repair_lost_images{cluster="h",node="mcs-1"}', values: "3x60" }
@@ -184,14 +184,14 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: h, severity: critical, runbook: images-endangered }
             exp_annotations:
-              summary: "3 images cannot be restored now: bring back slaves that are away."
+              summary: "3 files cannot be restored now: bring back slaves that are away."
       - { eval_time: 29m, alertname: SfmedirImagesEndangered }
       - eval_time: 31m
         alertname: SfmedirImagesEndangered
         exp_alerts:
           - exp_labels: { cluster: h, severity: critical, runbook: images-endangered }
             exp_annotations:
-              summary: "Images survive no further loss, or their shadows wait for a slave."
+              summary: "Files survive no further loss, or their shadows wait for a slave."
       - { eval_time: 9m, alertname: SfmedirSlaveUnhealthy }
       - eval_time: 11m
         alertname: SfmedirSlaveUnhealthy
@@ -223,10 +223,10 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: never, node: kce, severity: critical, runbook: key-store-copy }
             exp_annotations:
-              summary: "The newest keys are on one disk only. Without them all images are lost."
+              summary: "The newest keys are on one disk only. Without them all files are lost."
           - exp_labels: { cluster: old, node: kce, severity: critical, runbook: key-store-copy }
             exp_annotations:
-              summary: "The newest keys are on one disk only. Without them all images are lost."
+              summary: "The newest keys are on one disk only. Without them all files are lost."
       - eval_time: 60m
         alertname: SfmedirCertificateExpires
         exp_alerts:
@@ -288,7 +288,7 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: h, severity: critical, runbook: keys-missing }
             exp_annotations:
-              summary: "Images cannot be opened, because their keys are lost or retired."
+              summary: "Files cannot be opened, because their keys are lost or retired."
 
   - name: an audit journal fails, an export fails, and another export recovers
     interval: 1m

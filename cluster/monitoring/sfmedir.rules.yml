@@ -59,7 +59,7 @@ groups:
         expr: max by (cluster) (sfmedir_state_outdated) == 1
         labels: { severity: critical, runbook: masters-restored }
         annotations:
-          summary: "The masters were restored from an older copy: newer images are missing."
+          summary: "The masters were restored from an older copy: newer files are missing."
       - alert: SfmedirStatesDiffer
         expr: max by (cluster) (sfmedir_states_differ) == 1
         labels: { severity: critical, runbook: states-differ }
@@ -104,7 +104,7 @@ groups:
         for: 5m
         labels: { severity: critical, runbook: images-endangered }
         annotations:
-          summary: "{{ $value }} images cannot be restored now: bring back slaves that are away."
+          summary: "{{ $value }} files cannot be restored now: bring back slaves that are away."
       - alert: SfmedirImagesEndangered
         expr: |
           max by (cluster) (sfmedir_repair_waiting_shadows) > 0
@@ -112,7 +112,7 @@ groups:
         for: 30m
         labels: { severity: critical, runbook: images-endangered }
         annotations:
-          summary: "Images survive no further loss, or their shadows wait for a slave."
+          summary: "Files survive no further loss, or their shadows wait for a slave."
       - alert: SfmedirSlaveUnhealthy
         expr: |
           min by (cluster, slave) (sfmedir_slave_reachable) == 0
@@ -136,7 +136,7 @@ groups:
         for: 1m
         labels: { severity: critical, runbook: keys-missing }
         annotations:
-          summary: "Images cannot be opened, because their keys are lost or retired."
+          summary: "Files cannot be opened, because their keys are lost or retired."
       - alert: SfmedirKeyStoreNotCopied
         # Also if there is no copy at all.
         expr: |
@@ -145,7 +145,7 @@ groups:
         for: 1h
         labels: { severity: critical, runbook: key-store-copy }
         annotations:
-          summary: "The newest keys are on one disk only. Without them all images are lost."
+          summary: "The newest keys are on one disk only. Without them all files are lost."
       - alert: SfmedirBackupOld
         expr: time() - sfmedir_key_store_backup_timestamp_seconds > 3 * 3600
         labels: { severity: warning, runbook: backup }

@@ -1,4 +1,5 @@
 import Base
+import ClusterClient
 import Enrollment
 import Messages
 import RPC
@@ -63,7 +64,7 @@ struct DevConfigurationText {
     case .sharing: return sharing
     case .voters: return voters
     case .masters: return masters
-    case .siteDaemons: return named("image_owner", .imageOwner) + named("image_user", .imageUser)
+    case .siteDaemons: return siteDaemons(preferring: 0)
     case .owner:
       return named("image_owner", .imageOwner, at: plan.nodes(node.role).firstIndex(of: node) ?? 0)
     case .dicom: return dicom
@@ -72,6 +73,15 @@ struct DevConfigurationText {
         "http_listen = \"127.0.0.1:\(plan.pagePort)\"", "url = \(quoted(plan.pageURL ?? ""))",
       ]
     case .pageURL: return plan.pageURL.map { ["page_url = \(quoted($0))"] } ?? []
+    }
+  }
+
+  /// All owners and users, beginning with those at this index, or else with the last ones.
+  private func siteDaemons(preferring index: Int) -> [String] {
+    [("image_owner", Role.imageOwner), ("image_user", .imageUser)].flatMap { key, role in
+      let all = plan.nodes(role).map { ServiceClient.Endpoint($0.address, node: $0.name) }
+      let first = min(index, all.count - 1)
+      return ClientConfiguration.lines(key, Array(all[first...] + all[..<first]))
     }
   }
 
@@ -118,13 +128,9 @@ struct DevConfigurationText {
     return lines + slaves.flatMap { table("slaves", $0) }
   }
 
-  /// `DIR/cli.toml` for 1, `DIR/cli-2.toml` for the second owner and user, and so on.
+  /// `DIR/cli.toml` for 1, `DIR/cli-2.toml` which prefers the second owner and user, and so on.
   func client(_ number: Int) -> String {
     let owners = plan.nodes(.imageOwner)
-    let users = plan.nodes(.imageUser)
-    let (owner, user) = (
-      owners[min(number, owners.count) - 1], users[min(number, users.count) - 1]
-    )
     let lines =
       [
         "# Settings of the command line for the cluster in \(printable(folder.path)).",
@@ -132,11 +138,7 @@ struct DevConfigurationText {
         "state_directory = \(quoted(folder.state(DevPlan.operatorNode)))",
         "join_file = \(quoted(folder.joinFile(DevPlan.operatorNode)))",
         "key_control = \(quoted("\(keyControl.address)"))",
-        "image_owner = \(quoted("\(owner.address)"))",
-        "image_owner_node = \(quoted(owner.name))",
-        "image_user = \(quoted("\(user.address)"))",
-        "image_user_node = \(quoted(user.name))",
-      ] + named("gateway", .gateway) + named("web", .web)
+      ] + siteDaemons(preferring: number - 1) + named("gateway", .gateway) + named("web", .web)
     let participant = named("participant", .participant, at: min(number, owners.count) - 1)
     return (lines + participant + masters).joined(separator: "\n") + "\n"
   }

@@ -13,16 +13,16 @@ package struct DevNode: Sendable, Equatable {
   package var arguments: [String] { role.profile.arguments }
 }
 
-/// The number of shadows of each image, and the number needed to restore it.
+/// The number of shadows of each object, and the number needed to restore it.
 package struct DevSharing: Sendable, Equatable {
-  /// Both 0: random for each image.
+  /// Both 0: random for each object.
   package var threshold = 0
   package var shadows = 0
 
   package init() {}
 
   package var description: String {
-    threshold == 0 ? "random per image" : "r = \(threshold), s = \(shadows)"
+    threshold == 0 ? "random per object" : "r = \(threshold), s = \(shadows)"
   }
 }
 
@@ -83,7 +83,7 @@ package struct DevPlan: Sendable, Equatable {
   /// Two masters and a witness tolerate the loss of any one of them.
   static let defaultMasters = 2
 
-  /// Two slaves restore an image, and one more may fail.
+  /// Two slaves restore an object, and one more may fail.
   package static let fewestSlaves = 3
 
   /// Nil without a web server.

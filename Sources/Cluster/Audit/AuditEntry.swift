@@ -2,7 +2,7 @@ import Messages
 import RPC
 
 extension AuditEntry {
-  static let maximumImages = 10_000
+  static let maximumFiles = 10_000
   /// The outcome of the entry before a change, if the audit is required.
   public static let begun = "BEGUN"
 
@@ -13,7 +13,7 @@ extension AuditEntry {
   var shortAction: String { String(action.trimmingPrefix("sfmedir.v1.")) }
 
   /// An upper bound that is cheap to compute.
-  var maximumBytes: Int { 2000 + detail.utf8.count + 18 * images.count }
+  var maximumBytes: Int { 2000 + detail.utf8.count + 18 * files.count }
 
   init(_ event: JournalEvent, _ detail: String = "") {
     self.init(
@@ -39,10 +39,13 @@ enum JournalEvent: String {
 }
 
 extension AuditFilter {
+  public static let maximumFiles = 20_000
+
+  /// Compares everything but the files.
   func matches(_ entry: AuditEntry) -> Bool {
-    guard entry.timeMilliseconds >= sinceMilliseconds, entry.alarm || !onlyAlarms,
-      fileID.isEmpty || entry.images.contains(where: { $0.starts(with: fileID) })
-    else { return false }
+    guard entry.timeMilliseconds >= sinceMilliseconds, entry.alarm || !onlyAlarms else {
+      return false
+    }
     if person.isEmpty || person == entry.person { return true }
     guard let identity = Identity(uri: entry.person) else { return false }
     return person == identity.name || person == "\(identity.site)/\(identity.name)"

@@ -4,7 +4,7 @@ import RPC
 
 extension AuditLog: CallAuditor {
   /// So many ids take as much space as an entry without ids.
-  private static let imagesPerCall = 16
+  private static let filesPerCall = 16
 
   public func admit(_ context: CallContext) async throws(RPCError) {
     if settings.exemptMethods.contains(context.method) { return }
@@ -24,22 +24,22 @@ extension AuditLog: CallAuditor {
   }
 
   public func record(
-    _ context: CallContext, images: [[UInt8]], detail: String, error: RPCError?
+    _ context: CallContext, files: [[UInt8]], detail: String, error: RPCError?
   ) async throws(RPCError) {
     let isExempt =
-      settings.exemptMethods.contains(context.method) && images.isEmpty && detail.isEmpty
+      settings.exemptMethods.contains(context.method) && files.isEmpty && detail.isEmpty
     if isExempt, error?.deniesPermission != true { return }
     if let error, error.notLeader != nil, !error.isAnswer { return }
     if error != nil, isExempt || context.caller == nil, !takeRefusal(context) { return }
-    if images.count >= Self.imagesPerCall, let caller = context.caller {
-      budgets.withLock { $0.charge(images.count / Self.imagesPerCall, to: caller) }
+    if files.count >= Self.filesPerCall, let caller = context.caller {
+      budgets.withLock { $0.charge(files.count / Self.filesPerCall, to: caller) }
     }
     // Auditors read flushed entries only, and must see all that precede their call.
     let flushes =
       settings.isRequired || context.idempotency != .noSideEffects
       || AuditPolicy.actions[context.method]?.event == .auditUsed
     let isRecorded = await append(
-      makeEntry(context, detail: detail, error: error), images: images,
+      makeEntry(context, detail: detail, error: error), files: files,
       flushes ? .flushed : .written)
     if settings.isRequired, !isRecorded { throw Self.unavailable }
   }

@@ -72,7 +72,7 @@ public final class AuditLog: AuditTrail {
       person: event.person.harmless(300), site: Identity(uri: event.person)?.site ?? "",
       action: event.action.harmless(100), detail: event.detail.harmless(2000), outcome: "OK",
       alarm: event.isAlarm)
-    guard await append(entry, images: event.images, .flushed) else { throw Self.unavailable }
+    guard await append(entry, files: event.files, .flushed) else { throw Self.unavailable }
   }
 
   /// The last alarm of each kind within a day.
@@ -104,13 +104,13 @@ public final class AuditLog: AuditTrail {
 
   /// Writes several entries if the ids do not fit into one.
   func append(
-    _ entry: AuditEntry, images: [[UInt8]], _ durability: AuditJournal.Durability
+    _ entry: AuditEntry, files: [[UInt8]], _ durability: AuditJournal.Durability
   ) async -> Bool {
-    var rest = images.filter { $0.count == FileID.byteCount }[...]
+    var rest = files.filter { $0.count == FileID.byteCount }[...]
     var (entry, isRecorded) = (entry, true)
     repeat {
-      entry.images = Array(rest.prefix(AuditEntry.maximumImages))
-      rest = rest.dropFirst(AuditEntry.maximumImages)
+      entry.files = Array(rest.prefix(AuditEntry.maximumFiles))
+      rest = rest.dropFirst(AuditEntry.maximumFiles)
       if await !journal.append(entry, durability) { isRecorded = false }
     } while !rest.isEmpty
     return isRecorded

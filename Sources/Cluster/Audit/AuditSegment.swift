@@ -13,7 +13,7 @@ public struct AuditSegment: Sendable {
   struct Record {
     let range: Range<Int>
     let previousHash: ArraySlice<UInt8>
-    let head: ChainHead
+    let tip: ChainTip
     let body: ArraySlice<UInt8>
 
     var entry: AuditEntry? { body.withUnsafeBytes { try? AuditEntry(decoding: $0) } }
@@ -38,10 +38,10 @@ public struct AuditSegment: Sendable {
     String(repeating: "0", count: max(0, 10 - "\(number)".count)) + "\(number).audit"
   }
 
-  /// Encodes the entry that follows `head`, and advances `head`.
-  static func encode(_ entry: AuditEntry, after head: inout ChainHead) -> [UInt8] {
+  /// Encodes the entry that follows `tip`, and advances `tip`.
+  static func encode(_ entry: AuditEntry, after tip: inout ChainTip) -> [UInt8] {
     var entry = entry
-    entry.sequence = head.sequence &+ 1
+    entry.sequence = tip.sequence &+ 1
     let body = entry.encoded()
     let size = headerBytes + 2 * hashBytes + body.count
     precondition(size <= maximumRecordBytes, "\(size) bytes, at most \(maximumRecordBytes)")
@@ -50,10 +50,10 @@ public struct AuditSegment: Sendable {
     record.append(bigEndian: UInt32(size))
     record.append(bigEndian: entry.sequence)
     record.append(bigEndian: Checksum.crc32c(record))
-    record += head.hash
+    record += tip.hash
     record += body
-    head = ChainHead(sequence: entry.sequence, hash: sha256(record))
-    record += head.hash
+    tip = ChainTip(sequence: entry.sequence, hash: sha256(record))
+    record += tip.hash
     return record
   }
 
@@ -108,16 +108,16 @@ public struct AuditSegment: Sendable {
     let rest = hashed.dropFirst(Self.headerBytes)
     return Record(
       range: range, previousHash: rest.prefix(Self.hashBytes),
-      head: ChainHead(sequence: sequence, hash: hash), body: rest.dropFirst(Self.hashBytes))
+      tip: ChainTip(sequence: sequence, hash: hash), body: rest.dropFirst(Self.hashBytes))
   }
 }
 
 /// The number and the hash of an entry. The hash covers all earlier entries.
-public struct ChainHead: Sendable, Equatable {
+public struct ChainTip: Sendable, Equatable {
   public let sequence: UInt64
   public let hash: [UInt8]
 
-  static let empty = ChainHead(sequence: 0, hash: [UInt8](repeating: 0, count: 32))
+  static let empty = ChainTip(sequence: 0, hash: [UInt8](repeating: 0, count: 32))
 
   public init(sequence: UInt64, hash: [UInt8]) {
     self.sequence = sequence

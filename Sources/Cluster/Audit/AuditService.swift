@@ -29,12 +29,21 @@ private struct AuditService: Sendable {
 
   func search(_ call: ServerCall<AuditFilter, AuditMatches>) async throws {
     let filter = try await call.receiveMessage()
+    let ids = filter.fileIDs
+    guard ids.count <= AuditFilter.maximumFiles,
+      ids.count == 1 || ids.allSatisfy({ $0.count == FileID.byteCount })
+    else {
+      throw RPCError(
+        .invalidArgument, "a search names up to \(AuditFilter.maximumFiles) ids, or one prefix")
+    }
+    let first = ids.first ?? []
+    let others = ids.count > 1 ? "and \(ids.count - 1) more" : ""
     call.context.audit(
-      detail: [Array(filter.fileID.prefix(32)).hex, filter.person.harmless(300)]
+      detail: [Array(first.prefix(32)).hex, others, filter.person.harmless(300)]
         .filter { !$0.isEmpty }.joined(separator: " "))
-    // Ids cannot be guessed, and a site must see who else has opened its images.
-    let namesImage = 2 * filter.fileID.count >= IDPrefix.shownDigits
-    let site = namesImage ? nil : limit(of: call.context.identity)
+    // Ids cannot be guessed, and a site must see who else has opened its files.
+    let namesFile = 2 * first.count >= IDPrefix.shownDigits
+    let site = namesFile ? nil : limit(of: call.context.identity)
     try await forEachSegment(call.context, newestFirst: true) { segment in
       for reply in await reading.run({ Self.matches(filter, of: site, in: segment) }) {
         try await call.send(reply)
@@ -86,18 +95,25 @@ private struct AuditService: Sendable {
   private static func matches(_ filter: AuditFilter, of site: String?, in segment: AuditSegment)
     -> [AuditMatches]
   {
-    var (replies, reply, bytes) = ([AuditMatches](), AuditMatches(), 0)
+    let ids = Set(filter.fileIDs)
+    var replies: [AuditMatches] = []
+    var reply = AuditMatches()
+    var bytes = 0
     for piece in segment.pieces().reversed() {
       if case .damage = piece { reply.damaged = true }
       guard case .record(let record) = piece, var entry = record.entry, filter.matches(entry),
         site ?? entry.site == entry.site
       else { continue }
-      entry.images.removeAll { !$0.starts(with: filter.fileID) }
+      if let first = filter.fileIDs.first {
+        entry.files.removeAll { !$0.starts(with: first) && !ids.contains($0) }
+        if entry.files.isEmpty { continue }
+      }
       reply.entries.append(entry)
       bytes += record.range.count
       if bytes >= replyBytes {
         replies.append(reply)
-        (reply, bytes) = (AuditMatches(), 0)
+        reply = AuditMatches()
+        bytes = 0
       }
     }
     return reply.entries.isEmpty && !reply.damaged ? replies : replies + [reply]

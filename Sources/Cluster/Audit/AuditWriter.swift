@@ -7,7 +7,7 @@ final class AuditWriter: @unchecked Sendable {
   private let folder: AuditFolder
   private let segmentBytes: Int
   private var lock: (any DiskLock)?
-  private var head = ChainHead.empty
+  private var tip = ChainTip.empty
   /// Nil if the next entry begins a segment.
   private(set) var file: (any DiskFile)?
   private(set) var end = JournalPosition()
@@ -33,7 +33,7 @@ final class AuditWriter: @unchecked Sendable {
     let numbers = try folder.numbers()
     var notes: [AuditEntry] = []
     end = JournalPosition(segment: numbers.last ?? 0)
-    for number in numbers.reversed() where head == .empty {
+    for number in numbers.reversed() where tip == .empty {
       do { notes += recover(try folder.read(number)) } catch {
         notes.append(AuditEntry(.damaged, "\(error)"))
       }
@@ -49,7 +49,7 @@ final class AuditWriter: @unchecked Sendable {
     var notes: [AuditEntry] = []
     for piece in segment.pieces() {
       switch piece {
-      case .record(let record): head = record.head
+      case .record(let record): tip = record.tip
       case .tornTail(let offset): notes.append(AuditEntry(.torn, segment.describeTail(at: offset)))
       case .damage(let offset):
         if notes.isEmpty { notes.append(AuditEntry(.damaged, segment.describeTail(at: offset))) }
@@ -61,10 +61,10 @@ final class AuditWriter: @unchecked Sendable {
   /// After a failure, the same entry must be appended next. It overwrites its incomplete copy.
   func append(_ entry: AuditEntry) throws(DiskError) {
     if !hasRoom { try beginSegment() }
-    var next = head
+    var next = tip
     let record = AuditSegment.encode(entry, after: &next)
     try file?.write(record, at: end.offset)
-    head = next
+    tip = next
     end.offset += UInt64(record.count)
   }
 

@@ -22,12 +22,12 @@ public struct ChainVerifier: Sendable {
 
   private static let maximumFindings = 1000
 
-  public private(set) var head = ChainHead.empty
+  public private(set) var tip = ChainTip.empty
   public private(set) var entries = 0
   /// The time of the oldest entry.
   public private(set) var sinceMilliseconds: UInt64 = 0
   /// Nil once the chain has reached it.
-  private var remembered: ChainHead?
+  private var remembered: ChainTip?
   private var found: [Finding] = []
   /// Torn tails for which no entry has vouched yet, by their description.
   private var tails: [String: Finding] = [:]
@@ -37,8 +37,8 @@ public struct ChainVerifier: Sendable {
   private var followsDamage = false
   private var place = (file: AuditSegment.name(1), offset: 0)
 
-  /// - Parameter remembered: the head at the last verification.
-  public init(remembered: ChainHead? = nil) { self.remembered = remembered }
+  /// - Parameter remembered: the tip at the last verification.
+  public init(remembered: ChainTip? = nil) { self.remembered = remembered }
 
   /// The findings if the journal ends here.
   public var findings: [Finding] {
@@ -68,24 +68,24 @@ public struct ChainVerifier: Sendable {
 
   private mutating func add(_ record: AuditSegment.Record) {
     place.offset = record.range.lowerBound
-    let (sequence, entry) = (record.head.sequence, record.entry)
+    let (sequence, entry) = (record.tip.sequence, record.entry)
     if entry?.sequence != sequence {
       found.append(finding(.changed))
     } else if followsDamage {
       followsDamage = false
     } else if entries == 0, sequence > 1 {
       missingStart = (sequence - 1, finding(.startMissing))
-    } else if sequence != head.sequence &+ 1 {
+    } else if sequence != tip.sequence &+ 1 {
       found.append(finding(.misplaced))
-    } else if record.previousHash != head.hash[...] {
+    } else if record.previousHash != tip.hash[...] {
       found.append(finding(.unlinked))
     }
-    if sequence == remembered?.sequence, remembered.take() != record.head {
+    if sequence == remembered?.sequence, remembered.take() != record.tip {
       found.append(finding(.rewritten))
     }
     if let entry { acceptExplanation(entry) }
     if entries == 0 { sinceMilliseconds = entry?.timeMilliseconds ?? 0 }
-    head = record.head
+    tip = record.tip
     entries += 1
     place.offset = record.range.upperBound
   }
@@ -102,6 +102,6 @@ public struct ChainVerifier: Sendable {
   }
 
   private func finding(_ problem: Problem) -> Finding {
-    Finding(file: place.file, entry: head.sequence &+ 1, offset: place.offset, problem: problem)
+    Finding(file: place.file, entry: tip.sequence &+ 1, offset: place.offset, problem: problem)
   }
 }

@@ -6,7 +6,7 @@ import RPC
 /// An entry as DICOM audit messages (PS3.15 A.5) in syslog frames (A.6, RFC 5424 and RFC 5425).
 struct DicomMessage {
   /// Keeps usual messages below the 8 KiB that receivers accept by default.
-  private static let imagesPerMessage = 10
+  private static let filesPerMessage = 10
   private static let privateScheme = "99SFMEDIR"
 
   private let entry: AuditEntry
@@ -35,9 +35,9 @@ struct DicomMessage {
       "<\(priority)>1 \(time) \(host) sfmedir - DICOM+RFC3881 - "
       + #"<?xml version="1.0" encoding="UTF-8"?>"#
     let common = identification + participants + source + subject
-    return stride(from: 0, to: max(1, entry.images.count), by: Self.imagesPerMessage).flatMap {
-      let images = entry.images[$0...].prefix(Self.imagesPerMessage).map(image).joined()
-      let message = start + element("AuditMessage", [:], common + images)
+    return stride(from: 0, to: max(1, entry.files.count), by: Self.filesPerMessage).flatMap {
+      let files = entry.files[$0...].prefix(Self.filesPerMessage).map(file).joined()
+      let message = start + element("AuditMessage", [:], common + files)
       return Array("\(message.utf8.count) \(message)".utf8)
     }
   }
@@ -105,11 +105,11 @@ struct DicomMessage {
       code("ParticipantObjectIDTypeCode", "12", "RFC-3881", "URI") + name + details.joined())
   }
 
-  private func image(_ id: [UInt8]) -> String {
+  private func file(_ id: [UInt8]) -> String {
     object(
       id.hex, role: "3",
-      code("ParticipantObjectIDTypeCode", "image", Self.privateScheme, "Image ID")
-        + element("ParticipantObjectName", [:], "image"))
+      code("ParticipantObjectIDTypeCode", "file", Self.privateScheme, "File ID")
+        + element("ParticipantObjectName", [:], "file"))
   }
 
   private func object(_ id: String, role: String, _ content: String) -> String {

@@ -66,7 +66,7 @@ final class SyslogExport: Sendable {
     }
     var (batch, used) = ([UInt8](), 0)
     for record in window.records() where batch.count < Self.batchBytes {
-      if let entry = record.entry { batch += DicomMessage(entry, hash: record.head.hash).frames }
+      if let entry = record.entry { batch += DicomMessage(entry, hash: record.tip.hash).frames }
       used = record.range.upperBound
     }
     if used > 0 {

@@ -123,6 +123,33 @@ extension ConfigurationSection {
     }
   }
 
+  /// Reads daemons that stand in for each other, in order of preference. `KEY` has an address or a
+  /// list of them, and the optional `KEY_node` as many names.
+  public func daemons(_ key: String) throws(ConfigurationError) -> [ServiceClient.Endpoint] {
+    let nodeKey = key + "_node"
+    let addresses = try oneOrMore(key)
+    let names = try oneOrMore(nodeKey)
+    guard names.isEmpty || names.count == addresses.count else {
+      throw invalid(nodeKey, "must have one name for each address of \(key)")
+    }
+    if let name = names.first(where: { !Identity.isNodeName($0) }) {
+      throw invalid(nodeKey, "is '\(name)'; \(Identity.nodeNameRule)")
+    }
+    return try addresses.indices.map { place throws(ConfigurationError) in
+      guard let address = Address(addresses[place]) else {
+        throw invalid(key, "is '\(addresses[place])', which is not \"host:port\"")
+      }
+      return ServiceClient.Endpoint(address, node: names.isEmpty ? nil : names[place])
+    }
+  }
+
+  private func oneOrMore(_ key: String) throws(ConfigurationError) -> [String] {
+    guard case .array = scope.values[key] else { return try optionalString(key).map { [$0] } ?? [] }
+    let texts = try strings(key)
+    guard !texts.isEmpty else { throw invalid(key, "is empty") }
+    return texts
+  }
+
   /// Reads a list of different names.
   public func names(
     _ key: String, default fallback: [String]? = nil, in counts: ClosedRange<Int>

@@ -1,6 +1,6 @@
 import CSystem
 
-/// Keeps the keys and images in this process's memory out of logs, core files and other processes.
+/// Keeps the keys and files in this process's memory out of logs, core files and other processes.
 ///
 /// Child processes inherit only the limit that forbids core files.
 public enum ProcessProtection {

@@ -21,7 +21,7 @@ public struct RoleProfile: Sendable {
     case officers
     case model
     case diskReserve
-    /// How masters split and repair images, and the list of slaves.
+    /// How masters split and repair files, and the list of slaves.
     case sharing
     /// The masters and the witness, if there are several masters.
     case voters
@@ -80,8 +80,8 @@ extension Role {
       RoleProfile(
         title: "participant in campaigns", program: "sfmedir-participant", stage: 5,
         settings: [.owner])
-    case .reader: RoleProfile(title: "searches and opens images", program: "sfmedir")
-    case .uploader: RoleProfile(title: "stores, lists and removes images", program: "sfmedir")
+    case .reader: RoleProfile(title: "searches and opens files", program: "sfmedir")
+    case .uploader: RoleProfile(title: "stores, lists and removes files", program: "sfmedir")
     case .admin: RoleProfile(title: "maintains the daemons of one site", program: "sfmedir")
     case .operator: RoleProfile(title: "maintains slaves and masters", program: "sfmedir")
     case .officer: RoleProfile(title: "decides about keys and members", program: "sfmedir")

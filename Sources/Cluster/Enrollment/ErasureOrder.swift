@@ -19,10 +19,10 @@ extension ErasureOrder {
   }
 }
 
-/// The names of an image's shadows on one slave (docs/formats/segment.md).
+/// The names of an object's shadows on one slave (docs/formats/segment.md).
 ///
-/// A name commits to its image, so a master cannot pass other shadows off as those of an erased
-/// image. Without the image's id, slaves cannot link their names.
+/// A name commits to its object, so a master cannot pass other shadows off as those of an erased
+/// object. Without the object's id, slaves cannot link their names.
 public struct ShadowName: Sendable {
   public static let prefixBytes = 8
   /// The most names that a slave returns for one prefix.
@@ -37,14 +37,14 @@ public struct ShadowName: Sendable {
     mask = UInt32(bigEndian: digest, at: Self.prefixBytes) ?? 0
   }
 
-  /// Makes a name for an image that was stored at this time, in milliseconds since 1970.
+  /// Makes a name for an object that was stored at this time, in milliseconds since 1970.
   public func make(storedAt time: UInt64, entropy: any Entropy = Runtime.entropy) -> [UInt8] {
     var name = prefix
     name.append(bigEndian: UInt32(clamping: time / 1000) ^ mask)
     return name + entropy.bytes(4)
   }
 
-  /// Whether this is a name of the image, and the image was stored up to this time.
+  /// Whether this is a name of the object, and the object was stored up to this time.
   public func matches(_ name: [UInt8], storedUntil time: UInt64) -> Bool {
     name.starts(with: prefix)
       && UInt32(bigEndian: name, at: Self.prefixBytes).map { $0 ^ mask <= time / 1000 } == true

@@ -52,7 +52,7 @@ public enum KeyDelivery {
       SecretBytes]
     {
       guard sealed.encapsulatedKey.count == encapsulatedKeyBytes,
-        sealed.sealed.count > AES256GCM.tagBytes
+        sealed.sealed.count > AES256GCM.macBytes
       else { throw .keyDelivery("the sealed keys have the wrong size") }
       guard var text = key.open(sealed.encapsulatedKey + sealed.sealed, info: info(identity)) else {
         throw .keyDelivery("the keys were altered or sealed for another node")
@@ -147,7 +147,7 @@ public enum KeyDelivery {
     if let id = keys.keys.first(where: { !kinds.contains($0.name.kind) }) {
       throw .keyDelivery("\(id) is not for role \(identity.role)")
     }
-    // A user has no image key until its site has an owner or a grant.
+    // A user has no image key after the erasure of its site.
     for kind in kinds where kind != .image && !keys.keys.contains(where: { $0.name.kind == kind }) {
       throw .keyDelivery("the \(kind.name) key is missing")
     }

@@ -133,7 +133,7 @@ extension [KeyUsage] {
     let counts = Dictionary(map { ($0.key?.id, $0.records) }) { $0.addingClamped($1) }
     let texts = counts.map { "\($0?.description ?? "?") (\($1) records)" }.sorted()
     return
-      "images cannot be opened, because keys are missing: "
+      "files cannot be opened, because keys are missing: "
       + texts.prefix(8).joined(separator: ", ") + "; see the runbook keys-missing"
   }
 }

@@ -8,66 +8,66 @@ public struct AuthenticationFailure: Error, Equatable, Sendable, CustomStringCon
   }
 }
 
-/// AES-256-GCM (NIST SP 800-38D) with 12-byte nonces and 16-byte tags.
+/// AES-256-GCM (NIST SP 800-38D) with 12-byte nonces and 16-byte MACs.
 ///
 /// The caller must use each pair of key and nonce only once.
 public enum AES256GCM {
   public static let keyBytes = 32
   public static let nonceBytes = 12
-  public static let tagBytes = 16
+  public static let macBytes = 16
 
-  /// Encrypts `buffer` in place and returns the tag.
+  /// Encrypts `buffer` in place and returns the MAC.
   public static func seal(
     inPlace buffer: UnsafeMutableRawBufferPointer, key: [UInt8], nonce: [UInt8],
     authenticating additional: UnsafeRawBufferPointer
   ) -> [UInt8] {
     check(key, nonce)
-    return [UInt8](unsafeUninitializedCapacity: tagBytes) { tag, count in
+    return [UInt8](unsafeUninitializedCapacity: macBytes) { mac, count in
       let done = sfm_aes256gcm_seal(
         key, nonce, additional.baseAddress, additional.count, buffer.baseAddress, buffer.count,
-        buffer.baseAddress, tag.baseAddress!)
+        buffer.baseAddress, mac.baseAddress!)
       precondition(done == 1, "AES-256-GCM failed to seal \(buffer.count) bytes")
-      count = tagBytes
+      count = macBytes
     }
   }
 
   /// Decrypts in place. On failure, zeroes the buffer, so that no part of the text can be used.
   public static func open(
-    inPlace buffer: UnsafeMutableRawBufferPointer, tag: [UInt8], key: [UInt8], nonce: [UInt8],
+    inPlace buffer: UnsafeMutableRawBufferPointer, mac: [UInt8], key: [UInt8], nonce: [UInt8],
     authenticating additional: UnsafeRawBufferPointer
   ) throws(AuthenticationFailure) {
     check(key, nonce)
-    precondition(tag.count == tagBytes, "a tag has 16 bytes, not \(tag.count)")
+    precondition(mac.count == macBytes, "a MAC has 16 bytes, not \(mac.count)")
     let done = sfm_aes256gcm_open(
       key, nonce, additional.baseAddress, additional.count, buffer.baseAddress, buffer.count,
-      buffer.baseAddress, tag)
+      buffer.baseAddress, mac)
     if done != 1 { throw AuthenticationFailure() }
   }
 
-  /// Returns the cipher text followed by the tag.
+  /// Returns the cipher text followed by the MAC.
   public static func seal(
     _ text: [UInt8], key: [UInt8], nonce: [UInt8], authenticating additional: [UInt8]
   ) -> [UInt8] {
     var sealed = text
-    let tag = sealed.withUnsafeMutableBytes { buffer in
+    let mac = sealed.withUnsafeMutableBytes { buffer in
       additional.withUnsafeBytes {
         seal(inPlace: buffer, key: key, nonce: nonce, authenticating: $0)
       }
     }
-    return sealed + tag
+    return sealed + mac
   }
 
-  /// Reverses ``seal(_:key:nonce:authenticating:)``. Input that is shorter than a tag fails too.
+  /// Reverses ``seal(_:key:nonce:authenticating:)``. Input that is shorter than a MAC fails too.
   public static func open(
     _ sealed: [UInt8], key: [UInt8], nonce: [UInt8], authenticating additional: [UInt8]
   ) throws(AuthenticationFailure) -> [UInt8] {
-    guard sealed.count >= tagBytes else { throw AuthenticationFailure() }
-    var text = Array(sealed.dropLast(tagBytes))
-    let tag = Array(sealed.suffix(tagBytes))
+    guard sealed.count >= macBytes else { throw AuthenticationFailure() }
+    var text = Array(sealed.dropLast(macBytes))
+    let mac = Array(sealed.suffix(macBytes))
     let outcome = text.withUnsafeMutableBytes { buffer in
       additional.withUnsafeBytes { aad in
         Result { () throws(AuthenticationFailure) in
-          try open(inPlace: buffer, tag: tag, key: key, nonce: nonce, authenticating: aad)
+          try open(inPlace: buffer, mac: mac, key: key, nonce: nonce, authenticating: aad)
         }
       }
     }
@@ -96,13 +96,13 @@ public final class AES256GCMOpener {
   deinit { sfm_gcm_free(context) }
 
   /// - Parameters:
-  ///   - sealed: the cipher text followed by the tag.
-  ///   - text: room for the cipher text without its tag. Zeroed if the seal does not match.
+  ///   - sealed: the cipher text followed by the MAC.
+  ///   - text: room for the cipher text without its MAC. Zeroed if the seal does not match.
   public func open(
     _ sealed: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer,
     authenticating additional: UnsafeRawBufferPointer, into text: UnsafeMutableRawBufferPointer
   ) throws(AuthenticationFailure) {
-    let count = sealed.count - AES256GCM.tagBytes
+    let count = sealed.count - AES256GCM.macBytes
     precondition(
       count >= 0 && text.count >= count && nonce.count == AES256GCM.nonceBytes,
       "\(sealed.count) sealed bytes, nonce of \(nonce.count), room for \(text.count)")
@@ -116,7 +116,7 @@ public final class AES256GCMOpener {
   }
 }
 
-/// An incremental GMAC (NIST SP 800-38D): the tag of AES-256-GCM without a text.
+/// An incremental GMAC (NIST SP 800-38D): the MAC of AES-256-GCM without a text.
 ///
 /// The caller must use each pair of key and nonce for one message only. For one thread at a time.
 public final class GMAC {
@@ -140,13 +140,13 @@ public final class GMAC {
     precondition(done == 1, "GMAC update failed")
   }
 
-  /// Returns the 16-byte tag of everything given so far.
+  /// Returns the 16-byte MAC of everything given so far.
   public func finalize() -> [UInt8] {
     guard let context = self.context.take() else { preconditionFailure("finalized twice") }
-    return [UInt8](unsafeUninitializedCapacity: AES256GCM.tagBytes) { tag, count in
-      let done = sfm_gmac_final(context, tag.baseAddress!)
+    return [UInt8](unsafeUninitializedCapacity: AES256GCM.macBytes) { mac, count in
+      let done = sfm_gmac_final(context, mac.baseAddress!)
       precondition(done == 1, "GMAC failed")
-      count = AES256GCM.tagBytes
+      count = AES256GCM.macBytes
     }
   }
 }

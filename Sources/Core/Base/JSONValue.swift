@@ -109,7 +109,7 @@ public struct JSONObject: Equatable, Sendable, ExpressibleByDictionaryLiteral {
 
   public var keys: [String] { members.map(\.key) }
 
-  /// Compares keys by their bytes. An image may have two tags whose keys are equal as Swift
+  /// Compares keys by their bytes. A file may have two labels whose keys are equal as Swift
   /// strings.
   private func index(of key: String) -> Int? {
     members.firstIndex { $0.key.utf8.elementsEqual(key.utf8) }

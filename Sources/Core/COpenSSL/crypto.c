@@ -166,25 +166,25 @@ failed:
 
 int sfm_aes256gcm_seal(const uint8_t *key32, const uint8_t *nonce12, const void *aad,
                        size_t aad_count, const void *input, size_t count, void *output,
-                       uint8_t *tag16) {
+                       uint8_t *mac16) {
   EVP_CIPHER_CTX *context = gcm_start(key32, nonce12, aad, aad_count, 1);
   if (!context) return 0;
   uint8_t rest[16];
   int written = 0;
   int ok = update_all(context, output, input, count) &&
            EVP_CipherFinal_ex(context, rest, &written) == 1 &&
-           EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_GET_TAG, 16, tag16) == 1;
+           EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_GET_TAG, 16, mac16) == 1;
   EVP_CIPHER_CTX_free(context);
   return ok;
 }
 
 // Decrypts and authenticates one message. The context has its key, nonce and additional data.
 static int gcm_open(EVP_CIPHER_CTX *context, const void *input, size_t count, void *output,
-                    const uint8_t *tag16) {
+                    const uint8_t *mac16) {
   uint8_t rest[16];
   int written = 0;
   int ok = update_all(context, output, input, count) &&
-           EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, 16, (void *)tag16) == 1 &&
+           EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, 16, (void *)mac16) == 1 &&
            EVP_CipherFinal_ex(context, rest, &written) == 1;
   // Never return plain text that is not authenticated.
   if (!ok && count) OPENSSL_cleanse(output, count);
@@ -193,10 +193,10 @@ static int gcm_open(EVP_CIPHER_CTX *context, const void *input, size_t count, vo
 
 int sfm_aes256gcm_open(const uint8_t *key32, const uint8_t *nonce12, const void *aad,
                        size_t aad_count, const void *input, size_t count, void *output,
-                       const uint8_t *tag16) {
+                       const uint8_t *mac16) {
   EVP_CIPHER_CTX *context = gcm_start(key32, nonce12, aad, aad_count, 0);
   if (!context) return 0;
-  int ok = gcm_open(context, input, count, output, tag16);
+  int ok = gcm_open(context, input, count, output, mac16);
   EVP_CIPHER_CTX_free(context);
   return ok;
 }
@@ -216,13 +216,13 @@ sfm_gcm *sfm_gcm_new(const uint8_t *key32) {
 }
 
 int sfm_gcm_open(sfm_gcm *gcm, const uint8_t *nonce12, const void *aad, size_t aad_count,
-                 const void *input, size_t count, void *output, const uint8_t *tag16) {
+                 const void *input, size_t count, void *output, const uint8_t *mac16) {
   if (EVP_DecryptInit_ex(gcm->context, NULL, NULL, NULL, nonce12) != 1 ||
       (aad_count && !update_all(gcm->context, NULL, aad, aad_count))) {
     if (count) OPENSSL_cleanse(output, count);
     return 0;
   }
-  return gcm_open(gcm->context, input, count, output, tag16);
+  return gcm_open(gcm->context, input, count, output, mac16);
 }
 
 void sfm_gcm_free(sfm_gcm *gcm) {
@@ -247,11 +247,11 @@ int sfm_gmac_update(sfm_gmac *self, const void *bytes, size_t count) {
   return update_all(self->context, NULL, bytes, count);
 }
 
-int sfm_gmac_final(sfm_gmac *self, uint8_t *tag16) {
+int sfm_gmac_final(sfm_gmac *self, uint8_t *mac16) {
   uint8_t rest[16];
   int written = 0;
   int ok = EVP_CipherFinal_ex(self->context, rest, &written) == 1 &&
-           EVP_CIPHER_CTX_ctrl(self->context, EVP_CTRL_AEAD_GET_TAG, 16, tag16) == 1;
+           EVP_CIPHER_CTX_ctrl(self->context, EVP_CTRL_AEAD_GET_TAG, 16, mac16) == 1;
   sfm_gmac_free(self);
   return ok;
 }

@@ -10,7 +10,7 @@ import FoundationEssentials
 public struct SealingKey: Sendable {
   public static let seedBytes = 32
   public static let publicKeyBytes = 1216
-  /// A sealed message begins with so many bytes. The text and its tag of 16 bytes follow.
+  /// A sealed message begins with so many bytes. The text and its MAC of 16 bytes follow.
   public static let encapsulatedBytes = 1120
   private static let suite = HPKE.Ciphersuite.XWingMLKEM768X25519_SHA256_AES_GCM_256
 
@@ -48,7 +48,7 @@ public struct SealingKey: Sendable {
 
   /// Nil if the message was altered, or sealed for another key or purpose.
   public func open(_ sealed: [UInt8], info: [UInt8]) -> [UInt8]? {
-    guard sealed.count >= Self.encapsulatedBytes + AES256GCM.tagBytes,
+    guard sealed.count >= Self.encapsulatedBytes + AES256GCM.macBytes,
       var recipient = try? HPKE.Recipient(
         privateKey: key, ciphersuite: Self.suite, info: Data(info),
         encapsulatedKey: Data(sealed.prefix(Self.encapsulatedBytes))),

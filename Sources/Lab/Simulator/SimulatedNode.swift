@@ -7,7 +7,7 @@ import SegmentStore
 /// small state machine.
 final class SimulatedNode {
   let id: NodeID
-  let role: Member.Role
+  let role: Voter.Role
   var disk: SimulatedDisk
   /// Counts process starts. Events for an earlier process are ignored.
   var incarnation = 0
@@ -50,7 +50,7 @@ final class SimulatedNode {
   static let directory = "/log"
 
   init(
-    id: NodeID, role: Member.Role, membership: Membership, clockDrift: Int64, clockStart: UInt64
+    id: NodeID, role: Voter.Role, membership: Membership, clockDrift: Int64, clockStart: UInt64
   ) throws {
     self.id = id
     self.role = role

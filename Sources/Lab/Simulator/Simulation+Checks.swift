@@ -144,20 +144,20 @@ extension Simulation {
       return violation(.recovery, "after the faults \(new) has not replaced \(old)")
     }
     let last = leader.raft!.lastPosition
-    for member in leader.raft!.membership.members {
-      guard let node = node(member.id), let raft = node.raft else {
-        return violation(.recovery, "after the faults \(member.id) is down")
+    for voter in leader.raft!.membership.voters {
+      guard let node = node(voter.id), let raft = node.raft else {
+        return violation(.recovery, "after the faults \(voter.id) is down")
       }
       guard raft.lastPosition == last, raft.commit == last.index, raft.applied == last.index else {
         return violation(
           .recovery,
-          "after the faults \(member.id) has \(raft.lastPosition), commit \(raft.commit), "
+          "after the faults \(voter.id) has \(raft.lastPosition), commit \(raft.commit), "
             + "applied \(raft.applied), "
             + "the leader \(leader.id) has \(last)")
       }
       guard node.role == .witness || node.machine == leader.machine else {
         return violation(
-          .state, "after the faults the states of \(member.id) and \(leader.id) differ")
+          .state, "after the faults the states of \(voter.id) and \(leader.id) differ")
       }
     }
     if let client = clients.first(where: { $0.current != nil }) {

@@ -120,9 +120,9 @@ extension Simulation {
       let leader = nodes.first(where: {
         $0.raft.map { $0.role == .leader && !$0.isWitness && $0.membership.previous == nil }
           ?? false
-      }), leader.raft!.membership.member(lost.id) != nil
+      }), leader.raft!.membership.voter(lost.id) != nil
     else { return false }
-    return leader.raft!.membership.members.compactMap { node($0.id) }.allSatisfy {
+    return leader.raft!.membership.voters.compactMap { node($0.id) }.allSatisfy {
       $0.isUp && $0.raft!.durableIndex >= ledger.lastCommitted
     }
   }
@@ -158,15 +158,15 @@ extension Simulation {
     guard let (old, new) = replacement else { return }
     for node in nodes where node.isUp {
       guard let raft = node.raft, raft.role == .leader else { continue }
-      if raft.membership.previous == nil && raft.membership.member(new) != nil {
+      if raft.membership.previous == nil && raft.membership.voter(new) != nil {
         log("\(new) has replaced \(old)")
         replacement = nil
         return
       }
       let number = nextRequest
       nextRequest += 1
-      let member = Member(id: new, role: self.node(new)!.role)
-      try step(node, .change(id: number, .init(old: old, new: member)))
+      let voter = Voter(id: new, role: self.node(new)!.role)
+      try step(node, .change(id: number, .init(old: old, new: voter)))
     }
     queue.add(.repair(.replace), at: time + 300)
   }

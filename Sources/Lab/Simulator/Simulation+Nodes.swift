@@ -92,8 +92,8 @@ extension Simulation {
       case .commit: plan(.commit, at: node)
       case .checkpoint: plan(.checkpoint, at: node)
       case .writeSnapshot: plan(.writeSnapshot, at: node)
-      case .sendSnapshot(let base, let member, let term):
-        sendSnapshot(base, to: member.id, term: term, from: node)
+      case .sendSnapshot(let base, let voter, let term):
+        sendSnapshot(base, to: voter.id, term: term, from: node)
       case .deleteSnapshot: node.outgoingSnapshot = nil
       case .installSnapshot: plan(.installSnapshot, at: node)
       case .discardSnapshot: endSnapshot(installed: nil, at: node)

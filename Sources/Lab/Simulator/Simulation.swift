@@ -87,9 +87,9 @@ public struct Simulation {
   private mutating func begin() throws {
     log("\(profile)")
     let membership = Membership([
-      Member(id: "a", role: .data), Member(id: "b", role: .data), Member(id: "w", role: .witness),
+      Voter(id: "a", role: .data), Voter(id: "b", role: .data), Voter(id: "w", role: .witness),
     ])
-    for member in membership.members { try add(member.id, member.role, membership) }
+    for voter in membership.voters { try add(voter.id, voter.role, membership) }
     for number in 0..<configuration.clients {
       clients.append(SimulatedClient(number: number))
       queue.add(.client(number, number: 0), at: draw(0...500))
@@ -98,7 +98,7 @@ public struct Simulation {
     queue.add(.fault, at: draw(500...2000))
   }
 
-  mutating func add(_ id: NodeID, _ role: Member.Role, _ membership: Membership) throws {
+  mutating func add(_ id: NodeID, _ role: Voter.Role, _ membership: Membership) throws {
     let node = try SimulatedNode(
       id: id, role: role, membership: membership,
       // Leases tolerate a drift of up to 10 %.

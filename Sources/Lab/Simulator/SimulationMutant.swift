@@ -52,7 +52,7 @@ public enum SimulationMutant: String, CaseIterable, Sendable {
   }
 
   /// Changes the stored state at a restart.
-  func forget(_ stored: inout StoredLog, role: Member.Role) {
+  func forget(_ stored: inout StoredLog, role: Voter.Role) {
     switch self {
     case .witnessForgetsLog where role == .witness: stored.entries = []
     case .forgetsVote: stored.hardState.vote = nil

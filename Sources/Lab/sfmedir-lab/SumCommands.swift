@@ -7,9 +7,9 @@ struct SumCommand: ParsableCommand {
     commandName: "sum",
     abstract: "Simulate rounds of a federation under faults, one run for each seed.",
     discussion: """
-      Members drop out, give wrong shares and restart. The coordinator restarts or is hostile. \
-      Messages are lost, repeated and reordered. Each step is checked against the invariants M1 \
-      to M5 and C1 to C4 of docs/design/federation.md.
+      Participants drop out, give wrong shares and restart. The coordinator restarts or is \
+      hostile. Messages are lost, repeated and reordered. Each step is checked against the \
+      invariants M1 to M5 and C1 to C4 of docs/design/federation.md.
 
       EXAMPLE
         sfmedir-lab simulate sum --seeds 10000
@@ -87,18 +87,19 @@ struct SumCostCommand: ParsableCommand {
     commandName: "sum-cost",
     abstract: "Measure the CPU time and the bytes of one session of a federation.",
     discussion: """
-      All members and the coordinator run in this process, with real cryptography. The times \
+      All participants and the coordinator run in this process, with real cryptography. The times \
       include the serialization of their states, but no disk and no network.
 
       EXAMPLE
-        sfmedir-lab simulate sum-cost --members 10
+        sfmedir-lab simulate sum-cost --participants 10
 
-      JSON: one line with members, parameters, coordinator_milliseconds, and the maximum over the \
-      members of member_milliseconds, sent_bytes, received_bytes (without the model); build.
+      JSON: one line with participants, parameters, coordinator_milliseconds, and the maximum over \
+      the participants of participant_milliseconds, sent_bytes, received_bytes (without the \
+      model); build.
       """)
 
-  @Option(name: .long, help: "Number of members, 3 to 64.")
-  var members = 10
+  @Option(name: .long, help: "Number of participants, 3 to 64.")
+  var participants = 10
   @Option(name: .long, help: "Number of parameters.")
   var parameters = 1_179_312
   @Flag(name: .long, help: "Compute the median instead of the secure sum.")
@@ -107,25 +108,27 @@ struct SumCostCommand: ParsableCommand {
   var json = false
 
   func validate() throws {
-    guard (3...64).contains(members) else { throw ValidationError("--members: 3 to 64") }
+    guard (3...64).contains(participants) else { throw ValidationError("--participants: 3 to 64") }
   }
 
   func run() throws {
-    let cost = try SumCost(members: members, parameters: parameters, isMedian: median)
+    let cost = try SumCost(participants: participants, parameters: parameters, isMedian: median)
     let coordinator = Int(1000 * cost.coordinatorSeconds)
-    let member = Int(1000 * (cost.members.map(\.seconds).max() ?? 0))
-    let sent = cost.members.map(\.sentBytes).max() ?? 0
-    let received = cost.members.map(\.receivedBytes).max() ?? 0
+    let participant = Int(1000 * (cost.participants.map(\.seconds).max() ?? 0))
+    let sent = cost.participants.map(\.sentBytes).max() ?? 0
+    let received = cost.participants.map(\.receivedBytes).max() ?? 0
     let line: JSONObject = [
-      "members": JSONValue(members), "parameters": JSONValue(parameters),
-      "coordinator_milliseconds": JSONValue(coordinator), "member_milliseconds": JSONValue(member),
+      "participants": JSONValue(participants), "parameters": JSONValue(parameters),
+      "coordinator_milliseconds": JSONValue(coordinator),
+      "participant_milliseconds": JSONValue(participant),
       "sent_bytes": JSONValue(sent), "received_bytes": JSONValue(received),
       "build": .string(Build.kind),
     ]
     let text = """
-      \(members) members, \(parameters) parameters, \(Build.kind) build
+      \(participants) participants, \(parameters) parameters, \(Build.kind) build
       coordinator: \(coordinator) ms of CPU
-      member: \(member) ms of CPU, \(sent) bytes sent, \(received) received beside the model
+      participant: \(participant) ms of CPU, \(sent) bytes sent, \(received) received \
+      beside the model
       """
     print(json ? line.line : text)
   }

@@ -49,10 +49,10 @@ void   sfmedir__v1__campaign_description__init
   static const Sfmedir__V1__CampaignDescription init_value = SFMEDIR__V1__CAMPAIGN_DESCRIPTION__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__accepted_member__init
-                     (Sfmedir__V1__AcceptedMember         *message)
+void   sfmedir__v1__accepted_participant__init
+                     (Sfmedir__V1__AcceptedParticipant         *message)
 {
-  static const Sfmedir__V1__AcceptedMember init_value = SFMEDIR__V1__ACCEPTED_MEMBER__INIT;
+  static const Sfmedir__V1__AcceptedParticipant init_value = SFMEDIR__V1__ACCEPTED_PARTICIPANT__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__consent_request__init
@@ -952,7 +952,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__campaign_description__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__campaign_description__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__accepted_member__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__accepted_participant__field_descriptors[2] =
 {
   {
     "name",
@@ -960,7 +960,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__accepted_member__field_descri
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__AcceptedMember, name),
+    offsetof(Sfmedir__V1__AcceptedParticipant, name),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -972,35 +972,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__accepted_member__field_descri
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__AcceptedMember, node_key),
+    offsetof(Sfmedir__V1__AcceptedParticipant, node_key),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__accepted_member__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__accepted_participant__field_indices_by_name[] = {
   0,   /* field[0] = name */
   1,   /* field[1] = node_key */
 };
-static const ProtobufCIntRange sfmedir__v1__accepted_member__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__accepted_participant__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__accepted_member__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__accepted_participant__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.AcceptedMember",
-  "AcceptedMember",
-  "Sfmedir__V1__AcceptedMember",
+  "sfmedir.v1.AcceptedParticipant",
+  "AcceptedParticipant",
+  "Sfmedir__V1__AcceptedParticipant",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__AcceptedMember),
+  sizeof(Sfmedir__V1__AcceptedParticipant),
   2,
-  sfmedir__v1__accepted_member__field_descriptors,
-  sfmedir__v1__accepted_member__field_indices_by_name,
-  1,  sfmedir__v1__accepted_member__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__accepted_member__init,
+  sfmedir__v1__accepted_participant__field_descriptors,
+  sfmedir__v1__accepted_participant__field_indices_by_name,
+  1,  sfmedir__v1__accepted_participant__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__accepted_participant__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__consent_request__field_descriptors[3] =
@@ -1018,13 +1018,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__consent_request__field_descri
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "members",
+    "participants",
     2,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ConsentRequest, n_members),
-    offsetof(Sfmedir__V1__ConsentRequest, members),
-    &sfmedir__v1__accepted_member__descriptor,
+    offsetof(Sfmedir__V1__ConsentRequest, n_participants),
+    offsetof(Sfmedir__V1__ConsentRequest, participants),
+    &sfmedir__v1__accepted_participant__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1044,7 +1044,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__consent_request__field_descri
 };
 static const unsigned sfmedir__v1__consent_request__field_indices_by_name[] = {
   0,   /* field[0] = campaign */
-  1,   /* field[1] = members */
+  1,   /* field[1] = participants */
   2,   /* field[2] = signature */
 };
 static const ProtobufCIntRange sfmedir__v1__consent_request__number_ranges[1 + 1] =
@@ -2454,12 +2454,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_turn__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__stored_fault__field_descriptors[3] =
 {
   {
-    "member",
+    "participant",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StoredFault, member),
+    offsetof(Sfmedir__V1__StoredFault, participant),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -2491,7 +2491,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__stored_fault__field_descripto
   },
 };
 static const unsigned sfmedir__v1__stored_fault__field_indices_by_name[] = {
-  0,   /* field[0] = member */
+  0,   /* field[0] = participant */
   1,   /* field[1] = reason */
   2,   /* field[2] = reporter */
 };

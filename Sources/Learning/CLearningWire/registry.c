@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "federation.pb-c.h"
-#include "member.pb-c.h"
+#include "participant.pb-c.h"
 
 static const sfm_registered_message messages[] = {
   {"federation", &sfmedir__v1__held_out_precision__descriptor},
@@ -13,7 +13,7 @@ static const sfm_registered_message messages[] = {
   {"federation", &sfmedir__v1__campaign_name__descriptor},
   {"federation", &sfmedir__v1__campaign_participant__descriptor},
   {"federation", &sfmedir__v1__campaign_description__descriptor},
-  {"federation", &sfmedir__v1__accepted_member__descriptor},
+  {"federation", &sfmedir__v1__accepted_participant__descriptor},
   {"federation", &sfmedir__v1__consent_request__descriptor},
   {"federation", &sfmedir__v1__leave_request__descriptor},
   {"federation", &sfmedir__v1__follow_request__descriptor},
@@ -39,18 +39,18 @@ static const sfm_registered_message messages[] = {
   {"federation", &sfmedir__v1__stored_round__descriptor},
   {"federation", &sfmedir__v1__stored_part__descriptor},
   {"federation", &sfmedir__v1__stored_commit__descriptor},
-  {"member", &sfmedir__v1__shown_participant__descriptor},
-  {"member", &sfmedir__v1__shown_campaign__descriptor},
-  {"member", &sfmedir__v1__show_campaigns_reply__descriptor},
-  {"member", &sfmedir__v1__accept_campaign_request__descriptor},
-  {"member", &sfmedir__v1__accept_campaign_reply__descriptor},
-  {"member", &sfmedir__v1__class_pictures__descriptor},
-  {"member", &sfmedir__v1__site_pictures__descriptor},
-  {"member", &sfmedir__v1__member_round__descriptor},
-  {"member", &sfmedir__v1__membership_status__descriptor},
-  {"member", &sfmedir__v1__stored_membership__descriptor},
-  {"member", &sfmedir__v1__measure_model_header__descriptor},
-  {"member", &sfmedir__v1__model_measurement__descriptor},
+  {"participant", &sfmedir__v1__shown_participant__descriptor},
+  {"participant", &sfmedir__v1__shown_campaign__descriptor},
+  {"participant", &sfmedir__v1__show_campaigns_reply__descriptor},
+  {"participant", &sfmedir__v1__accept_campaign_request__descriptor},
+  {"participant", &sfmedir__v1__accept_campaign_reply__descriptor},
+  {"participant", &sfmedir__v1__class_pictures__descriptor},
+  {"participant", &sfmedir__v1__site_pictures__descriptor},
+  {"participant", &sfmedir__v1__participant_round__descriptor},
+  {"participant", &sfmedir__v1__membership_status__descriptor},
+  {"participant", &sfmedir__v1__stored_membership__descriptor},
+  {"participant", &sfmedir__v1__measure_model_header__descriptor},
+  {"participant", &sfmedir__v1__model_measurement__descriptor},
 };
 const size_t sfm_learning_registered_message_count = sizeof messages / sizeof *messages;
 const sfm_registered_message *sfm_learning_registered_message_at(size_t index) {
@@ -85,12 +85,12 @@ static const sfm_registered_method methods[] = {
   {"federation", &sfmedir__v1__federation__descriptor, "ResumeCampaign", 0, 0, 2},
   {"federation", &sfmedir__v1__federation__descriptor, "StopCampaign", 0, 0, 2},
   {"federation", &sfmedir__v1__federation__descriptor, "ExportCampaign", 0, 1, 1},
-  {"member", &sfmedir__v1__member__descriptor, "ShowCampaigns", 0, 0, 1},
-  {"member", &sfmedir__v1__member__descriptor, "AcceptCampaign", 0, 0, 2},
-  {"member", &sfmedir__v1__member__descriptor, "LeaveCampaign", 0, 0, 2},
-  {"member", &sfmedir__v1__member__descriptor, "MemberStatus", 0, 0, 1},
-  {"member", &sfmedir__v1__member__descriptor, "MeasureModel", 1, 0, 1},
-  {"member", &sfmedir__v1__member__descriptor, "CheckPictures", 0, 0, 1},
+  {"participant", &sfmedir__v1__participant__descriptor, "ShowCampaigns", 0, 0, 1},
+  {"participant", &sfmedir__v1__participant__descriptor, "AcceptCampaign", 0, 0, 2},
+  {"participant", &sfmedir__v1__participant__descriptor, "LeaveCampaign", 0, 0, 2},
+  {"participant", &sfmedir__v1__participant__descriptor, "ParticipantStatus", 0, 0, 1},
+  {"participant", &sfmedir__v1__participant__descriptor, "MeasureModel", 1, 0, 1},
+  {"participant", &sfmedir__v1__participant__descriptor, "CheckPictures", 0, 0, 1},
 };
 const size_t sfm_learning_registered_method_count = sizeof methods / sizeof *methods;
 const sfm_registered_method *sfm_learning_registered_method_at(size_t index) {

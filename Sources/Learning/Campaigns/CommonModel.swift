@@ -1,6 +1,6 @@
 import Glibc
 
-/// The parameters that the members of a federation share during one stage.
+/// The parameters that the participants of a federation share during one stage.
 ///
 /// The coordinator and `sfmedir-learn model train --clients` both use this type, so they compute
 /// the same models.
@@ -23,12 +23,12 @@ public struct CommonModel: Sendable, Equatable {
 
   /// Applies the mean update of a round, with Nesterov momentum (Hsu et al., 2019, FedAvgM).
   ///
-  /// A mean of n updates moves the model only as far as one member does with an nth of the
+  /// A mean of n updates moves the model only as far as one participant does with an nth of the
   /// pictures. Momentum restores the distance. It uses only the mean, so it suits a secure sum.
   /// - Parameters:
   ///   - mean: [P].
-  ///   - steps: the sum of the members' steps. The average then decays as fast as in a training on
-  ///     pooled pictures.
+  ///   - steps: the sum of the participants' steps. The average then decays as fast as in a
+  ///     training on pooled pictures.
   ///   - momentum: the final momentum, 0 to below 1. With 0 this is FedAvg.
   ///   - averageDecay: decay of ``average`` for each step. With 0 it equals ``parameters``.
   public mutating func apply(mean: [Float], steps: Int, momentum: Double, averageDecay: Double) {

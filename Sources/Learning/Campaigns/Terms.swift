@@ -2,7 +2,7 @@ import Base
 
 /// The terms of a campaign: what is trained, for which purpose, and under which rules.
 ///
-/// Members consent to the exact ``bytes``. `docs/design/federation.md` describes the keys.
+/// Participants consent to the exact ``bytes``. `docs/design/federation.md` describes the keys.
 public struct Terms: Sendable, Equatable {
   public struct Class: Sendable, Equatable {
     public let name: String
@@ -35,7 +35,7 @@ public struct Terms: Sendable, Equatable {
     case consortium, anybody
   }
 
-  /// How much a member trains in one round.
+  /// How much a participant trains in one round.
   public enum LocalWork: Sendable, Equatable {
     case epochs(Int)
     case steps(Int)
@@ -50,7 +50,7 @@ public struct Terms: Sendable, Equatable {
     public let serverMomentum: Double
     public let averageDecay: Double
     /// All other keys with their values as text. `RecipeSettings` checks them when the campaign
-    /// starts, and again in each member's trainer.
+    /// starts, and again in each participant's trainer.
     public let recipe: [String: String]
   }
 
@@ -76,7 +76,7 @@ public struct Terms: Sendable, Equatable {
   }
 
   public static let maximumBytes = 64 << 10
-  public static let maximumMembers = 64
+  public static let maximumParticipants = 64
   public static let maximumClasses = 256
   /// The largest network of a campaign.
   public static let maximumParameters = 1 << 24
@@ -108,16 +108,16 @@ public struct Terms: Sendable, Equatable {
   /// At least one, with different names.
   public let stages: [Stage]
   public let aggregation: Aggregation
-  /// Nil if the terms use the default; see ``minimumMembers(accepted:)``.
-  public let minimumMembers: Int?
+  /// Nil if the terms use the default; see ``minimumParticipants(accepted:)``.
+  public let minimumParticipants: Int?
   /// The participants that must all have accepted before round 1. May be empty.
-  public let members: [String]
+  public let participants: [String]
   public let weightCap: Int
   /// S of the first round of each stage.
   public let normBound: Float
   public let vetoLoss: Double
   public let modelGoesTo: Recipient
-  /// The time that a round gives members to train.
+  /// The time that a round gives participants to train.
   public let hours: Double
   public let limits: Limits
 
@@ -157,9 +157,10 @@ public struct Terms: Sendable, Equatable {
       // Honest sums are never clipped: their norm is at most the root of 3.
       (aggregation, normBound, vetoLoss) = (.secure, 2, 0)
     }
-    let fewest = aggregation.fewestMembers
-    minimumMembers = try keys.optional("minimum_members")?.integer(fewest...Self.maximumMembers)
-    members = try Self.members(keys.optional("members"))
+    let fewest = aggregation.fewestParticipants
+    minimumParticipants = try keys.optional("minimum_participants")?.integer(
+      fewest...Self.maximumParticipants)
+    participants = try Self.participants(keys.optional("participants"))
     weightCap = try keys.required("weight_cap").integer(1...(head == nil ? 1 << 26 - 1 : 10_000))
     let recipient = try keys.required("model_goes_to").word(of: ["consortium", "anybody"])
     modelGoesTo = recipient == "anybody" ? .anybody : .consortium
@@ -168,9 +169,9 @@ public struct Terms: Sendable, Equatable {
     try keys.finish()
   }
 
-  /// m, the smallest number of members in a sum.
-  public func minimumMembers(accepted: Int) -> Int {
-    minimumMembers ?? max(aggregation.fewestMembers, (accepted + 1) / 2)
+  /// m, the smallest number of participants in a sum.
+  public func minimumParticipants(accepted: Int) -> Int {
+    minimumParticipants ?? max(aggregation.fewestParticipants, (accepted + 1) / 2)
   }
 
   /// Whether all rounds are short enough for a site with one class.
@@ -182,7 +183,7 @@ public struct Terms: Sendable, Equatable {
 }
 
 extension Terms.Aggregation {
-  fileprivate var fewestMembers: Int {
+  fileprivate var fewestParticipants: Int {
     if case .trimmed(let trim) = self { 2 * trim + 1 } else { 3 }
   }
 }
@@ -190,8 +191,8 @@ extension Terms.Aggregation {
 extension Terms {
   /// The root mean square of the rounding error in a weighted sum, at most
   /// (docs/design/federation.md, section 3.2).
-  public func roundingError(ofMembers counted: Int) -> Double {
-    let invited = Double(max(counted, members.count))
+  public func roundingError(ofParticipants counted: Int) -> Double {
+    let invited = Double(max(counted, participants.count))
     let step = Double(weightCap) * 2 * invited * Double(normBound) / 0x1p30
     return step * (Double(counted) / 12).squareRoot()
   }
@@ -287,15 +288,15 @@ extension Terms {
   private static func aggregation(_ keys: inout TermsReader) throws(TermsError) -> Aggregation {
     let word = try keys.required("aggregation").word(of: ["secure", "median", "trimmed"])
     if word == "trimmed" {
-      return .trimmed(trim: try keys.required("trim").integer(1...(maximumMembers - 1) / 2))
+      return .trimmed(trim: try keys.required("trim").integer(1...(maximumParticipants - 1) / 2))
     }
     if let trim = keys.optional("trim") { throw trim.error("requires the aggregation trimmed") }
     return word == "secure" ? .secure : .median
   }
 
-  private static func members(_ field: TermsField?) throws(TermsError) -> [String] {
+  private static func participants(_ field: TermsField?) throws(TermsError) -> [String] {
     guard let field else { return [] }
-    let names = try field.list(0...maximumMembers).map { name throws(TermsError) in
+    let names = try field.list(0...maximumParticipants).map { name throws(TermsError) in
       try name.text(maximumBytes: 127)
     }
     try field.checkDistinct(names)

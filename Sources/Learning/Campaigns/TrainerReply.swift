@@ -79,7 +79,7 @@ public struct PictureReport: Codable, Sendable, Equatable {
   public init() {}
 }
 
-/// A member's verdict on a common model.
+/// A participant's verdict on a common model.
 public struct Judgement: Codable, Sendable, Equatable {
   public var objects = false
   /// The number of queried pictures. 0 if the site cannot measure retrieval.

@@ -68,7 +68,7 @@ public struct TrainerSetup: Codable, Sendable, Equatable {
 public struct TrainerRound: Codable, Sendable, Equatable {
   /// The bytes of the terms.
   public var terms: [UInt8]
-  /// The member's seed for the campaign.
+  /// The participant's seed for the campaign.
   public var seed: UInt64
   /// The number of the order. It rises through failed and rolled-back rounds.
   public var number: Int

@@ -7,15 +7,16 @@ import Messages
 extension Campaign {
   private static let failuresToHalt: UInt32 = 2
   private static let rollbacksToHalt: UInt32 = 3
-  /// The history must fit one message, together with the terms and the members.
+  /// The history must fit one message, together with the terms and the participants.
   static let maximumHistoryBytes = 512 << 10
 
-  /// The members of the next round.
+  /// The participants of the next round.
   var invitation: [String] {
-    members.invitation(preferring: summary.round == 0 ? terms.members : members.invited)
+    participants.invitation(
+      preferring: summary.round == 0 ? terms.participants : participants.invited)
   }
 
-  /// The model that the members judge in the present round.
+  /// The model that the participants judge in the present round.
   var orderedParameters: [Float] { isClosing ? model.values.average : model.values.parameters }
 
   /// The result that this stage would have without the model that is not judged yet.
@@ -42,16 +43,18 @@ extension Campaign {
   private var stage: Terms.Stage { terms.stages[Int(summary.stage)] }
   private var isClosing: Bool { model.values.rounds == stage.rounds }
 
-  /// Why no round can begin with these members.
+  /// Why no round can begin with these participants.
   func obstacle(inviting names: [String]) -> String? {
     if summary.state == .registered {
-      if terms.members.isEmpty { return "it begins when an officer resumes it" }
-      let missing = terms.members.count { !names.contains($0) }
-      if missing > 0 { return "it waits for \(missing) of the \(terms.members.count) members" }
+      if terms.participants.isEmpty { return "it begins when an officer resumes it" }
+      let missing = terms.participants.count { !names.contains($0) }
+      if missing > 0 {
+        return "it waits for \(missing) of the \(terms.participants.count) participants"
+      }
     }
-    let needed = terms.minimumMembers(accepted: names.count)
+    let needed = terms.minimumParticipants(accepted: names.count)
     if names.count >= needed { return nil }
-    return "it needs \(needed) members that accept one another, and has \(names.count)"
+    return "it needs \(needed) participants that accept one another, and has \(names.count)"
   }
 
   mutating func orderRound() throws(FederationError) -> [Action] {
@@ -69,18 +72,18 @@ extension Campaign {
       }
     change(to: .running)
     summary.round += 1
-    members.invited = names
+    participants.invited = names
     let digest = Order.digest(
       model: Order.digest(of: orderedParameters), stage: summary.stage,
       position: model.facts.position)
     let order = try Order(
-      mode: aggregation.mode, minimumMembers: terms.minimumMembers(accepted: names.count),
+      mode: aggregation.mode, minimumParticipants: terms.minimumParticipants(accepted: names.count),
       invited: names.count, campaign: summary.id, round: Int(summary.round),
       parameters: isClosing ? 0 : Int(summary.parameterCount),
-      riders: Riders.count(classes: terms.classes.count), weightCap: terms.weightCap,
+      statistics: RoundStatistics.count(classes: terms.classes.count), weightCap: terms.weightCap,
       normBound: Float(bitPattern: model.facts.normBound),
       modelDigest: digest, termsDigest: terms.digest)
-    let keys = names.reduce(into: NodeKeys()) { $0[$1] = members.key(of: $1) }
+    let keys = names.reduce(into: NodeKeys()) { $0[$1] = participants.key(of: $1) }
     round = try Round(
       order: order, invited: keys, aggregation: aggregation, mayRollBack: previous != nil)
     return [.entered(.ordered, round: summary.round), .startTimer]
@@ -135,15 +138,15 @@ extension Campaign {
       if summary.stage == terms.stages.count { end(as: .finished) }
       return actions
     }
-    let (stage, riders) = (stage, aggregate.riders)
+    let (stage, statistics) = (stage, aggregate.statistics)
     previous = model
     model.values.apply(
-      mean: aggregate.mean, steps: riders.steps, momentum: stage.serverMomentum,
+      mean: aggregate.mean, steps: statistics.steps, momentum: stage.serverMomentum,
       averageDecay: stage.averageDecay)
     let bound = aggregate.nextNormBound(after: Float(bitPattern: model.facts.normBound))
     model.facts = StoredModel(
       round: summary.round, position: UInt32(model.values.rounds), normBound: bound.bitPattern,
-      pictures: riders.pictures.map { UInt64($0) })
+      pictures: statistics.pictures.map { UInt64($0) })
     return [record(entry)]
   }
 
@@ -157,7 +160,8 @@ extension Campaign {
   }
 
   private mutating func rollBack(at now: UInt64) -> [Action] {
-    let entry = closeRound(.cancelled, "members objected to round \(model.facts.round)", at: now)
+    let entry = closeRound(
+      .cancelled, "participants objected to round \(model.facts.round)", at: now)
     var actions: [Action] = []
     if let place = placeOfModel {
       history[place].result = .rolledBack
@@ -204,15 +208,15 @@ extension Campaign {
 
 extension RoundRecord {
   fileprivate mutating func add(_ aggregate: Aggregate) {
-    func figure(_ precision: Riders.Precision) -> HeldOutPrecision? {
+    func figure(_ precision: RoundStatistics.Precision) -> HeldOutPrecision? {
       precision.mean.map {
         HeldOutPrecision(queries: UInt64(precision.queries), mean: $0.bitPattern)
       }
     }
-    let riders = aggregate.riders
+    let statistics = aggregate.statistics
     (counted, clipped) = (aggregate.counted, UInt32(aggregate.clipped))
-    (weight, steps) = (UInt64(riders.weight), UInt64(riders.steps))
-    (norm, loss) = (aggregate.meanNorm.bitPattern, riders.loss.bitPattern)
-    (clean, attacked) = (figure(riders.clean), figure(riders.attacked))
+    (weight, steps) = (UInt64(statistics.weight), UInt64(statistics.steps))
+    (norm, loss) = (aggregate.meanNorm.bitPattern, statistics.loss.bitPattern)
+    (clean, attacked) = (figure(statistics.clean), figure(statistics.attacked))
   }
 }

@@ -22,22 +22,23 @@ extension Campaign {
         prompt: round.request(for: name) ?? [])
     }
     return CampaignView(
-      summary: summary, consentSignature: members.consent(of: name)?.signature ?? [], order: order,
+      summary: summary, consentSignature: participants.consent(of: name)?.signature ?? [],
+      order: order,
       rounds: hasTakenPart(name) ? history.suffix(Self.followedRounds) : [])
   }
 
-  func description(for caller: Identity, participants: NodeKeys) -> CampaignDescription {
-    let invited = round != nil || hasEnded ? members.invited : invitation
+  func description(for caller: Identity, enrolled: NodeKeys) -> CampaignDescription {
+    let invited = round != nil || hasEnded ? participants.invited : invitation
     let awaited = round?.awaited ?? []
     let declines = caller.role.isPerson && maySeeRounds(caller) ? declines : []
-    let concerned = Set(members.names + terms.members)
-    let others = Set(participants.keys).subtracting(concerned).sorted()
+    let concerned = Set(participants.names + terms.participants)
+    let others = Set(enrolled.keys).subtracting(concerned).sorted()
     let names = (Array(concerned) + others).prefix(Self.listedParticipants).sorted()
     var reply = CampaignDescription(summary: summary, terms: terms.bytes)
     for name in names {
-      guard let key = participants[name] else { continue }
-      let hasConsented = members.key(of: name) == key
-      let missing = hasConsented ? members.missingAcceptances(of: name) : []
+      guard let key = enrolled[name] else { continue }
+      let hasConsented = participants.key(of: name) == key
+      let missing = hasConsented ? participants.missingAcceptances(of: name) : []
       reply.participants.append(
         CampaignParticipant(
           name: name, nodeKey: key, hasConsented: hasConsented, isInvited: invited.contains(name),
@@ -52,14 +53,14 @@ extension Campaign {
   }
 
   private func hasTakenPart(_ name: String) -> Bool {
-    members.invited.contains(name) || history.contains { $0.counted.contains(name) }
+    participants.invited.contains(name) || history.contains { $0.counted.contains(name) }
   }
 
   /// The consortium's people, the participants that have taken part, and the people of their sites.
   private func maySeeRounds(_ caller: Identity) -> Bool {
     guard caller.role.isPerson else { return hasTakenPart(caller.node) }
     return caller.site == Identity.mainSite
-      || (members.invited + history.flatMap(\.counted)).contains {
+      || (participants.invited + history.flatMap(\.counted)).contains {
         Identity.site(of: $0) == caller.site
       }
   }

@@ -4,7 +4,7 @@ import LearningMessages
 import Messages
 import RPC
 
-/// One campaign at the coordinator: its members, its rounds and its common model.
+/// One campaign at the coordinator: its participants, its rounds and its common model.
 ///
 /// It has no clock, disk or socket. The caller steps a copy, saves it, and only then shows it.
 struct Campaign: Sendable {
@@ -41,19 +41,19 @@ struct Campaign: Sendable {
     var values: CommonModel
   }
 
-  /// The updates of 64 members then take 1 GiB.
+  /// The updates of 64 participants then take 1 GiB.
   private static let maximumPlainParameters = 1 << 22
   private static let maximumReasonBytes = 200
 
   let terms: Terms
   var summary: CampaignSummary
-  var members = CampaignMembers()
+  var participants = CampaignParticipants()
   var model: Checkpoint
   /// The model before the last applied round. Nil at the start of a stage and after a rollback.
   var previous: Checkpoint?
   /// Invariant: it has not ended.
   var round: Round?
-  /// What the members have done in ``round``.
+  /// What the participants have done in ``round``.
   var attendance = StoredOrder()
   var declines: [StoredDecline] = []
   var history: [RoundRecord] = []
@@ -100,45 +100,45 @@ extension Campaign {
   /// - Parameters:
   ///   - participants: those with a valid key in the register.
   ///   - now: milliseconds since 1970.
-  mutating func step(_ event: Event, participants: NodeKeys, at now: UInt64) throws -> [Action] {
-    let before = (stored, members)
+  mutating func step(_ event: Event, enrolled: NodeKeys, at now: UInt64) throws -> [Action] {
+    let before = (stored, participants)
     var actions: [Action] = []
     if !hasEnded && now >= terms.endsAtMilliseconds {
       actions += stop(because: "its terms ended on \(terms.ends)", at: now)
     }
-    for name in members.names where !hasEnded && participants[name] != members.key(of: name) {
+    for name in participants.names where !hasEnded && enrolled[name] != participants.key(of: name) {
       actions += try remove(name, at: now)
     }
-    actions += try apply(event, participants: participants, at: now)
-    guard !actions.isEmpty || before != (stored, members) else { return [] }
+    actions += try apply(event, enrolled: enrolled, at: now)
+    guard !actions.isEmpty || before != (stored, participants) else { return [] }
     actions += try orderRound()
     summary.position = model.facts.position
     summary.step = round?.phase.rawValue ?? ""
     return [.save] + actions.filter { $0 != .save }
   }
 
-  /// Returns the present round if it has this number and the member takes part in it.
+  /// Returns the present round if it has this number and the participant takes part in it.
   @discardableResult
   func round(_ number: UInt32, of name: String) throws(FederationError) -> Round {
     guard let round, number == summary.round else {
       throw FederationError(.otherOrder, "round \(number) of \(terms.name) is not in progress")
     }
     guard round.invited[name] != nil, !attendance.gone.contains(name) else {
-      throw FederationError(.unknownMember, "\(name) takes no part in round \(number)")
+      throw FederationError(.unknownParticipant, "\(name) takes no part in round \(number)")
     }
     return round
   }
 
-  private mutating func apply(_ event: Event, participants: NodeKeys, at now: UInt64) throws
+  private mutating func apply(_ event: Event, enrolled: NodeKeys, at now: UInt64) throws
     -> [Action]
   {
     switch event {
     case .consent(let name, let consent):
       try checkIsOpen()
-      guard let key = participants[name] else {
-        throw FederationError(.unknownMember, "\(name) is not in the register")
+      guard let key = enrolled[name] else {
+        throw FederationError(.unknownParticipant, "\(name) is not in the register")
       }
-      try members.add(consent, of: name, key: key, to: terms)
+      try participants.add(consent, of: name, key: key, to: terms)
     case .leave(let name): return try remove(name, at: now)
     case .judge(let name, let number, let objects):
       try round(number, of: name)
@@ -184,7 +184,7 @@ extension Campaign {
   }
 
   private mutating func remove(_ name: String, at now: UInt64) throws -> [Action] {
-    members.remove(name)
+    participants.remove(name)
     declines.removeAll { $0.name == name }
     return try withdraw(name, at: now)
   }

@@ -27,7 +27,7 @@ final class CampaignFolder {
   private var lastNumber: UInt64 = 0
   /// For each part, the commit that wrote it.
   private var parts: [String: UInt64] = [:]
-  private var saved: (members: CampaignMembers, history: [RoundRecord], sum: [UInt8])?
+  private var saved: (participants: CampaignParticipants, history: [RoundRecord], sum: [UInt8])?
 
   init(_ path: String, disk: any Disk) {
     self.path = path
@@ -52,7 +52,7 @@ final class CampaignFolder {
     else { throw damage(Self.stateFile) }
     var campaign = try Campaign(
       terms: terms, summary: summary,
-      members: CampaignMembers(StoredConsents(decoding: read(part: "consents"))),
+      participants: CampaignParticipants(StoredConsents(decoding: read(part: "consents"))),
       model: Campaign.Checkpoint(facts: facts, values: CommonModel(parameters: [])),
       attendance: attendance, declines: stored.declines,
       history: StoredHistory(decoding: read(part: "history")).rounds, failures: stored.failures,
@@ -64,7 +64,7 @@ final class CampaignFolder {
     }
     let vector = parts["sum"] == nil ? [] : try read(part: "sum")
     campaign.round = try commit.round.map { try SavedRound(state: $0, vector: vector).restored() }
-    saved = (campaign.members, campaign.history, vector)
+    saved = (campaign.participants, campaign.history, vector)
     removeUnusedFiles()
     return campaign
   }
@@ -80,7 +80,9 @@ final class CampaignFolder {
       removeUnusedFiles()
       new["terms"] = campaign.terms.bytes
     }
-    if campaign.members != saved?.members { new["consents"] = campaign.members.stored.encoded() }
+    if campaign.participants != saved?.participants {
+      new["consents"] = campaign.participants.stored.encoded()
+    }
     if campaign.history != saved?.history {
       new["history"] = StoredHistory(rounds: campaign.history).encoded()
     }
@@ -100,7 +102,7 @@ final class CampaignFolder {
     if sum.isEmpty { kept["sum"] = nil } else if sum != saved?.sum { new["sum"] = sum }
     let state = StoredCommit(campaign: campaign.stored, round: round?.state, version: Self.version)
     try commit(state, keeping: kept, adding: new)
-    saved = (campaign.members, campaign.history, sum)
+    saved = (campaign.participants, campaign.history, sum)
     removeUnusedFiles()
   }
 

@@ -28,7 +28,7 @@ actor Coordinator {
     let folder: CampaignFolder
     var deadlineNanoseconds: UInt64?
     var followers: [String: Follower] = [:]
-    /// All members get the same copy.
+    /// All participants get the same copy.
     var download: Download?
     var isWritable = true
 
@@ -97,7 +97,7 @@ actor Coordinator {
     if let same = entries[terms.name]?.campaign, same.terms == terms, !same.hasEnded {
       return same.summary
     }
-    guard Identity.isName(terms.name), terms.members.allSatisfy(Identity.isNodeName) else {
+    guard Identity.isName(terms.name), terms.participants.allSatisfy(Identity.isNodeName) else {
       throw RPCError(.badTerms, "the terms have an invalid name; \(Identity.nodeNameRule)")
     }
     guard entries[terms.name] == nil, unreadable[terms.name] == nil else {
@@ -139,12 +139,12 @@ actor Coordinator {
 
   func describe(_ name: String, for caller: Identity) throws -> CampaignDescription {
     let entry = try entry(named: name)
-    var reply = try entry.campaign.description(for: caller, participants: participants())
+    var reply = try entry.campaign.description(for: caller, enrolled: enrolled())
     reply.remainingMilliseconds = remainingMilliseconds(entry)
     return reply
   }
 
-  /// Returns the member's view when its sequence differs from that of the request.
+  /// Returns the participant's view when its sequence differs from that of the request.
   func follow(
     _ request: FollowRequest, as name: String, atMost patience: Duration
   ) async throws -> CampaignView {
@@ -196,7 +196,7 @@ actor Coordinator {
       let bytes = try soFar.map(ParameterBytes.encode)
         ?? entry.folder.result(ofStage: request.stage)
     else {
-      throw RPCError(.noResult, "the members have judged no model of this stage")
+      throw RPCError(.noResult, "the participants have judged no model of this stage")
     }
     return Download(bytes: bytes, digest: sha256(bytes))
   }
@@ -219,7 +219,7 @@ actor Coordinator {
   private func step(_ event: Campaign.Event, _ entry: Entry) throws {
     var changed = entry.campaign
     let actions = try changed.step(
-      event, participants: participants(), at: clock.wallMilliseconds())
+      event, enrolled: enrolled(), at: clock.wallMilliseconds())
     if case .tick = event, actions.isEmpty { return }
     defer { publish(entry) }
     if actions.contains(.save) { try save(changed, after: actions, entry) }
@@ -245,7 +245,7 @@ actor Coordinator {
           metadata: ["campaign": "\(campaign.terms.name)", "reason": "\(error)"])
       }
       entry.isWritable = false
-      // Members must not miss a time limit because their answers were refused.
+      // Participants must not miss a time limit because their answers were refused.
       startTimer(entry)
       throw RPCError(
         .campaignNotSaved, "the coordinator cannot save the campaign; its log has the reason")
@@ -276,18 +276,18 @@ actor Coordinator {
     figures.withLock { $0[summary.name] = (summary, isHalted) }
   }
 
-  /// Without the register, a step would remove all members.
-  private func participants() throws -> NodeKeys {
-    guard let participants = register() else {
+  /// Without the register, a step would remove all participants.
+  private func enrolled() throws -> NodeKeys {
+    guard let enrolled = register() else {
       throw RPCError(.unavailable, "the coordinator waits for the key control entity")
     }
-    return participants
+    return enrolled
   }
 
   private func entry(_ id: [UInt8]) throws -> Entry {
     try checkIsReady()
     if let entry = entries.values.first(where: { $0.campaign.summary.id == id }) { return entry }
-    // Members give up a campaign that does not exist. This one may still be repaired.
+    // Participants give up a campaign that does not exist. This one may still be repaired.
     guard unreadable.isEmpty else { throw Self.cannotRead("a campaign") }
     throw RPCError(.noSuchCampaign, "the coordinator does not have this campaign")
   }
@@ -321,7 +321,7 @@ actor Coordinator {
       guard let campaign = try folder.load() else { return }
       let (entry, summary) = (Entry(campaign, folder), campaign.summary)
       entries[name] = entry
-      // Members could not answer during the restart, so the step gets its whole time again.
+      // Participants could not answer during the restart, so the step gets its whole time again.
       startTimer(entry)
       publish(entry)
       guard campaign.round != nil else { return }
@@ -349,9 +349,10 @@ actor Coordinator {
           "campaign step saved", metadata: ["round": "\(round)", "step": "\(phase.rawValue)"])
       case .fault(let fault, let round):
         logger.warning(
-          "member broke the protocol",
+          "participant broke the protocol",
           metadata: [
-            "round": "\(round)", "member": "\(fault.member)", "reason": "\(fault.reason.rawValue)",
+            "round": "\(round)", "participant": "\(fault.participant)",
+            "reason": "\(fault.reason.rawValue)",
             "reporter": "\(fault.reporter ?? "coordinator")",
           ])
       case .recorded(let record) where record.result == .failed:

@@ -13,20 +13,20 @@ extension NodeDaemon {
     settings.publicAddress = try file.optionalAddress("public_address")
     try file.finish()
     return NodeDaemon(.coordinator, settings) { node, router in
-      let (participants, clock) = (Locked<NodeKeys?>(nil), node.workers.clock)
+      let (enrolled, clock) = (Locked<NodeKeys?>(nil), node.workers.clock)
       let coordinator = Coordinator(
         path: "\(node.settings.stateDirectory)/campaigns", disk: Runtime.disk, clock: clock,
-        logger: node.logger, register: { participants.withLock { $0 } })
+        logger: node.logger, register: { enrolled.withLock { $0 } })
       FederationService(coordinator, clock: clock).register(on: &router)
       return CoordinatorService(
-        coordinator: coordinator, participants: participants, workers: node.workers)
+        coordinator: coordinator, enrolled: enrolled, workers: node.workers)
     }
   }
 }
 
 private struct CoordinatorService: NodeService {
   let coordinator: Coordinator
-  let participants: Locked<NodeKeys?>
+  let enrolled: Locked<NodeKeys?>
   let workers: Workers
 
   func start() async {
@@ -40,10 +40,10 @@ private struct CoordinatorService: NodeService {
     // The stored bulletin is empty at the first start, and if its file is damaged.
     guard bulletin.sequence > 0 else { return }
     let keys = NodeKeys(bulletin.participants.map { ($0.name, $0.nodeKey) }) { first, _ in first }
-    participants.withLock { $0 = keys }
+    enrolled.withLock { $0 = keys }
   }
 
-  /// Ends the calls of members that follow a campaign, which would delay the drain.
+  /// Ends the calls of participants that follow a campaign, which would delay the drain.
   func handOver() async { await coordinator.stop() }
 
   func collect(into page: inout MetricsPage) async { coordinator.collect(into: &page) }

@@ -8,7 +8,7 @@ import RPC
 /// The calls of Protos/federation.proto. It bounds what each caller can make the ``Coordinator``
 /// queue, hold and write.
 final class FederationService: Sendable {
-  /// The burst of consents and withdrawals of one member. It gets one more each second.
+  /// The burst of consents and withdrawals of one participant. It gets one more each second.
   static let consentBurst = 20
   /// For each caller at a time. A second transfer lets it retry while a dead one times out.
   private static let maximumTransfers = 2
@@ -35,12 +35,12 @@ final class FederationService: Sendable {
     unary(&router, FederationMethods.describeCampaign) { [self] request, context in
       try await coordinator.describe(request.name, for: context.identity)
     }
-    registerMemberMethods(on: &router)
+    registerParticipantMethods(on: &router)
     registerRoundMethods(on: &router)
     registerOfficerMethods(on: &router)
   }
 
-  private func registerMemberMethods(on router: inout Router) {
+  private func registerParticipantMethods(on router: inout Router) {
     unary(&router, FederationMethods.consent) { [self] request, context in
       try await changeConsent(
         .consent(from: context.identity.node, request), in: request.campaign, context)
@@ -126,7 +126,7 @@ final class FederationService: Sendable {
     return try await coordinator.step(event, named: request.name)
   }
 
-  /// A round bounds the writes that all other calls of a member cause.
+  /// A round bounds the writes that all other calls of a participant cause.
   private func changeConsent(
     _ event: Campaign.Event, in id: [UInt8], _ context: CallContext
   ) async throws -> Empty {

@@ -23,16 +23,18 @@ extension Reader {
     return names
   }
 
-  mutating func members(of roster: Roster) throws(FederationError) -> MemberSet {
-    let set = MemberSet(bits: try integer(UInt64.self))
-    try require(set.bits >> roster.count == 0, .notInRoster, "a set has unknown members")
+  mutating func participants(of roster: Roster) throws(FederationError) -> ParticipantSet {
+    let set = ParticipantSet(bits: try integer(UInt64.self))
+    try require(set.bits >> roster.count == 0, .notInRoster, "a set has unknown participants")
     return set
   }
 
-  /// Reads `length` bytes for each member of a set.
+  /// Reads `length` bytes for each participant of a set.
   mutating func table(of roster: Roster, length: Int) throws(FederationError) -> [Int: [UInt8]] {
     var table: [Int: [UInt8]] = [:]
-    for member in try members(of: roster).numbers { table[member] = try bytes(length) }
+    for participant in try participants(of: roster).numbers {
+      table[participant] = try bytes(length)
+    }
     return table
   }
 
@@ -53,7 +55,7 @@ extension [UInt8] {
   }
 
   package mutating func append(table: [Int: [UInt8]]) {
-    append(bigEndian: MemberSet(table.keys).bits)
+    append(bigEndian: ParticipantSet(table.keys).bits)
     for (_, bytes) in table.sorted(by: { $0.key < $1.key }) { self += bytes }
   }
 

@@ -1,32 +1,33 @@
 import Base
 
-/// What a site has accepted. Its member refuses orders and rosters that differ.
+/// What a site has accepted. Its participant refuses orders and rosters that differ.
 public struct Consent: Equatable, Sendable {
   public var campaign: [UInt8]
   public var termsDigest: [UInt8]
   public var mode: Order.Mode
-  /// An order may ask for more members, but not for fewer.
-  public var minimumMembers: Int
+  /// An order may ask for more participants, but not for fewer.
+  public var minimumParticipants: Int
   public var weightCap: Int
   /// Node keys by name.
-  public var members: [String: [UInt8]]
+  public var participants: [String: [UInt8]]
 
   public init(
-    campaign: [UInt8], termsDigest: [UInt8], mode: Order.Mode, minimumMembers: Int, weightCap: Int,
-    members: [String: [UInt8]]
+    campaign: [UInt8], termsDigest: [UInt8], mode: Order.Mode, minimumParticipants: Int,
+    weightCap: Int,
+    participants: [String: [UInt8]]
   ) {
     self.campaign = campaign
     self.termsDigest = termsDigest
     self.mode = mode
-    self.minimumMembers = minimumMembers
+    self.minimumParticipants = minimumParticipants
     self.weightCap = weightCap
-    self.members = members
+    self.participants = participants
   }
 
-  /// Returns the text that a member signs to consent.
-  public static func text(termsDigest: [UInt8], members: [String: [UInt8]]) -> [UInt8] {
+  /// Returns the text that a participant signs to consent.
+  public static func text(termsDigest: [UInt8], participants: [String: [UInt8]]) -> [UInt8] {
     var text = labelled("consent", termsDigest)
-    for (name, key) in members.sorted(by: { Roster.precedes($0.key, $1.key) }) {
+    for (name, key) in participants.sorted(by: { Roster.precedes($0.key, $1.key) }) {
       text.append(sized: Array(name.utf8))
       text.append(sized: key)
     }
@@ -42,7 +43,7 @@ public struct Consent: Equatable, Sendable {
   func check(_ order: Order) throws(FederationError) {
     try require(
       order.campaign == campaign && order.termsDigest == termsDigest && order.mode == mode
-        && order.minimumMembers >= minimumMembers && order.weightCap == weightCap,
+        && order.minimumParticipants >= minimumParticipants && order.weightCap == weightCap,
       .otherOrder, "the order differs from the accepted terms")
   }
 }

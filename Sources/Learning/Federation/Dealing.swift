@@ -1,9 +1,9 @@
 import Base
 import Shadows
 
-/// What one member, the dealer, sends in the step `share`.
+/// What one participant, the dealer, sends in the step `share`.
 struct Dealing: Sendable {
-  /// The part for one member, which the coordinator forwards.
+  /// The part for one participant, which the coordinator forwards.
   struct Delivery: Sendable {
     /// A digest of each of the recipient's shares. The recipient checks them before it uploads, so
     /// a share that it later gives with another digest is its own fault.
@@ -32,7 +32,7 @@ extension Dealing {
 
   /// Draws the dealer's seeds and shares them. Also returns the seeds and the dealer's own shares.
   static func deal(
-    as dealer: Int, roster: Roster, _ context: SumMember.Context
+    as dealer: Int, roster: Roster, _ context: SumParticipant.Context
   ) throws(FederationError) -> (dealing: Dealing, seeds: WipedBytes, shares: WipedBytes) {
     let pairs = roster.pairs(of: dealer)
     let seeds = pairs.map { _ in WipedBytes(context.entropy.bytes(SumLength.seed)) }
@@ -74,7 +74,7 @@ extension Dealing {
       self.recipient = recipient
     }
 
-    /// Whether the sealed text begins with the seed of the two members.
+    /// Whether the sealed text begins with the seed of the two participants.
     var hasSeed: Bool { dealer < recipient }
     var shareCount: Int { roster.count - dealer + 1 }
     var secretCount: Int { shareCount + (hasSeed ? 1 : 0) }
@@ -131,8 +131,8 @@ extension Roster {
     hash("part", [pair.dealer, pair.partner, holder], share).part(0, of: SumLength.shareDigest)
   }
 
-  private func hash(_ label: String, _ members: [Int], _ secret: WipedBytes) -> [UInt8] {
-    var text = labelled(label, digest, members.map { UInt8($0) }, secret.bytes)
+  private func hash(_ label: String, _ participants: [Int], _ secret: WipedBytes) -> [UInt8] {
+    var text = labelled(label, digest, participants.map { UInt8($0) }, secret.bytes)
     defer { zero(&text) }
     return sha256(text)
   }

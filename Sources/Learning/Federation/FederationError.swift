@@ -1,7 +1,7 @@
 import Base
 import Messages
 
-/// A refusal by a member or by the coordinator, or the reason why a round failed.
+/// A refusal by a participant or by the coordinator, or the reason why a round failed.
 public struct FederationError: MalformedBytesError, Equatable, Sendable, CustomStringConvertible {
   public let reason: Reason
   public let text: String
@@ -22,11 +22,12 @@ func require(
   if !condition { throw FederationError(reason, text()) }
 }
 
-/// A member that did not follow the protocol.
+/// A participant that did not follow the protocol.
 public struct Fault: Equatable, Sendable {
-  public let member: String
+  public let participant: String
   public let reason: Reason
-  /// The member that claims the fault; it may lie. Nil if the coordinator saw the fault itself.
+  /// The participant that claims the fault; it may lie. Nil if the coordinator saw the fault
+  /// itself.
   public var reporter: String?
 }
 

@@ -1,6 +1,6 @@
 import Base
 
-/// What the coordinator asks of all members in one round. Every value of this type is valid.
+/// What the coordinator asks of all participants in one round. Every value of this type is valid.
 public struct Order: Equatable, Sendable {
   public enum Mode: UInt8, Sendable {
     case secure = 1
@@ -8,18 +8,18 @@ public struct Order: Equatable, Sendable {
     case plain = 2
   }
 
-  public static let maximumMembers = 64
+  public static let maximumParticipants = 64
   public static let normBounds: ClosedRange<Float> = 0x1p-10...0x1p20
   static let byteCount = 108
   private static let magic = Array("SFRO".utf8) + [1]
 
   public let mode: Mode
-  public let minimumMembers: Int
+  public let minimumParticipants: Int
   public let fractionBits: Int
   public let campaign: [UInt8]
   public let round: Int
   public let parameters: Int
-  public let riders: Int
+  public let statistics: Int
   public let weightCap: Int
   public let normBound: Float
   public let modelDigest: [UInt8]
@@ -27,22 +27,24 @@ public struct Order: Equatable, Sendable {
   public let bytes: [UInt8]
   public let digest: [UInt8]
 
-  /// - Parameter invited: the number of invited members. It sets the fraction bits.
+  /// - Parameter invited: the number of invited participants. It sets the fraction bits.
   public init(
-    mode: Mode, minimumMembers: Int, invited: Int, campaign: [UInt8], round: Int, parameters: Int,
-    riders: Int, weightCap: Int, normBound: Float, modelDigest: [UInt8], termsDigest: [UInt8]
+    mode: Mode, minimumParticipants: Int, invited: Int, campaign: [UInt8], round: Int,
+    parameters: Int,
+    statistics: Int, weightCap: Int, normBound: Float, modelDigest: [UInt8], termsDigest: [UInt8]
   ) throws(FederationError) {
     try require(
-      (1...Self.maximumMembers).contains(invited) && Self.normBounds.contains(normBound), .badOrder,
-      "\(invited) members or the norm bound \(normBound) is out of range")
+      (1...Self.maximumParticipants).contains(invited) && Self.normBounds.contains(normBound),
+      .badOrder,
+      "\(invited) participants or the norm bound \(normBound) is out of range")
     try require(
       campaign.count == 16 && modelDigest.count == 32, .badOrder, "an id has the wrong length")
     // ceil(log2(n S)), without the rounding of a logarithm.
     let integerBits = (Double(invited) * Double(normBound)).nextDown.exponent + 1
     var bytes = Self.magic
-    bytes += [mode.rawValue, UInt8(clamping: minimumMembers), UInt8(30 - integerBits)]
+    bytes += [mode.rawValue, UInt8(clamping: minimumParticipants), UInt8(30 - integerBits)]
     bytes += campaign
-    for number in [round, parameters, riders, weightCap] {
+    for number in [round, parameters, statistics, weightCap] {
       try require(UInt32(exactly: number) != nil, .badOrder, "\(number) is out of range")
       bytes.append(bigEndian: UInt32(number))
     }
@@ -57,12 +59,12 @@ public struct Order: Equatable, Sendable {
       throw FederationError(.badOrder, "the order has an unknown version or mode")
     }
     self.mode = mode
-    minimumMembers = Int(try reader.byte())
+    minimumParticipants = Int(try reader.byte())
     fractionBits = Int(try reader.byte())
     campaign = try reader.bytes(16)
     round = try reader.number()
     parameters = try reader.number()
-    riders = try reader.number()
+    statistics = try reader.number()
     weightCap = try reader.number()
     normBound = Float(bitPattern: try reader.integer(UInt32.self))
     modelDigest = try reader.bytes(32)
@@ -70,18 +72,20 @@ public struct Order: Equatable, Sendable {
     self.bytes = bytes
     digest = sha256(bytes)
     try require(
-      (3...Self.maximumMembers).contains(minimumMembers), .badOrder,
-      "the minimum of members is \(minimumMembers), not 3 to 64")
+      (3...Self.maximumParticipants).contains(minimumParticipants), .badOrder,
+      "the minimum of participants is \(minimumParticipants), not 3 to 64")
     try require(
-      round >= 1 && parameters <= 1 << 26 && (Riders.leading...1 << 16).contains(riders), .badOrder,
-      "round \(round), \(parameters) parameters or \(riders) riders are out of range")
+      round >= 1 && parameters <= 1 << 26
+        && (RoundStatistics.leading...1 << 16).contains(statistics), .badOrder,
+      "round \(round), \(parameters) parameters or \(statistics) statistics are out of range")
     try require(
-      (1...Riders.maximum).contains(weightCap) && Self.normBounds.contains(normBound), .badOrder,
+      (1...RoundStatistics.maximum).contains(weightCap) && Self.normBounds.contains(normBound),
+      .badOrder,
       "the weight cap \(weightCap) or the norm bound \(normBound) is out of range")
-    try checkSum(of: minimumMembers)
+    try checkSum(of: minimumParticipants)
   }
 
-  /// Whether the members only judge the model and sum their figures, without training.
+  /// Whether the participants only judge the model and sum their figures, without training.
   public var isClosing: Bool { parameters == 0 }
 
   /// The length of the message that carries an upload.
@@ -89,8 +93,8 @@ public struct Order: Equatable, Sendable {
 
   /// Returns the value for ``modelDigest``, from the SHA-256 of the parameters.
   ///
-  /// Stage and position set the learning rate. If they could differ between the members of a sum,
-  /// a coordinator could make all updates but one nearly zero.
+  /// Stage and position set the learning rate. If they could differ between the participants of a
+  /// sum, a coordinator could make all updates but one nearly zero.
   public static func digest(model: [UInt8], stage: UInt32, position: UInt32) -> [UInt8] {
     var bytes = model
     bytes.append(bigEndian: stage)
@@ -105,19 +109,24 @@ public struct Order: Equatable, Sendable {
     return hasher.finalize()
   }
 
-  var vectorBytes: Int { 4 * (parameters + riders) }
+  var vectorBytes: Int { 4 * (parameters + statistics) }
   /// 2^f
   var unit: Double { Double(sign: .plus, exponent: fractionBits, significand: 1) }
 
-  /// Checks that this many members are enough, and that their sum cannot overflow.
-  func checkSum(of members: Int) throws(FederationError) {
+  /// Checks that this many participants are enough, and that their sum cannot overflow.
+  func checkSum(of participants: Int) throws(FederationError) {
     try require(
-      members >= minimumMembers, .tooFewMembers, "\(members) members, \(minimumMembers) needed")
+      participants >= minimumParticipants, .tooFewParticipants,
+      "\(participants) participants, \(minimumParticipants) needed")
     try require(
-      members <= Self.maximumMembers && Double(members) * Double(normBound) * unit < 0x1p31,
-      .badOrder, "a sum of \(members) members with \(fractionBits) fraction bits can overflow")
+      participants <= Self.maximumParticipants
+        && Double(participants) * Double(normBound) * unit < 0x1p31,
+      .badOrder,
+      "a sum of \(participants) participants with \(fractionBits) fraction bits can overflow")
   }
 
   /// max(m, t): the least number of updates in a sum.
-  func quorum(of members: Int) -> Int { max(minimumMembers, Roster.threshold(of: members)) }
+  func quorum(of participants: Int) -> Int {
+    max(minimumParticipants, Roster.threshold(of: participants))
+  }
 }

@@ -22,31 +22,32 @@ struct PlainUpdates: Sendable {
   func aggregate(trim: Int, order: Order) throws(FederationError) -> Aggregate {
     let count = vectors.count
     try require(
-      count > 2 * trim, .tooFewMembers, "\(count) members uploaded, \(2 * trim + 1) needed")
+      count > 2 * trim, .tooFewParticipants,
+      "\(count) participants uploaded, \(2 * trim + 1) needed")
     let names = vectors.keys.sorted()
     let updates = names.compactMap { vectors[$0]?.bytes }
     var column = [Float](repeating: 0, count: count)
     let mean = column.withUnsafeMutableBufferPointer { column in
       (0..<order.parameters).map { parameter in
-        for member in 0..<count {
-          var value = updates[member].withUnsafeBytes {
+        for participant in 0..<count {
+          var value = updates[participant].withUnsafeBytes {
             $0.load(fromByteOffset: 4 * parameter, as: Float.self)
           }
           // Insertion sort without branches, which random values would mispredict.
-          for place in 0..<member {
+          for place in 0..<participant {
             let other = column[place]
             column[place] = other < value ? other : value
             value = other > value ? other : value
           }
-          column[member] = value
+          column[participant] = value
         }
         var sum = 0.0
         for place in trim..<count - trim { sum += Double(column[place]) }
         return Float(sum / Double(count - 2 * trim))
       }
     }
-    var sums = [UInt32](repeating: 0, count: order.riders)
-    for update in updates { sums = zip(sums, order.riders(in: update)).map { $0 + $1 } }
-    return Aggregate(mean: mean, counted: names, riderSums: sums)
+    var sums = [UInt32](repeating: 0, count: order.statistics)
+    for update in updates { sums = zip(sums, order.statistics(in: update)).map { $0 + $1 } }
+    return Aggregate(mean: mean, counted: names, statisticSums: sums)
   }
 }

@@ -1,11 +1,11 @@
 import Base
 
-/// The members of a session and their keys. They have the numbers 1 to n, in order of names.
+/// The participants of a session and their keys. They have the numbers 1 to n, in order of names.
 package struct Roster: Sendable {
   package struct Entry: Equatable, Sendable {
     package let name: String
     let nodeKey: [UInt8]
-    /// The body of the member's join message: its KEM key, then its signature.
+    /// The body of the participant's join message: its KEM key, then its signature.
     let join: [UInt8]
 
     static let joinBytes = SumLength.kemKey + SumLength.signature
@@ -28,7 +28,7 @@ package struct Roster: Sendable {
     }
   }
 
-  /// Two members with `dealer <= partner`. They have one seed, which the dealer draws.
+  /// Two participants with `dealer <= partner`. They have one seed, which the dealer draws.
   struct Pair: Equatable {
     let dealer: Int
     let partner: Int
@@ -56,7 +56,7 @@ package struct Roster: Sendable {
     digest = sha256(bytes)
   }
 
-  /// Checks all but the members' keys and signatures.
+  /// Checks all but the participants' keys and signatures.
   package init(bytes: [UInt8], order: Order) throws(FederationError) {
     var reader = Reader(bytes)
     try require(try reader.bytes(5) == Self.magic, .badRoster, "the version is unknown")
@@ -81,7 +81,7 @@ package struct Roster: Sendable {
   }
 
   /// t: two thirds, rounded up.
-  static func threshold(of members: Int) -> Int { (2 * members + 2) / 3 }
+  static func threshold(of participants: Int) -> Int { (2 * participants + 2) / 3 }
 
   static func precedes(_ left: String, _ right: String) -> Bool {
     left.utf8.lexicographicallyPrecedes(right.utf8)
@@ -105,7 +105,7 @@ package struct Roster: Sendable {
     return index + 1
   }
 
-  func names(of set: MemberSet) -> [String] { set.numbers.map { self[$0].name } }
+  func names(of set: ParticipantSet) -> [String] { set.numbers.map { self[$0].name } }
 
   func pairs(of dealer: Int) -> [Pair] {
     (dealer...count).map { Pair(dealer: dealer, partner: $0) }
@@ -122,21 +122,23 @@ package struct Roster: Sendable {
     return text + kemKey
   }
 
-  package func countedText(_ counted: MemberSet) -> [UInt8] {
+  package func countedText(_ counted: ParticipantSet) -> [UInt8] {
     labelled("counted", digest, counted.bytes)
   }
 
   func checkAgreement(
-    _ signature: [UInt8], of member: Int, to counted: MemberSet, _ cryptography: any SumCryptography
+    _ signature: [UInt8], of participant: Int, to counted: ParticipantSet,
+    _ cryptography: any SumCryptography
   ) throws(FederationError) {
     try require(
-      cryptography.isValid(signature, for: countedText(counted), nodeKey: self[member].nodeKey),
-      .badSignature, "\(self[member].name) has not signed this counted set")
+      cryptography.isValid(
+        signature, for: countedText(counted), nodeKey: self[participant].nodeKey),
+      .badSignature, "\(self[participant].name) has not signed this counted set")
   }
 }
 
-/// Members of a roster: bit u - 1 stands for member u.
-package struct MemberSet: Hashable, Sendable {
+/// Participants of a roster: bit u - 1 stands for participant u.
+package struct ParticipantSet: Hashable, Sendable {
   package let bits: UInt64
 
   package init(bits: UInt64) { self.bits = bits }
@@ -147,11 +149,11 @@ package struct MemberSet: Hashable, Sendable {
 
   package var count: Int { bits.nonzeroBitCount }
   package var bytes: [UInt8] { withUnsafeBytes(of: bits.bigEndian) { Array($0) } }
-  var numbers: [Int] { (1...Order.maximumMembers).filter(contains) }
+  var numbers: [Int] { (1...Order.maximumParticipants).filter(contains) }
 
   func contains(_ number: Int) -> Bool { bits >> (number - 1) & 1 == 1 }
 
-  /// Whether the mask of a pair remains in the sum of these members' uploads.
+  /// Whether the mask of a pair remains in the sum of these participants' uploads.
   func needs(_ pair: Roster.Pair) -> Bool {
     pair.dealer == pair.partner
       ? contains(pair.dealer) : contains(pair.dealer) != contains(pair.partner)

@@ -2,8 +2,8 @@ import Base
 
 /// The coordinator's side of one round: objections, sessions and the result.
 ///
-/// It has no clock, disk or socket. The caller offers each member ``request(for:)`` until the
-/// member has answered, so lost messages and restarts need no further handling.
+/// It has no clock, disk or socket. The caller offers each participant ``request(for:)`` until the
+/// participant has answered, so lost messages and restarts need no further handling.
 public struct Round: Sendable {
   public enum Aggregation: Equatable, Sendable {
     case secure, median
@@ -21,7 +21,7 @@ public struct Round: Sendable {
   public enum Outcome: Equatable, Sendable {
     case done(Aggregate)
     case failed(FederationError)
-    /// The members object to the model of this order.
+    /// The participants object to the model of this order.
     case rolledBack
   }
 
@@ -38,10 +38,10 @@ public struct Round: Sendable {
 
   /// The caller has authenticated the names.
   public enum Event: Sendable {
-    /// A member has judged the model of the order. Only its first verdict counts.
+    /// A participant has judged the model of the order. Only its first verdict counts.
     case verdict(from: String, objects: Bool)
     case message(from: String, [UInt8])
-    /// The round no longer waits for this member. If it has uploaded, it stays counted.
+    /// The round no longer waits for this participant. If it has uploaded, it stays counted.
     case withdrew(String)
     case expired(Timer)
   }
@@ -72,10 +72,10 @@ public struct Round: Sendable {
   public internal(set) var faults: [Fault] = []
   let aggregation: Aggregation
   let mayRollBack: Bool
-  /// The members of this session in order of names. Each further session has fewer.
-  var members: [String]
+  /// The participants of this session in order of names. Each further session has fewer.
+  var participants: [String]
   var withdrawn: Set<String> = []
-  /// True for a member that objects.
+  /// True for a participant that objects.
   var verdicts: [String: Bool] = [:]
   var state = State.joining([:])
   package var cryptography: any SumCryptography = StandardCryptography()
@@ -93,17 +93,17 @@ public struct Round: Sendable {
     try require(order.mode == aggregation.mode, .badOrder, "the order has another aggregation")
     try require(
       invited.allSatisfy { Roster.isName($0.key) && $0.value.count == SumLength.nodeKey }, .badKey,
-      "the name or the key of an invited member is not valid")
+      "the name or the key of an invited participant is not valid")
     if case .trimmed(let trim) = aggregation {
       try require(
-        (0...(invited.count - 1) / 2).contains(trim), .tooFewMembers,
-        "cannot trim \(trim) at each end of \(invited.count) members")
+        (0...(invited.count - 1) / 2).contains(trim), .tooFewParticipants,
+        "cannot trim \(trim) at each end of \(invited.count) participants")
     }
     self.order = order
     self.invited = invited
     self.aggregation = aggregation
     self.mayRollBack = mayRollBack
-    members = invited.keys.sorted()
+    participants = invited.keys.sorted()
   }
 
   public var phase: Phase {
@@ -138,12 +138,12 @@ public struct Round: Sendable {
 
   public var objectors: [String] { verdicts.filter(\.value).keys.sorted() }
 
-  /// The members whose answers are missing in this phase.
-  public var awaited: [String] { members.filter(awaits) }
+  /// The participants whose answers are missing in this phase.
+  public var awaited: [String] { participants.filter(awaits) }
 
-  /// Returns what a member must answer now; nil if it is not awaited.
+  /// Returns what a participant must answer now; nil if it is not awaited.
   public func request(for name: String) -> [UInt8]? {
-    guard members.contains(name), awaits(name) else { return nil }
+    guard participants.contains(name), awaits(name) else { return nil }
     let request: (kind: SumMessage.Kind, body: [UInt8])? =
       switch state {
       case .joining: (.join, [])
@@ -181,12 +181,12 @@ public struct Round: Sendable {
 
   private var canClose: Bool {
     if case .summing(let sum) = state, sum.hasEnough { return true }
-    return timer != nil && !members.contains(where: awaits)
+    return timer != nil && !participants.contains(where: awaits)
   }
 
   private func nodeKey(of name: String) throws(FederationError) -> [UInt8] {
     guard let key = invited[name] else {
-      throw FederationError(.unknownMember, "\(name) is not invited to round \(order.round)")
+      throw FederationError(.unknownParticipant, "\(name) is not invited to round \(order.round)")
     }
     return key
   }
@@ -205,7 +205,7 @@ public struct Round: Sendable {
     case .message(let name, let bytes):
       return try accept(SumMessage(bytes, order: order), from: name)
     case .withdrew(let name):
-      return timer != nil && members.contains(name) && withdrawn.insert(name).inserted
+      return timer != nil && participants.contains(name) && withdrawn.insert(name).inserted
     case .expired(let expired):
       guard expired == timer else { return false }
       close()
@@ -218,7 +218,7 @@ public struct Round: Sendable {
   ) throws(FederationError) -> Bool {
     let nodeKey = try nodeKey(of: name)
     try require(message.session == session, .staleSession, "the round is in session \(session)")
-    try require(members.contains(name), .tooLate, "session \(session) began without \(name)")
+    try require(participants.contains(name), .tooLate, "session \(session) began without \(name)")
     switch (state, message.kind) {
     case (.joining(var joins), .join):
       try require(!withdrawn.contains(name), .tooLate, "\(name) has withdrawn from this round")
@@ -258,7 +258,7 @@ public struct Round: Sendable {
       case .fault(let fault): faults.append(fault)
       case .restart(let names):
         try order.checkSum(of: names.count)
-        (members, session, state) = (names, session + 1, .joining([:]))
+        (participants, session, state) = (names, session + 1, .joining([:]))
       case .end(let outcome): state = .ended(outcome)
       }
     }
@@ -270,12 +270,12 @@ public struct Round: Sendable {
     do {
       switch state {
       case .joining(let joins):
-        let entries = members.compactMap { name -> Roster.Entry? in
+        let entries = participants.compactMap { name -> Roster.Entry? in
           guard !withdrawn.contains(name), let key = invited[name] else { return nil }
           return joins[name].map { Roster.Entry(name: name, nodeKey: key, join: $0) }
         }
         try order.checkSum(of: entries.count)
-        members = entries.map(\.name)
+        participants = entries.map(\.name)
         let roster = Roster(order: order, session: session, entries: entries)
         state =
           aggregation == .secure
@@ -283,7 +283,7 @@ public struct Round: Sendable {
       case .summing(let sum): _ = try forward(.close, to: sum)
       case .collecting(let updates):
         let count = updates.vectors.count
-        try order.checkQuorum(count, of: members.count, mutant)
+        try order.checkQuorum(count, of: participants.count, mutant)
         // A median keeps the one or two values in the middle.
         let trim = if case .trimmed(let trim) = aggregation { trim } else { (count - 1) / 2 }
         state = .ended(.done(try updates.aggregate(trim: trim, order: order)))

@@ -3,7 +3,7 @@ import LearningMessages
 import Messages
 
 /// The state of a round, which must be saved in one piece (C1). It has no unmasked update of a
-/// single member.
+/// single participant.
 public struct SavedRound: Equatable, Sendable {
   public var state: StoredRound
   /// The masked sum, or the result. It is too large for a message.
@@ -14,12 +14,13 @@ public struct SavedRound: Equatable, Sendable {
   public init(_ round: Round) {
     let turns = round.invited.sorted { $0.key < $1.key }.map { name, key in
       StoredTurn(
-        name: name, nodeKey: key, inSession: round.members.contains(name),
+        name: name, nodeKey: key, inSession: round.participants.contains(name),
         withdrawn: round.withdrawn.contains(name), judged: round.verdicts[name] != nil,
         objects: round.verdicts[name] == true)
     }
     let faults = round.faults.map {
-      StoredFault(member: $0.member, reason: $0.reason.rawValue, reporter: $0.reporter ?? "")
+      StoredFault(
+        participant: $0.participant, reason: $0.reason.rawValue, reporter: $0.reporter ?? "")
     }
     state = StoredRound(
       order: round.order.bytes, turns: turns, mayRollBack: round.mayRollBack,
@@ -36,7 +37,7 @@ public struct SavedRound: Equatable, Sendable {
     case .ended(.done(let aggregate)):
       state.counted = aggregate.counted
       aggregate.mean.withUnsafeBytes { vector += $0 }
-      aggregate.riderSums.withUnsafeBytes { vector += $0 }
+      aggregate.statisticSums.withUnsafeBytes { vector += $0 }
     }
   }
 
@@ -48,13 +49,13 @@ public struct SavedRound: Equatable, Sendable {
         ? .trimmed(Int(state.trim) - 1) : order.mode == .secure ? .secure : .median,
       mayRollBack: state.mayRollBack)
     round.session = Int(state.session)
-    round.members = state.turns.filter(\.inSession).map(\.name)
+    round.participants = state.turns.filter(\.inSession).map(\.name)
     round.withdrawn = Set(state.turns.filter(\.withdrawn).map(\.name))
     round.verdicts = table(\.objects, where: \.judged)
     for fault in state.faults {
       let reporter = fault.reporter.isEmpty ? nil : fault.reporter
       round.faults.append(
-        Fault(member: fault.member, reason: try word(fault.reason), reporter: reporter))
+        Fault(participant: fault.participant, reason: try word(fault.reason), reporter: reporter))
     }
     round.state = try restoredState(of: order)
     return round
@@ -76,8 +77,8 @@ public struct SavedRound: Equatable, Sendable {
       let mean = vector.withUnsafeBytes { raw in
         (0..<order.parameters).map { raw.load(fromByteOffset: 4 * $0, as: Float.self) }
       }
-      let sums = order.riders(in: vector)
-      return .ended(.done(Aggregate(mean: mean, counted: state.counted, riderSums: sums)))
+      let sums = order.statistics(in: vector)
+      return .ended(.done(Aggregate(mean: mean, counted: state.counted, statisticSums: sums)))
     }
   }
 

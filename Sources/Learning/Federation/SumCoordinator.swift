@@ -4,7 +4,8 @@ import Shadows
 
 /// The coordinator's side of one session of the secure sum, from the roster to the result.
 ///
-/// C1 to C4 are the invariants of docs/design/federation.md. Tables are keyed by member number.
+/// C1 to C4 are the invariants of docs/design/federation.md. Tables are keyed by participant
+/// number.
 struct SumCoordinator: Sendable {
   enum Event {
     case message(from: String, SumMessage)
@@ -15,7 +16,7 @@ struct SumCoordinator: Sendable {
   enum Action {
     case save
     case fault(Fault)
-    /// Begin the next session with these members. No update has left a member.
+    /// Begin the next session with these participants. No update has left a participant.
     case restart([String])
     case end(Round.Outcome)
   }
@@ -32,7 +33,7 @@ struct SumCoordinator: Sendable {
   private var signatures: [Int: [UInt8]] = [:]
   /// Invariant: all these shares have the digests that their dealers announced.
   private var openings: [Int: [UInt8]] = [:]
-  /// Members that refused a share message or gave a wrong share. They are not asked again.
+  /// Participants that refused a share message or gave a wrong share. They are not asked again.
   private var dismissed: Set<Int> = []
 
   init(order: Order, roster: Roster) {
@@ -40,31 +41,31 @@ struct SumCoordinator: Sendable {
     self.roster = roster
   }
 
-  private var counted: MemberSet { MemberSet(uploads.keys) }
+  private var counted: ParticipantSet { ParticipantSet(uploads.keys) }
   private var neededPairs: [Roster.Pair] { roster.pairs.filter(counted.needs) }
 
   func awaits(_ name: String) -> Bool {
-    guard let member = try? roster.number(of: name), !dismissed.contains(member) else {
+    guard let participant = try? roster.number(of: name), !dismissed.contains(participant) else {
       return false
     }
     return switch phase {
-    case .sharing: dealings[member] == nil
-    case .uploading: uploads[member] == nil
-    case .agreeing: signatures[member] == nil
-    default: openings[member] == nil
+    case .sharing: dealings[participant] == nil
+    case .uploading: uploads[participant] == nil
+    case .agreeing: signatures[participant] == nil
+    default: openings[participant] == nil
     }
   }
 
-  /// Whether the phase can close although members are awaited.
+  /// Whether the phase can close although participants are awaited.
   var hasEnough: Bool { (phase == .agreeing ? signatures : openings).count >= roster.threshold }
 
   func request(for name: String) -> (kind: SumMessage.Kind, body: [UInt8])? {
-    guard let member = try? roster.number(of: name) else { return nil }
+    guard let participant = try? roster.number(of: name) else { return nil }
     switch phase {
     case .sharing: return (.share, roster.bytes)
     case .uploading:
-      let others = roster.numbers.filter { $0 != member }.compactMap { dealings[$0] }
-      return (.upload, others.flatMap { $0.deliveries[member - 1].bytes })
+      let others = roster.numbers.filter { $0 != participant }.compactMap { dealings[$0] }
+      return (.upload, others.flatMap { $0.deliveries[participant - 1].bytes })
     case .agreeing: return (.agree, counted.bytes)
     default:
       var body = counted.bytes
@@ -77,89 +78,93 @@ struct SumCoordinator: Sendable {
     _ event: Event, _ cryptography: any SumCryptography, mutant: SumMutant?
   ) throws(FederationError) -> [Action] {
     guard case .message(let name, let message) = event else { return try close(mutant) }
-    let member = try roster.number(of: name)
+    let participant = try roster.number(of: name)
     switch (message.kind, phase) {
     case (.join, _), (.agree, .opening): return []
-    case (.share, _): return try accept(dealing: message, from: member, cryptography)
+    case (.share, _): return try accept(dealing: message, from: participant, cryptography)
     case (.upload, _) where phase != .sharing:
-      return try accept(upload: message, from: member, mutant)
-    case (.refuse, _) where phase != .sharing: return try accept(refusal: message, from: member)
+      return try accept(upload: message, from: participant, mutant)
+    case (.refuse, _) where phase != .sharing:
+      return try accept(refusal: message, from: participant)
     case (.agree, .agreeing):
       guard awaits(name) else { return [] }
-      try roster.checkAgreement(Array(message.body), of: member, to: counted, cryptography)
-      signatures[member] = Array(message.body)
+      try roster.checkAgreement(Array(message.body), of: participant, to: counted, cryptography)
+      signatures[participant] = Array(message.body)
       return [.save]
-    case (.open, .opening): return awaits(name) ? try accept(opening: message, from: member) : []
+    case (.open, .opening):
+      return awaits(name) ? try accept(opening: message, from: participant) : []
     default: throw FederationError(.wrongStage, "\(message.kind) arrived while \(phase.rawValue)")
     }
   }
 
   private mutating func accept(
-    dealing message: SumMessage, from member: Int, _ cryptography: any SumCryptography
+    dealing message: SumMessage, from participant: Int, _ cryptography: any SumCryptography
   ) throws(FederationError) -> [Action] {
-    if let first = dealings[member] {
+    if let first = dealings[participant] {
       try require(first.bytes[...] == message.body, .badShares, "other shares arrived before")
       return []
     }
     var reader = Reader(Array(message.body))
-    let dealing = try Dealing(&reader, dealer: member, roster: roster)
+    let dealing = try Dealing(&reader, dealer: participant, roster: roster)
     try reader.finish()
-    for (recipient, delivery) in zip(roster.numbers, dealing.deliveries) where recipient != member {
-      try delivery.checkSignature(.init(roster, from: member, to: recipient), cryptography)
+    for (recipient, delivery) in zip(roster.numbers, dealing.deliveries)
+    where recipient != participant {
+      try delivery.checkSignature(.init(roster, from: participant, to: recipient), cryptography)
     }
-    dealings[member] = dealing
+    dealings[participant] = dealing
     return [.save]
   }
 
   private mutating func accept(
-    upload message: SumMessage, from member: Int, _ mutant: SumMutant?
+    upload message: SumMessage, from participant: Int, _ mutant: SumMutant?
   ) throws(FederationError) -> [Action] {
     try message.requireBody(of: order.vectorBytes)
     var hasher = SHA256Hasher()
     message.body.withUnsafeBytes { hasher.update($0) }
     let digest = hasher.finalize()
-    if let first = uploads[member] {
+    if let first = uploads[participant] {
       // C2
       try require(first == digest, .otherUpload, "another upload arrived before")
       guard mutant == .addsRepeatedUpload else { return [] }
     }
     // C3
     try require(
-      phase == .uploading && !dismissed.contains(member) || mutant == .acceptsLateUpload, .tooLate,
+      phase == .uploading && !dismissed.contains(participant) || mutant == .acceptsLateUpload,
+      .tooLate,
       "the upload is closed")
     if sum.isEmpty { sum = Array(message.body) } else { sum.add(words: message.body) }
-    uploads[member] = digest
+    uploads[participant] = digest
     return [.save]
   }
 
-  /// The member drops out. A new session is impossible, because others may have uploaded (M1).
+  /// The participant drops out. A new session is impossible, because others may have uploaded (M1).
   private mutating func accept(
-    refusal message: SumMessage, from member: Int
+    refusal message: SumMessage, from participant: Int
   ) throws(FederationError) -> [Action] {
     try message.requireBody(of: 1)
     let dealer = Int(message.body[message.body.startIndex])
-    try require(roster.numbers.contains(dealer), .notInRoster, "there is no member \(dealer)")
-    guard uploads[member] == nil, dismissed.insert(member).inserted else { return [] }
+    try require(roster.numbers.contains(dealer), .notInRoster, "there is no participant \(dealer)")
+    guard uploads[participant] == nil, dismissed.insert(participant).inserted else { return [] }
     let fault = Fault(
-      member: roster[dealer].name, reason: .badShares, reporter: roster[member].name)
+      participant: roster[dealer].name, reason: .badShares, reporter: roster[participant].name)
     return [.save, .fault(fault)]
   }
 
   private mutating func accept(
-    opening message: SumMessage, from member: Int
+    opening message: SumMessage, from participant: Int
   ) throws(FederationError) -> [Action] {
     let pairs = neededPairs
     try message.requireBody(of: SumLength.seed * pairs.count)
     let shares = WipedBytes(Array(message.body))
     for (index, pair) in pairs.enumerated() {
-      let announced = dealings[pair.dealer]?.deliveries[member - 1].digests
+      let announced = dealings[pair.dealer]?.deliveries[participant - 1].digests
         .part(pair.partner - pair.dealer, of: SumLength.shareDigest)
-      if roster.digest(ofShare: shares[index], of: pair, holder: member) != announced {
-        dismissed.insert(member)
-        return [.save, .fault(Fault(member: roster[member].name, reason: .badShares))]
+      if roster.digest(ofShare: shares[index], of: pair, holder: participant) != announced {
+        dismissed.insert(participant)
+        return [.save, .fault(Fault(participant: roster[participant].name, reason: .badShares))]
       }
     }
-    openings[member] = shares.bytes
+    openings[participant] = shares.bytes
     return [.save]
   }
 
@@ -169,18 +174,20 @@ struct SumCoordinator: Sendable {
     switch phase {
     case .sharing:
       guard dealings.count == roster.count else {
-        return [.restart(roster.names(of: MemberSet(dealings.keys)))]
+        return [.restart(roster.names(of: ParticipantSet(dealings.keys)))]
       }
       phase = .uploading
     case .uploading:
       try order.checkQuorum(uploads.count, of: roster.count, mutant)
       phase = .agreeing
     case .agreeing:
-      try require(hasEnough, .tooFewAgree, "\(signatures.count) members agree, \(needed) needed")
+      try require(
+        hasEnough, .tooFewAgree, "\(signatures.count) participants agree, \(needed) needed")
       phase = .opening
     default:
       try require(
-        hasEnough, .tooFewShares, "\(openings.count) members gave right shares, \(needed) needed")
+        hasEnough, .tooFewShares,
+        "\(openings.count) participants gave right shares, \(needed) needed")
       return try unmask()
     }
     return [.save]
@@ -197,7 +204,7 @@ struct SumCoordinator: Sendable {
       guard roster.commitment(to: seeds[index], of: pair) == announced else {
         let name = roster[pair.dealer].name
         let error = FederationError(.sharesDoNotFit, "\(name) dealt shares of another seed")
-        return [.fault(Fault(member: name, reason: error.reason)), .end(.failed(error))]
+        return [.fault(Fault(participant: name, reason: error.reason)), .end(.failed(error))]
       }
       // The dealer added the mask, its partner subtracted it.
       masks.append(Mask(seed: seeds[index], isNegative: counted.contains(pair.dealer)))
@@ -205,17 +212,20 @@ struct SumCoordinator: Sendable {
     var total = sum
     total.add(masks: masks)
     let aggregate = Aggregate(
-      mean: try order.decode(total, members: counted.count).map { Float($0) },
-      counted: roster.names(of: counted), riderSums: order.riders(in: total))
+      mean: try order.decode(total, participants: counted.count).map { Float($0) },
+      counted: roster.names(of: counted), statisticSums: order.statistics(in: total))
     return [.end(.done(aggregate))]
   }
 }
 
 extension Order {
   /// C4
-  func checkQuorum(_ uploads: Int, of members: Int, _ mutant: SumMutant?) throws(FederationError) {
-    let needed = quorum(of: members) - (mutant == .closesWithTooFew ? 1 : 0)
-    try require(uploads >= needed, .tooFewMembers, "\(uploads) members uploaded, \(needed) needed")
+  func checkQuorum(_ uploads: Int, of participants: Int, _ mutant: SumMutant?)
+    throws(FederationError)
+  {
+    let needed = quorum(of: participants) - (mutant == .closesWithTooFew ? 1 : 0)
+    try require(
+      uploads >= needed, .tooFewParticipants, "\(uploads) participants uploaded, \(needed) needed")
   }
 }
 
@@ -224,10 +234,12 @@ extension SumCoordinator {
     saved.state.roster = roster.bytes
     saved.vector = mutant == .savesWithoutSum ? sum.map { _ in 0 } : sum
     for (index, var turn) in saved.state.turns.enumerated() {
-      guard let member = try? roster.number(of: turn.name) else { continue }
-      (turn.dealing, turn.uploadDigest) = (dealings[member]?.bytes ?? [], uploads[member] ?? [])
-      (turn.signature, turn.opening) = (signatures[member] ?? [], openings[member] ?? [])
-      turn.dismissed = dismissed.contains(member)
+      guard let participant = try? roster.number(of: turn.name) else { continue }
+      (turn.dealing, turn.uploadDigest) = (
+        dealings[participant]?.bytes ?? [], uploads[participant] ?? []
+      )
+      (turn.signature, turn.opening) = (signatures[participant] ?? [], openings[participant] ?? [])
+      turn.dismissed = dismissed.contains(participant)
       saved.state.turns[index] = turn
     }
   }
@@ -236,15 +248,15 @@ extension SumCoordinator {
     self.init(order: order, roster: try Roster(bytes: saved.state.roster, order: order))
     (self.phase, sum) = (phase, saved.vector)
     for turn in saved.state.turns {
-      guard let member = try? roster.number(of: turn.name) else { continue }
+      guard let participant = try? roster.number(of: turn.name) else { continue }
       var reader = Reader(turn.dealing)
       if !turn.dealing.isEmpty {
-        dealings[member] = try Dealing(&reader, dealer: member, roster: roster)
+        dealings[participant] = try Dealing(&reader, dealer: participant, roster: roster)
       }
-      if !turn.uploadDigest.isEmpty { uploads[member] = turn.uploadDigest }
-      if !turn.signature.isEmpty { signatures[member] = turn.signature }
-      if !turn.opening.isEmpty { openings[member] = turn.opening }
-      if turn.dismissed { dismissed.insert(member) }
+      if !turn.uploadDigest.isEmpty { uploads[participant] = turn.uploadDigest }
+      if !turn.signature.isEmpty { signatures[participant] = turn.signature }
+      if !turn.opening.isEmpty { openings[participant] = turn.opening }
+      if turn.dismissed { dismissed.insert(participant) }
     }
     let (isEarly, opened) = (phase == .sharing || phase == .uploading, neededPairs.count)
     try require(

@@ -1,6 +1,6 @@
 import Base
 
-/// A request of the coordinator, or a member's answer of the same kind.
+/// A request of the coordinator, or a participant's answer of the same kind.
 ///
 /// Daemons pass its bytes on without reading them.
 public struct SumMessage: Sendable {
@@ -11,7 +11,7 @@ public struct SumMessage: Sendable {
     case refuse
   }
 
-  /// The limit for all messages but uploads. It suffices for 64 members.
+  /// The limit for all messages but uploads. It suffices for 64 participants.
   public static let maximumBytes = 320 << 10
   static let headerBytes = 37
 
@@ -33,9 +33,10 @@ public struct SumMessage: Sendable {
     try require(
       bytes.count <= Self.maximumBytes || kind == .upload && bytes.count == order.uploadBytes,
       .badLength, "the message has \(bytes.count) bytes")
-    // Each further session has fewer members.
+    // Each further session has fewer participants.
     try require(
-      (1...Order.maximumMembers).contains(session), .staleSession, "there is no session \(session)")
+      (1...Order.maximumParticipants).contains(session), .staleSession,
+      "there is no session \(session)")
   }
 
   package static func bytes(

@@ -1,20 +1,20 @@
 import Base
 
-// A vector is P values and R riders as little-endian words of 32 bits.
+// A vector is P values and R statistics as little-endian words of 32 bits.
 #if _endian(big)
   #error("vectors are computed in place, which needs a little-endian processor")
 #endif
 
 extension Order {
   /// Clips an update and returns the vector x: fixed-point numbers, or float32 in plain mode.
-  func encode(_ update: [Float], riders: [UInt32]) throws(FederationError) -> WipedBytes {
+  func encode(_ update: [Float], statistics: [UInt32]) throws(FederationError) -> WipedBytes {
     try require(
       update.count == parameters, .badLength, "\(update.count) values for \(parameters) parameters")
-    try check(riders: riders)
+    try check(statistics: statistics)
     let norm = norm(of: update)
     try require(norm.isFinite, .notFinite, "the update has values that are not finite")
     let factor = min(1, Double(normBound) / norm)
-    let scale = factor * Double(riders[0]) / Double(weightCap) * unit
+    let scale = factor * Double(statistics[0]) / Double(weightCap) * unit
     var bytes = [UInt8](repeating: 0, count: vectorBytes)
     bytes.withUnsafeMutableBytes { raw in
       raw.withMemoryRebound(to: UInt32.self) { words in
@@ -25,33 +25,35 @@ extension Order {
             ? UInt32(bitPattern: Int32((Double(value) * scale).rounded(.toNearestOrEven)))
             : Float(Double(value) * factor).bitPattern
         }
-        for (index, rider) in riders.enumerated() { words[parameters + index] = rider }
-        words[parameters + Riders.normIndex] = Riders.word(norm * Riders.normUnit)
-        words[parameters + Riders.clippedIndex] = factor < 1 ? 1 : 0
+        for (index, statistic) in statistics.enumerated() { words[parameters + index] = statistic }
+        words[parameters + RoundStatistics.normIndex] = RoundStatistics.word(
+          norm * RoundStatistics.normUnit)
+        words[parameters + RoundStatistics.clippedIndex] = factor < 1 ? 1 : 0
       }
     }
     return WipedBytes(bytes)
   }
 
-  /// Returns the weighted mean in an unmasked sum of `members` vectors.
-  func decode(_ sum: [UInt8], members: Int) throws(FederationError) -> [Double] {
-    let weight = Int(riders(in: sum)[0])
+  /// Returns the weighted mean in an unmasked sum of `participants` vectors.
+  func decode(_ sum: [UInt8], participants: Int) throws(FederationError) -> [Double] {
+    let weight = Int(statistics(in: sum)[0])
     try require(weight > 0, .emptySum, "the sum of the weights is 0")
     let scale = Double(weightCap) / (unit * Double(weight))
     let mean = sum.withUnsafeBytes { raw in
       (0..<parameters).map { Double(raw.load(fromByteOffset: 4 * $0, as: Int32.self)) * scale }
     }
-    let rounding = Double(parameters).squareRoot() * Double(members) * scale / 2
+    let rounding = Double(parameters).squareRoot() * Double(participants) * scale / 2
     // Without the check of the weight, a huge one would make random words look like a small mean.
     try require(
-      (members...members * weightCap).contains(weight) && norm(of: mean) <= normLimit + rounding,
-      .sumOutOfBounds, "a member uploaded something else than a clipped update")
+      (participants...participants * weightCap).contains(weight)
+        && norm(of: mean) <= normLimit + rounding,
+      .sumOutOfBounds, "a participant uploaded something else than a clipped update")
     return mean
   }
 
-  /// Checks one member's vector in plain mode.
+  /// Checks one participant's vector in plain mode.
   func check(plain vector: [UInt8]) throws(FederationError) {
-    try check(riders: riders(in: vector))
+    try check(statistics: statistics(in: vector))
     let norm = vector.withUnsafeBytes { raw in
       raw.withMemoryRebound(to: Float.self) { self.norm(of: $0[..<parameters]) }
     }
@@ -59,9 +61,9 @@ extension Order {
     try require(norm <= normLimit, .sumOutOfBounds, "the update is not clipped to \(normBound)")
   }
 
-  func riders(in vector: [UInt8]) -> [UInt32] {
+  func statistics(in vector: [UInt8]) -> [UInt32] {
     vector.withUnsafeBytes { raw in
-      (0..<riders).map { raw.load(fromByteOffset: 4 * (parameters + $0), as: UInt32.self) }
+      (0..<statistics).map { raw.load(fromByteOffset: 4 * (parameters + $0), as: UInt32.self) }
     }
   }
 
@@ -74,11 +76,12 @@ extension Order {
     return sum.squareRoot()
   }
 
-  private func check(riders words: [UInt32]) throws(FederationError) {
+  private func check(statistics words: [UInt32]) throws(FederationError) {
     try require(
-      words.count == riders && words.allSatisfy { $0 <= Riders.maximum }
+      words.count == statistics && words.allSatisfy { $0 <= RoundStatistics.maximum }
         && (1...weightCap).contains(Int(words[0])),
-      .badRiders, "expected \(riders) riders below 2^26 and a weight of 1 to \(weightCap)")
+      .badStatistics,
+      "expected \(statistics) statistics below 2^26 and a weight of 1 to \(weightCap)")
   }
 }
 

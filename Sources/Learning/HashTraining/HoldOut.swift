@@ -1,9 +1,9 @@
 import Base
 
-/// Selects the pictures that a member of a federation never trains on.
+/// Selects the pictures that a participant of a federation never trains on.
 public enum HoldOut {
-  /// The share that members hold out.
-  public static let memberShare = 0.1
+  /// The share that participants hold out.
+  public static let participantShare = 0.1
 
   /// Whether a picture is held out. The result does not depend on other pictures, so it stays the
   /// same when a site adds pictures.

@@ -70,7 +70,7 @@ public struct TrainingPlan: Sendable {
     return random.next()
   }
 
-  /// Distributes pictures to the clients. Each part is sorted, like a real member's pictures.
+  /// Distributes pictures to the clients. Each part is sorted, like a real participant's pictures.
   /// - Parameters:
   ///   - images: indices of the pictures.
   ///   - labels: labels of all pictures of the set.
@@ -85,7 +85,7 @@ public struct TrainingPlan: Sendable {
     }
     var parts = [[Int]](repeating: [], count: clients)
     for label in Set(images.map { labels[$0] }).sorted() {
-      let members = images.filter { labels[$0] == label }.shuffled(using: &random)
+      let ofClass = images.filter { labels[$0] == label }.shuffled(using: &random)
       // In logarithms, because all shares underflow if the concentration is small.
       let logarithms = (0..<clients).map { _ in random.logGamma(shape: labelSkew) }
       let largest = logarithms.max() ?? 0
@@ -96,8 +96,8 @@ public struct TrainingPlan: Sendable {
         sum += shares[client]
         let next =
           client == clients - 1
-          ? members.count : Int((sum / whole * Double(members.count)).rounded())
-        parts[client] += members[end..<max(end, next)]
+          ? ofClass.count : Int((sum / whole * Double(ofClass.count)).rounded())
+        parts[client] += ofClass[end..<max(end, next)]
         end = max(end, next)
       }
     }

@@ -61,8 +61,8 @@ struct CampaignStartCommand: ClusterCommand {
     commandName: "start",
     abstract: "Check the terms of a campaign, and offer it to the sites.",
     discussion: """
-      The first round begins when all 'members' of the terms have accepted one another. If the \
-      terms name none, it begins with 'sfmedir-learn campaign resume'. The terms cannot change \
+      The first round begins when all 'participants' of the terms have accepted one another. If \
+      the terms name none, it begins with 'sfmedir-learn campaign resume'. The terms cannot change \
       later. docs/design/federation.md lists their keys. Terms with the key 'head' take one round: \
       the sites pool what their labels teach the search (docs/design/heads.md).
 
@@ -99,11 +99,12 @@ struct CampaignStartCommand: ClusterCommand {
     } catch {
       throw CommandFailure(error, during: "starting \(terms.name)")
     }
-    let minimum = terms.minimumMembers(accepted: 0)
-    if !terms.members.isEmpty, terms.members.count < minimum {
+    let minimum = terms.minimumParticipants(accepted: 0)
+    if !terms.participants.isEmpty, terms.participants.count < minimum {
       output.remark(
-        "warning: a round needs \(minimum) members, but the terms name \(terms.members.count);"
-          + " each site must list enough participants with 'federation accept --member'")
+        "warning: a round needs \(minimum) participants,"
+          + " but the terms name \(terms.participants.count);"
+          + " each site must list enough participants with 'federation accept --participant'")
     }
     output.print("each site now runs 'sfmedir-learn federation show \(terms.name)'")
     return .success
@@ -148,8 +149,8 @@ struct CampaignResumeCommand: ClusterCommand {
     commandName: "resume",
     abstract: "Continue a paused or halted campaign, or begin a new one.",
     discussion: """
-      A new campaign then begins as soon as enough members have accepted one another. It no longer \
-      waits for all that its terms name; they can join later.
+      A new campaign then begins as soon as enough participants have accepted one another. It no \
+      longer waits for all that its terms name; they can join later.
 
       EXAMPLE
         sfmedir-learn campaign resume tumours-1
@@ -170,8 +171,8 @@ struct CampaignStopCommand: ClusterCommand {
     commandName: "stop",
     abstract: "End a campaign for good.",
     discussion: """
-      The present round is cancelled. You can still export the last model that the members have \
-      judged. To continue later, use 'sfmedir-learn campaign pause' instead.
+      The present round is cancelled. You can still export the last model that the participants \
+      have judged. To continue later, use 'sfmedir-learn campaign pause' instead.
 
       EXAMPLE
         sfmedir-learn campaign stop tumours-1

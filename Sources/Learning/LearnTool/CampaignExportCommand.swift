@@ -15,9 +15,9 @@ struct CampaignExportCommand: ClusterCommand {
     abstract: "Write the trained model to a file.",
     discussion: """
       Writes model.safetensors. For a stage that is not finished, the model lacks the newest \
-      round, which the members have not judged. A campaign for a head writes head.safetensors, if \
-      the head has won their cross-validation. A site uses such a file by naming it in the \
-      configuration of its daemons (docs/change-the-model.md).
+      round, which the participants have not judged. A campaign for a head writes \
+      head.safetensors, if the head has won their cross-validation. A site uses such a file by \
+      naming it in the configuration of its daemons (docs/change-the-model.md).
 
       EXAMPLE
         sfmedir-learn campaign export tumours-1 --out trained

@@ -9,18 +9,18 @@ import Terminal
 struct CampaignStatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
-    abstract: "List the campaigns, or show the members and rounds of one.",
+    abstract: "List the campaigns, or show the participants and rounds of one.",
     discussion: """
-      The figures of a round are those of the model with which it began, on the members' held-out \
-      pictures. The round 'checked' has those of a stage's result.
+      The figures of a round are those of the model with which it began, on the participants' \
+      held-out pictures. The round 'checked' has those of a stage's result.
 
       EXAMPLE
         sfmedir-learn campaign status
         sfmedir-learn campaign status tumours-1
 
       JSON: lines {"type":"campaign"} with \(CampaignSummary.keys). With a name also lines \
-      {"type":"member"} with name, consented, invited, awaited, waits_for, declined; and for all \
-      kept rounds {"type":"round"} with round, stage, position, outcome, reason, counted, \
+      {"type":"participant"} with name, consented, invited, awaited, waits_for, declined; and for \
+      all kept rounds {"type":"round"} with round, stage, position, outcome, reason, counted, \
       objectors, digest, session_seconds, ended_at_milliseconds, weight, steps, clipped, norm, \
       loss, queries, map_at_100, adversarial_map_at_100.
       """)
@@ -46,22 +46,23 @@ struct CampaignStatusCommand: ClusterCommand {
       let left = Units.duration(seconds: Double(campaign.remainingMilliseconds) / 1000)
       output.print("round \(summary.round): \(printable(summary.step)), time limit in \(left)")
     }
-    var members = Table([.init("member"), .init("state")])
+    var participants = Table([.init("participant"), .init("state")])
     for participant in campaign.participants {
       output.emit(participant.line)
       let isExpected =
-        participant.hasConsented || terms.members.isEmpty
-        || terms.members.contains(participant.name)
+        participant.hasConsented || terms.participants.isEmpty
+        || terms.participants.contains(participant.name)
       let state =
         isExpected ? participant.state(among: campaign.participants) : "is not named in the terms"
-      members.add([participant.name, state].map(printable))
+      participants.add([participant.name, state].map(printable))
     }
-    for name in terms.members where !campaign.participants.contains(where: { $0.name == name }) {
+    for name in terms.participants where !campaign.participants.contains(where: { $0.name == name })
+    {
       output.emit(CampaignParticipant(name: name).line)
-      members.add([name, "is not a participant of this cluster"])
+      participants.add([name, "is not a participant of this cluster"])
     }
     output.print()
-    output.print(members)
+    output.print(participants)
     for round in campaign.rounds { output.emit(round.line) }
     if !campaign.rounds.isEmpty {
       output.print()
@@ -88,7 +89,7 @@ struct CampaignStatusCommand: ClusterCommand {
       precision.map { Units.fixed($0.value, digits: 3) } ?? "-"
     }
     let figures = isForHead ? ["precision", "without head"] : ["mAP@100", "attacked"]
-    let numbers = (["members"] + figures + ["session"]).map { Table.Column($0, .right) }
+    let numbers = (["participants"] + figures + ["session"]).map { Table.Column($0, .right) }
     var table = Table([.init("round", .right), .init("outcome")] + numbers + [.init("remark")])
     for round in rounds {
       let objections = "\(round.objectors.joined(separator: ", ")) objected"
@@ -105,7 +106,7 @@ struct CampaignStatusCommand: ClusterCommand {
 extension CampaignParticipant {
   fileprivate var line: JSONObject {
     [
-      "type": "member", "name": .string(name), "consented": .bool(hasConsented),
+      "type": "participant", "name": .string(name), "consented": .bool(hasConsented),
       "invited": .bool(isInvited), "awaited": .bool(isAwaited),
       "waits_for": JSONValue(waitsFor), "declined": .string(declined),
     ]

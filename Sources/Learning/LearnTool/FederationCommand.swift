@@ -28,7 +28,7 @@ struct FederationCommand: AsyncParsableCommand {
 
 extension ConnectionOptions {
   /// - Parameter seconds: the timeout unless the person has chosen one.
-  func callMember<Request, Reply>(
+  func callParticipant<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, seconds: Int = 60, during action: String,
     _ output: Output
   ) async throws -> Reply {
@@ -66,8 +66,9 @@ struct FederationShowCommand: ClusterCommand {
   @Argument(help: "The campaign (default: up to 8 that are not over).") var campaign: String?
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let reply = try await connection.callMember(
-      MemberMethods.showCampaigns, CampaignName(name: campaign ?? ""), during: "reading the terms",
+    let reply = try await connection.callParticipant(
+      ParticipantMethods.showCampaigns, CampaignName(name: campaign ?? ""),
+      during: "reading the terms",
       output)
     if reply.campaigns.isEmpty { output.print("no campaign is open") }
     for shown in reply.campaigns {
@@ -115,7 +116,7 @@ struct FederationShowCommand: ClusterCommand {
       """
 
       Compare each fingerprint with its site by telephone. Without that, the
-      coordinator could make up members and learn this site's updates. Then run:
+      coordinator could make up participants and learn this site's updates. Then run:
         sfmedir-learn federation accept \(terms.name) --code \(printable(shown.code))
 
       """)
@@ -125,7 +126,8 @@ struct FederationShowCommand: ClusterCommand {
 extension Terms {
   fileprivate var disclosure: String {
     aggregation == .secure
-      ? "The coordinator learns sums of at least \(minimumMembers(accepted: 0)) sites' updates."
+      ? "The coordinator learns sums of"
+        + " at least \(minimumParticipants(accepted: 0)) sites' updates."
       : "The coordinator SEES EACH UPDATE of this site (aggregation \(aggregation.name))."
   }
 }
@@ -133,16 +135,16 @@ extension Terms {
 struct FederationAcceptCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "accept",
-    abstract: "Consent to the terms of a campaign and to its members.",
+    abstract: "Consent to the terms of a campaign and to its participants.",
     discussion: """
       Checks this site's pictures first, which may take minutes. The audit records the consent. \
-      Run it again to change the accepted members. A site takes part in one campaign at a time.
+      Run it again to change the accepted participants. A site takes part in one campaign at a time.
 
       EXAMPLE
         sfmedir-learn federation accept brain-1 --code 9f3a5c...e1
 
       JSON: the line of 'federation check', then {"type":"consent"} with name, terms_digest, \
-      members.
+      participants.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -150,22 +152,22 @@ struct FederationAcceptCommand: ClusterCommand {
   @Option(help: "The code that 'federation show' has printed.") var code: String
   @Option(
     help: ArgumentHelp(
-      "A participant to accept; may be repeated (default: the members of the terms, or else all).",
+      "A participant to accept; may be repeated (default: those of the terms, or else all).",
       valueName: "name"))
-  var member: [String] = []
+  var participant: [String] = []
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let reply = try await connection.callMember(
-      MemberMethods.acceptCampaign,
-      AcceptCampaignRequest(name: campaign, code: code, members: member), seconds: 3600,
+    let reply = try await connection.callParticipant(
+      ParticipantMethods.acceptCampaign,
+      AcceptCampaignRequest(name: campaign, code: code, participants: participant), seconds: 3600,
       during: "accepting \(printable(campaign))", output)
     reply.pictures?.report(to: output)
     output.emit([
       "type": "consent", "name": .string(campaign), "terms_digest": .string(reply.termsDigest.hex),
-      "members": JSONValue(reply.members),
+      "participants": JSONValue(reply.participants),
     ])
     output.print(
-      printable("\(campaign) is accepted, with \(reply.members.joined(separator: ", "))"))
+      printable("\(campaign) is accepted, with \(reply.participants.joined(separator: ", "))"))
     return .success
   }
 }
@@ -188,8 +190,9 @@ struct FederationLeaveCommand: ClusterCommand {
   @Argument(help: "The campaign (default: the one accepted last).") var campaign: String?
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let status = try await connection.callMember(
-      MemberMethods.leaveCampaign, CampaignName(name: campaign ?? ""), during: "leaving", output)
+    let status = try await connection.callParticipant(
+      ParticipantMethods.leaveCampaign, CampaignName(name: campaign ?? ""), during: "leaving",
+      output)
     output.emit(status.line)
     output.print("\(printable(status.name)): this site no longer trains; its files are deleted")
     if status.participation == .leaving {
@@ -216,8 +219,8 @@ struct FederationCheckCommand: ClusterCommand {
   @Argument(help: "Use the classes and recipes of this campaign.") var campaign: String?
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let pictures = try await connection.callMember(
-      MemberMethods.checkPictures, CampaignName(name: campaign ?? ""), seconds: 3600,
+    let pictures = try await connection.callParticipant(
+      ParticipantMethods.checkPictures, CampaignName(name: campaign ?? ""), seconds: 3600,
       during: "checking the pictures", output)
     pictures.report(to: output)
     return pictures.obstacle.isEmpty ? .success : .someFailed

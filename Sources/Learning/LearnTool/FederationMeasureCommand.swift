@@ -55,7 +55,7 @@ struct FederationMeasureCommand: ClusterCommand {
   ) async throws -> ModelMeasurement {
     do {
       let call = try await participant.open(
-        MemberMethods.measureModel, timeout: .seconds(connection.timeout ?? 3600))
+        ParticipantMethods.measureModel, timeout: .seconds(connection.timeout ?? 3600))
       try await call.send(MeasureModelHeader(sizeBytes: UInt64(file.count)))
       try await call.send(bulk: file)
       try await call.finishSending()

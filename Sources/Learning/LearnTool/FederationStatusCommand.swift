@@ -10,15 +10,15 @@ struct FederationStatusCommand: ClusterCommand {
     commandName: "status",
     abstract: "Show this site's part in a campaign, and who was counted in each round.",
     discussion: """
-      Two sums that differ by one member reveal that member's update approximately. Ask the \
-      officers if members are often missing. This site has signed the counted sets, except those \
-      marked with *, which the coordinator only reports.
+      Two sums that differ by one participant reveal that participant's update approximately. Ask \
+      the officers if participants are often missing. This site has signed the counted sets, \
+      except those marked with *, which the coordinator only reports.
 
       EXAMPLE
         sfmedir-learn federation status
 
       JSON: one line {"type":"membership"} with name, participation, state, round, step, activity, \
-      problem, accepted_by, accepted_at_milliseconds, members, pictures. Then a line \
+      problem, accepted_by, accepted_at_milliseconds, participants, pictures. Then a line \
       {"type":"round"} for each round with round, signed_set, sent_bytes, received_bytes, \
       objected, declined, and the keys of 'campaign status' once the round has ended.
       """)
@@ -27,8 +27,9 @@ struct FederationStatusCommand: ClusterCommand {
   @Argument(help: "The campaign (default: the one accepted last).") var campaign: String?
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let status = try await connection.callMember(
-      MemberMethods.memberStatus, CampaignName(name: campaign ?? ""), during: "reading the status",
+    let status = try await connection.callParticipant(
+      ParticipantMethods.participantStatus, CampaignName(name: campaign ?? ""),
+      during: "reading the status",
       output)
     output.emit(status.line)
     var table = Table([
@@ -64,7 +65,7 @@ extension MembershipStatus {
       "step": .string(step), "activity": .string(activity), "problem": .string(problem),
       "accepted_by": .string(acceptedBy),
       "accepted_at_milliseconds": JSONValue(acceptedAtMilliseconds),
-      "members": JSONValue(members), "pictures": .object(pictures?.line ?? [:]),
+      "participants": JSONValue(participants), "pictures": .object(pictures?.line ?? [:]),
     ]
   }
 
@@ -75,13 +76,13 @@ extension MembershipStatus {
       "campaign   \(list(name, summary.state.word, "round \(summary.round)", summary.reason))",
       "this site  \(participation == .active ? list(word, step, activity) : word)",
       "accepted   by \(acceptedBy), \(Units.time(milliseconds: acceptedAtMilliseconds))",
-      "members    \(members.joined(separator: ", "))",
+      "participants    \(participants.joined(separator: ", "))",
       "left out   \(pictures?.leftOut ?? "") (when accepted)",
     ] + (problem.isEmpty ? [] : ["problem    \(problem)"])
   }
 }
 
-extension MemberRound {
+extension ParticipantRound {
   fileprivate var line: JSONObject {
     var line = record?.line ?? ["type": "round", "round": JSONValue(round)]
     line["signed_set"] = JSONValue(signedSet)
@@ -102,7 +103,7 @@ extension MemberRound {
     let differs = !signedSet.isEmpty && !reported.isEmpty && Set(signedSet) != Set(reported)
     return [
       objected ? "this site objected to the common model" : "", declined,
-      differs ? "the coordinator reports other members than this site has signed for" : "",
+      differs ? "the coordinator reports other participants than this site has signed for" : "",
     ].filter { !$0.isEmpty }.map { "round \(round): \($0)" }
   }
 }

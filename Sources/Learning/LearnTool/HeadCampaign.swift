@@ -19,13 +19,14 @@ struct HeadCampaign {
 
   var parameterCount: Int { HeadSums.momentCount(classes: terms.classes.count) }
 
-  /// Throws unless the head has won the members' cross-validation.
+  /// Throws unless the head has won the participants' cross-validation.
   func file(moments: [Float], _ campaign: CampaignDescription) throws -> [UInt8] {
     guard let applied = campaign.rounds.last(where: { $0.result == .applied }),
       let closing = campaign.rounds.last(where: { $0.result == .checked }),
       let sums = HeadSums(
         moments: moments, pictures: Int(UInt32(clamping: applied.weight)),
-        classes: terms.classes.count, error: terms.roundingError(ofMembers: applied.counted.count))
+        classes: terms.classes.count,
+        error: terms.roundingError(ofParticipants: applied.counted.count))
     else { throw CommandFailure(.badInput, "\(terms.name) has no validated sums") }
     let validation = HeadValidation(
       queries: Int(UInt32(clamping: closing.clean?.queries ?? 0)),
@@ -37,7 +38,7 @@ struct HeadCampaign {
       }
       throw CommandFailure(
         .someFailed,
-        "the head does not improve the members' searches:"
+        "the head does not improve the participants' searches:"
           + " precision \(figures[0]), and \(figures[1]) without it"
       )
     }

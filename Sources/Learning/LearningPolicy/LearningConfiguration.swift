@@ -17,13 +17,13 @@ extension CommonConfiguration {
       FederationMethods.decline.name,
       FederationMethods.answer.name,
       FederationMethods.upload.name,
-      MemberMethods.memberStatus.name,
+      ParticipantMethods.participantStatus.name,
     ])
     settings.audit.actionNames = [
-      MemberMethods.showCampaigns.name: "read terms",
-      MemberMethods.acceptCampaign.name: "accepted terms",
-      MemberMethods.leaveCampaign.name: "left campaign",
-      MemberMethods.checkPictures.name: "checked pictures",
+      ParticipantMethods.showCampaigns.name: "read terms",
+      ParticipantMethods.acceptCampaign.name: "accepted terms",
+      ParticipantMethods.leaveCampaign.name: "left campaign",
+      ParticipantMethods.checkPictures.name: "checked pictures",
       FederationMethods.consent.name: "joined campaign",
       FederationMethods.leave.name: "left campaign",
       FederationMethods.judge.name: "objected to model",
@@ -32,7 +32,7 @@ extension CommonConfiguration {
       FederationMethods.resumeCampaign.name: "resumed campaign",
       FederationMethods.stopCampaign.name: "stopped campaign",
       FederationMethods.exportCampaign.name: "exported model",
-      MemberMethods.measureModel.name: "measured model",
+      ParticipantMethods.measureModel.name: "measured model",
     ]
     return settings
   }

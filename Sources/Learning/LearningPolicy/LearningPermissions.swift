@@ -25,12 +25,12 @@ extension PermissionTable {
       FederationMethods.stopCampaign.name: [.officer],
       FederationMethods.exportCampaign.name: [.officer],
 
-      MemberMethods.showCampaigns.name: [.admin, .officer],
-      MemberMethods.acceptCampaign.name: [.admin, .officer],
-      MemberMethods.leaveCampaign.name: [.admin, .officer],
-      MemberMethods.memberStatus.name: [.admin, .officer],
-      MemberMethods.checkPictures.name: [.admin, .officer],
-      MemberMethods.measureModel.name: [.admin, .officer],
+      ParticipantMethods.showCampaigns.name: [.admin, .officer],
+      ParticipantMethods.acceptCampaign.name: [.admin, .officer],
+      ParticipantMethods.leaveCampaign.name: [.admin, .officer],
+      ParticipantMethods.participantStatus.name: [.admin, .officer],
+      ParticipantMethods.checkPictures.name: [.admin, .officer],
+      ParticipantMethods.measureModel.name: [.admin, .officer],
     ],
     clusterWide: [
       FederationMethods.startCampaign.name, FederationMethods.pauseCampaign.name,

@@ -56,7 +56,8 @@ struct FederationOptions: ParsableArguments, Sendable {
   var serverMomentum = 0.0
   @Option(
     help: ArgumentHelp(
-      "Do not train on this share of the patients; real members hold out 0.1.", valueName: "share"))
+      "Do not train on this share of the patients; real participants hold out 0.1.",
+      valueName: "share"))
   var holdOut = 0.0
 
   func validate() throws {

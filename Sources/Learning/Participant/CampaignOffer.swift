@@ -10,7 +10,7 @@ struct CampaignOffer: Sendable {
   let summary: CampaignSummary
   let terms: Terms
   /// Invariant: the names are valid and ascend, and each key has 65 bytes.
-  private let participants: [CampaignParticipant]
+  private let enrolled: [CampaignParticipant]
 
   init(_ description: CampaignDescription, named name: String) throws {
     func invalid(_ cause: String) -> RPCError {
@@ -21,10 +21,10 @@ struct CampaignOffer: Sendable {
       throw invalid("it has another name or no id")
     }
     self.summary = CampaignSummary(id: summary.id, name: name, state: summary.state)
-    participants = description.participants.sorted { $0.name < $1.name }
-    guard participants.count <= 256, Set(participants.map(\.name)).count == participants.count,
-      Set(participants.map(\.nodeKey)).count == participants.count,
-      participants.allSatisfy({ Identity.isNodeName($0.name) && $0.nodeKey.count == 65 })
+    enrolled = description.participants.sorted { $0.name < $1.name }
+    guard enrolled.count <= 256, Set(enrolled.map(\.name)).count == enrolled.count,
+      Set(enrolled.map(\.nodeKey)).count == enrolled.count,
+      enrolled.allSatisfy({ Identity.isNodeName($0.name) && $0.nodeKey.count == 65 })
     else { throw invalid("a name or key of a participant is invalid or repeated") }
   }
 
@@ -32,12 +32,12 @@ struct CampaignOffer: Sendable {
   var code: String {
     let text = Consent.text(
       termsDigest: terms.digest,
-      members: Dictionary(participants.map { ($0.name, $0.nodeKey) }) { $1 })
+      participants: Dictionary(enrolled.map { ($0.name, $0.nodeKey) }) { $1 })
     return Array(sha256(summary.id + text).prefix(24)).hex
   }
 
   func shown(accepted: [String: [UInt8]]) -> ShownCampaign {
-    let rows = participants.map {
+    let rows = enrolled.map {
       ShownParticipant(
         name: $0.name, fingerprint: Consent.fingerprint(of: $0.nodeKey),
         isAccepted: accepted[$0.name] == $0.nodeKey, hasConsented: $0.hasConsented)
@@ -48,7 +48,7 @@ struct CampaignOffer: Sendable {
   /// Throws if the coordinator has another key for this node. Otherwise the person would confirm a
   /// false fingerprint to the other sites.
   func checkOwnKey(_ site: TrainingSite) throws {
-    guard participants.first(where: { $0.name == site.name })?.nodeKey == site.nodeKey else {
+    guard enrolled.first(where: { $0.name == site.name })?.nodeKey == site.nodeKey else {
       throw RPCError(
         .otherKey,
         "the coordinator does not list \(site.name) with its key; inform the officers")
@@ -67,25 +67,26 @@ struct CampaignOffer: Sendable {
     guard !summary.state.isOver, site.clock.wallMilliseconds() < terms.endsAtMilliseconds else {
       throw RPCError(.campaignEnded, "the campaign \(terms.name) is over")
     }
-    let chosen = [request.members, terms.members].first { !$0.isEmpty } ?? participants.map(\.name)
+    let chosen =
+      [request.participants, terms.participants].first { !$0.isEmpty } ?? enrolled.map(\.name)
     let names = Set(chosen + [site.name])
-    if let unknown = names.subtracting(participants.map(\.name)).min() {
+    if let unknown = names.subtracting(enrolled.map(\.name)).min() {
       throw RPCError(
         .noSuchParticipant,
         "\(unknown.shortened(toBytes: 130)) is not among the participants that were shown")
     }
-    let fewest = terms.minimumMembers(accepted: 0)
-    guard names.count >= fewest, names.count <= Terms.maximumMembers else {
+    let fewest = terms.minimumParticipants(accepted: 0)
+    guard names.count >= fewest, names.count <= Terms.maximumParticipants else {
       throw RPCError(
-        .memberCount,
-        "the terms need \(fewest) to \(Terms.maximumMembers) members, not \(names.count)")
+        .participantCount,
+        "the terms need \(fewest) to \(Terms.maximumParticipants) participants, not \(names.count)")
     }
     var consent = ConsentRequest(campaign: summary.id)
-    consent.members = participants.filter { names.contains($0.name) }.map {
-      AcceptedMember(name: $0.name, nodeKey: $0.nodeKey)
+    consent.participants = enrolled.filter { names.contains($0.name) }.map {
+      AcceptedParticipant(name: $0.name, nodeKey: $0.nodeKey)
     }
     consent.signature = try StandardCryptography().sign(
-      Consent.text(termsDigest: terms.digest, members: consent.keys), with: site.nodeSecret)
+      Consent.text(termsDigest: terms.digest, participants: consent.keys), with: site.nodeSecret)
     return consent
   }
 

@@ -3,7 +3,7 @@ import LearningMessages
 import Messages
 import RPC
 
-/// The calls of a member to the coordinator. Counts their bytes.
+/// The calls of a participant to the coordinator. Counts their bytes.
 final class CoordinatorLink: Sendable {
   private let route: CoordinatorRoute
   private var channel: Channel { get throws { try route.channel() } }

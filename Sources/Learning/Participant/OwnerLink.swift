@@ -66,12 +66,13 @@ extension HeadQuestion {
 }
 
 extension HeadAnswer {
-  var riders: [UInt32] {
-    func sum(ofMean bits: UInt64) -> Riders.Precision {
-      Riders.Precision(queries: Int(queries), sum: Double(bitPattern: bits) * Double(queries))
+  var statistics: [UInt32] {
+    func sum(ofMean bits: UInt64) -> RoundStatistics.Precision {
+      RoundStatistics.Precision(
+        queries: Int(queries), sum: Double(bitPattern: bits) * Double(queries))
     }
     let counts = pictures.map { Int($0) }
-    return Riders(
+    return RoundStatistics(
       weight: counts.reduce(0, +), steps: 0, loss: 0, clean: sum(ofMean: precision),
       attacked: sum(ofMean: precisionWithout), pictures: counts
     ).words

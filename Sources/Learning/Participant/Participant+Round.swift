@@ -8,7 +8,7 @@ import Messages
 import RPC
 import Similarity
 
-/// What a member knows about the present order. A restart may lose it.
+/// What a participant knows about the present order. A restart may lose it.
 struct RoundWork {
   var order: [UInt8] = []
   var round: UInt32 = 0
@@ -17,7 +17,7 @@ struct RoundWork {
   var lostTrainers = 0
   /// The last prompt whose answer the coordinator has accepted.
   var answered: [UInt8] = []
-  /// The reason for the coordinator, if the member has declined.
+  /// The reason for the coordinator, if the participant has declined.
   var refusal: String?
   /// The end of the training, in seconds of the monotonic clock.
   var deadline = 0.0
@@ -110,14 +110,15 @@ extension Participant {
     return true
   }
 
-  /// Checks what ``SumMember`` cannot know. The trainer compares P with the network of the terms.
+  /// Checks what ``SumParticipant`` cannot know. The trainer compares P with the network of the
+  /// terms.
   private func check(_ order: Order, _ offered: CampaignOrder, parameterCount: Int) throws {
     guard let stage = terms.stages.dropFirst(Int(offered.stage)).first,
       offered.position <= stage.rounds, order.isClosing == (offered.position == stage.rounds)
     else { throw TrainingError.badOrder("the terms have no such round") }
     guard (1...Terms.maximumParameters).contains(parameterCount),
       order.isClosing || order.parameters == parameterCount,
-      order.riders == Riders.count(classes: terms.classes.count)
+      order.statistics == RoundStatistics.count(classes: terms.classes.count)
     else { throw TrainingError.badOrder("its sizes do not fit the terms") }
   }
 
@@ -190,8 +191,8 @@ extension Participant {
     guard order.isClosing || order.parameters == count else {
       throw TrainingError.badOrder("its sizes do not fit the terms")
     }
-    // The sums would be the same again, so two rounds that differ by one member would reveal its
-    // own.
+    // The sums would be the same again, so two rounds that differ by one participant would reveal
+    // its own.
     guard order.isClosing || record.spentRound == 0 else {
       throw TrainingError.badOrder("this site gives its sums only once; start a new campaign")
     }
@@ -203,7 +204,7 @@ extension Participant {
       let applied = view.rounds.last { $0.result == .applied } ?? RoundRecord()
       question.pooled = PooledSums(
         pictures: UInt32(clamping: applied.weight),
-        roundingError: terms.roundingError(ofMembers: applied.counted.count).bitPattern,
+        roundingError: terms.roundingError(ofParticipants: applied.counted.count).bitPattern,
         containsThisSite: applied.round == record.spentRound && applied.counted.contains(site.name))
     }
     let (answer, moments) = try await site.owner.head(question, pooled: pooled)
@@ -212,7 +213,7 @@ extension Participant {
       try await link.call(
         FederationMethods.judge, JudgeRequest(campaign: consent.campaign, round: work.round))
     }
-    try step(.trained(update: moments, riders: answer.riders))
+    try step(.trained(update: moments, statistics: answer.statistics))
     work.model = nil
   }
 
@@ -243,7 +244,7 @@ extension Participant {
       (result, delta) = (trained, ParameterBytes.decode(answer.bulk) ?? [])
     }
     if try await trainer.excludesMore() { throw TrainingError.picturesWithdrawn }
-    try step(.trained(update: delta, riders: riders(result, verdict)))
+    try step(.trained(update: delta, statistics: statistics(result, verdict)))
     work.model = nil
   }
 
@@ -261,12 +262,12 @@ extension Participant {
     if verdict.objects { site.counters.withLock { $0.objections += 1 } }
   }
 
-  private func riders(_ result: TrainedRound, _ verdict: Judgement) throws -> [UInt32] {
+  private func statistics(_ result: TrainedRound, _ verdict: Judgement) throws -> [UInt32] {
     let counts = result.pictures + [result.steps, verdict.queries, verdict.attackedQueries]
     guard result.pictures.count == terms.classes.count,
       counts.allSatisfy((0..<1 << 32).contains)
     else { throw TrainingError.unexpectedReply }
-    return Riders(
+    return RoundStatistics(
       weight: min(result.pictures.reduce(0, +), terms.weightCap), steps: result.steps,
       loss: result.loss, clean: .init(queries: verdict.queries, sum: verdict.precisionSum),
       attacked: .init(queries: verdict.attackedQueries, sum: verdict.attackedPrecisionSum),

@@ -20,12 +20,12 @@ actor Participant {
   nonisolated let consent: ConsentRequest
   let link: CoordinatorLink
   let trainer: LocalTrainer
-  let context: SumMember.Context
-  private let files: MemberFiles
+  let context: SumParticipant.Context
+  private let files: ParticipantFiles
   private(set) var seed: UInt64
   var record: MembershipStatus
   /// Invariant: it equals the file (M4).
-  private(set) var sum: SumMember
+  private(set) var sum: SumParticipant
   var work = RoundWork()
   private let workers: Workers
   private var isStarted = false
@@ -37,7 +37,7 @@ actor Participant {
   private var charged: (sent: UInt64, received: UInt64) = (0, 0)
 
   static let backoff = Backoff(first: .milliseconds(80), longest: .seconds(5))
-  /// Even without failures, a coordinator cannot make the member spin.
+  /// Even without failures, a coordinator cannot make the participant spin.
   static let shortestPause = Duration.milliseconds(10)
   /// So that the status fits into one message.
   private static let maximumHistoryBytes = 768 << 10
@@ -51,16 +51,16 @@ actor Participant {
     seed = stored.seed
     link = CoordinatorLink(site.coordinator)
     trainer = LocalTrainer(site, site.settings.setup)
-    files = MemberFiles(in: site.settings.folder, campaign: consent.campaign)
+    files = ParticipantFiles(in: site.settings.folder, campaign: consent.campaign)
     try files.prepare()
     sum = try files.loadSum()
-    context = SumMember.Context(
+    context = SumParticipant.Context(
       name: site.name, nodeSecret: site.nodeSecret,
       consent: Consent(
         campaign: consent.campaign, termsDigest: terms.digest,
         mode: terms.aggregation == .secure ? .secure : .plain,
-        minimumMembers: terms.minimumMembers(accepted: 0), weightCap: terms.weightCap,
-        members: consent.keys),
+        minimumParticipants: terms.minimumParticipants(accepted: 0), weightCap: terms.weightCap,
+        participants: consent.keys),
       entropy: site.entropy)
   }
 
@@ -76,10 +76,10 @@ actor Participant {
 
   func start() {
     guard !exchange(&isStarted, with: true) else { return }
-    if isActive, sum.stage != .idle { log(.notice, "member resumes") }
+    if isActive, sum.stage != .idle { log(.notice, "participant resumes") }
     sequence = 0
     workers.start(Worker("campaign", every: Self.shortestPause, backoff: Self.backoff)) {
-      try await self.passIfMember()
+      try await self.passIfParticipant()
     }
   }
 
@@ -101,11 +101,11 @@ actor Participant {
 
   // MARK: Following
 
-  private func passIfMember() async throws -> Worker.Next {
+  private func passIfParticipant() async throws -> Worker.Next {
     guard isActive || record.participation == .leaving else { return .done }
     do { sequence = try await pass(after: sequence) } catch {
       sequence = 0
-      // A step may close while the member's message is on its way.
+      // A step may close while the participant's message is on its way.
       if [.otherOrder, .tooLate, .staleSession].contains((error as? RPCError)?.reason) {
         return .after(Self.backoff.delay(afterFailures: 2))
       }
@@ -164,7 +164,9 @@ actor Participant {
     do {
       try await link.call(
         FederationMethods.leave, LeaveRequest(campaign: consent.campaign), timeout: .seconds(5))
-    } catch let error as RPCError where [.noSuchCampaign, .unknownMember].contains(error.reason) {
+    } catch let error as RPCError
+      where [.noSuchCampaign, .unknownParticipant].contains(error.reason)
+    {
       // The coordinator has no consent to delete.
     }
     try setParticipation(.left)
@@ -174,13 +176,13 @@ actor Participant {
   // MARK: State
 
   /// Steps the sum and saves it. Returns the messages that may now leave.
-  @discardableResult func step(_ event: SumMember.Event) throws -> [SumMember.Action] {
+  @discardableResult func step(_ event: SumParticipant.Event) throws -> [SumParticipant.Action] {
     var next = sum
     let actions = try next.step(event, context)
     guard actions.contains(.save) else { return actions }
     try files.save(next)
     sum = next
-    log(.info, "member step saved")
+    log(.info, "participant step saved")
     return actions
   }
 
@@ -201,10 +203,10 @@ actor Participant {
     if old == .active { log(.notice, "participation has ended") }
   }
 
-  func update(round: UInt32, _ change: (inout MemberRound) -> Void) {
+  func update(round: UInt32, _ change: (inout ParticipantRound) -> Void) {
     let place = record.rounds.lastIndex { $0.round < round }.map { $0 + 1 } ?? 0
     if record.rounds.dropFirst(place).first?.round != round {
-      record.rounds.insert(MemberRound(round: round), at: place)
+      record.rounds.insert(ParticipantRound(round: round), at: place)
     }
     change(&record.rounds[place])
   }
@@ -243,8 +245,8 @@ actor Participant {
 }
 
 extension ConsentRequest {
-  /// The node key of each accepted member.
-  var keys: [String: [UInt8]] { Dictionary(members.map { ($0.name, $0.nodeKey) }) { $1 } }
+  /// The node key of each accepted participant.
+  var keys: [String: [UInt8]] { Dictionary(participants.map { ($0.name, $0.nodeKey) }) { $1 } }
 }
 
 extension CampaignState {

@@ -5,20 +5,22 @@ import Logging
 import Messages
 import RPC
 
-/// The service `Member`, which `sfmedir-learn federation` calls.
+/// The service `Participant`, which `sfmedir-learn federation` calls.
 extension SiteTraining {
   nonisolated func register(on router: inout Router) {
-    router.unary(MemberMethods.showCampaigns) { request, _ in try await self.show(request.name) }
-    router.unary(MemberMethods.acceptCampaign) { try await self.accept($0, $1) }
-    router.unary(MemberMethods.leaveCampaign) { try await self.leave($0.name, $1) }
-    router.unary(MemberMethods.memberStatus) { request, _ in try await self.status(of: request.name)
+    router.unary(ParticipantMethods.showCampaigns) { request, _ in try await self.show(request.name)
     }
-    router.streaming(MemberMethods.measureModel) { call in
+    router.unary(ParticipantMethods.acceptCampaign) { try await self.accept($0, $1) }
+    router.unary(ParticipantMethods.leaveCampaign) { try await self.leave($0.name, $1) }
+    router.unary(ParticipantMethods.participantStatus) { request, _ in
+      try await self.status(of: request.name)
+    }
+    router.streaming(ParticipantMethods.measureModel) { call in
       let size = try await call.receiveMessage().sizeBytes
       let file = try await call.receiveBulk(count: size, maximum: 5 * Terms.maximumParameters)
       try await call.send(self.measure(model: file))
     }
-    router.unary(MemberMethods.checkPictures) { request, _ in
+    router.unary(ParticipantMethods.checkPictures) { request, _ in
       try await self.checkPictures(
         for: request.name.isEmpty ? nil : self.offer(named: request.name).terms)
     }
@@ -59,7 +61,7 @@ extension SiteTraining {
   {
     let offer = try await offer(named: request.name)
     let consent = try offer.consent(to: request, site)
-    let (terms, names) = (offer.terms, consent.members.map(\.name))
+    let (terms, names) = (offer.terms, consent.participants.map(\.name))
     context.audit(
       detail: "\(terms.name), terms \(terms.digest.hex), code \(offer.code),"
         + " with \(names.joined(separator: ", "))")
@@ -83,14 +85,14 @@ extension SiteTraining {
       try await link.call(FederationMethods.consent, consent)
       let status = MembershipStatus(
         name: terms.name, participation: .active, acceptedBy: context.identity.node,
-        members: names, pictures: pictures, summary: offer.summary)
+        participants: names, pictures: pictures, summary: offer.summary)
       try await store(status, terms, consent)
     } catch {
       await current?.start()
       throw error
     }
     await current?.start()
-    return AcceptCampaignReply(termsDigest: terms.digest, members: names, pictures: pictures)
+    return AcceptCampaignReply(termsDigest: terms.digest, participants: names, pictures: pictures)
   }
 
   /// A new consent to the same campaign keeps its history, and its last round in the sum's file.
@@ -110,12 +112,12 @@ extension SiteTraining {
     // Leaving wipes the trainer's files, so the same seed would repeat an earlier update.
     let configuredSeed: UInt64? = former == nil ? site.settings.seed : nil
     let seed = runningSeed ?? configuredSeed ?? site.entropy.uniform(below: .max)
-    let member = try Participant(
+    let participant = try Participant(
       StoredMembership(status: status, terms: terms.bytes, consent: consent, seed: seed), site)
-    if runningSeed == nil { try await member.trainer.wipe() }
-    try await member.save()
-    current = member
-    await member.log(.notice, "terms accepted", ["by": "\(status.acceptedBy)"])
+    if runningSeed == nil { try await participant.trainer.wipe() }
+    try await participant.save()
+    current = participant
+    await participant.log(.notice, "terms accepted", ["by": "\(status.acceptedBy)"])
   }
 
   private func leave(_ name: String, _ context: CallContext) async throws -> MembershipStatus {

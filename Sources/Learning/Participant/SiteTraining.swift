@@ -44,7 +44,7 @@ actor SiteTraining {
 
   func records() throws -> [StoredMembership] {
     try Runtime.disk.createSecretDirectory(site.settings.folder)
-    return try MemberFiles.records(in: site.settings.folder)
+    return try ParticipantFiles.records(in: site.settings.folder)
   }
 
   /// - Parameter name: empty for the campaign that was accepted last.
@@ -103,8 +103,8 @@ actor SiteTraining {
   // MARK: Metrics
 
   nonisolated func collect(into page: inout MetricsPage) async {
-    let member = await current
-    let (status, pace) = (await member?.status, await member?.work.pace)
+    let participant = await current
+    let (status, pace) = (await participant?.status, await participant?.work.pace)
     page.flag(
       "sfmedir_training_active", "Whether the site takes part in a campaign.",
       status?.participation == .active)

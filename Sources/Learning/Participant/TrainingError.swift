@@ -1,6 +1,6 @@
 import RPC
 
-/// Why a member cannot do the work of a round.
+/// Why a participant cannot do the work of a round.
 enum TrainingError: Error, Equatable, CustomStringConvertible, RPCErrorConvertible {
   /// The trainer has died, hangs or breaks the protocol. A new process may succeed.
   case trainerLost(String)

@@ -47,7 +47,7 @@ enum SearchSpeed {
       else { preconditionFailure("a sealed descriptor cannot be opened") }
       table.insert(
         .init(
-          image: text.place.fileID, frame: UInt32(number), descriptor: descriptor,
+          object: text.place.fileID, frame: UInt32(number), descriptor: descriptor,
           patient: UInt64(number), embedding: embedding))
     }
     report.add(

@@ -84,10 +84,10 @@ private struct ForwardPass: @unchecked Sendable {
     let count = recipe.copies * share.count
     let clean = lane.scratch(TrainableNetwork.Scratch.images, count: count * elements)
     let extent = network.extent(1)
-    for (at, member) in share.enumerated() {
-      var random = TrainingRandom.numbers(recipe.seed, .view, [recipe.stage, number, member])
+    for (at, sample) in share.enumerated() {
+      var random = TrainingRandom.numbers(recipe.seed, .view, [recipe.stage, number, sample])
       recipe.augmentation.view(
-        of: set.image(batch.images[member]), into: clean + at * elements, extent: extent,
+        of: set.image(batch.images[sample]), into: clean + at * elements, extent: extent,
         random: &random)
     }
     if let attack = recipe.attack {
@@ -109,8 +109,8 @@ private struct ForwardPass: @unchecked Sendable {
     _ share: Range<Int>, _ attack: HashAttack, lane: Lane
   ) {
     let (elements, width) = (network.imageElements, recipe.outputCount)
-    for (at, member) in share.enumerated() {
-      var random = TrainingRandom.numbers(recipe.seed, .start, [recipe.stage, number, member])
+    for (at, sample) in share.enumerated() {
+      var random = TrainingRandom.numbers(recipe.seed, .start, [recipe.stage, number, sample])
       HashAttack.start(
         clean + at * elements, moved + at * elements, count: elements, radius: attack.radius,
         random: &random)
@@ -120,10 +120,10 @@ private struct ForwardPass: @unchecked Sendable {
     for _ in 0..<attack.steps {
       network.imageGradient(lane: lane, images: moved, count: share.count, into: gradient) {
         outputs in
-        for (at, member) in share.enumerated() {
+        for (at, sample) in share.enumerated() {
           for (head, own) in headOutputs.enumerated() {
             recipe.loss.attackSlope(
-              outputs + at * width + own.lowerBound, code: codes[head][batch.labels[member]])
+              outputs + at * width + own.lowerBound, code: codes[head][batch.labels[sample]])
           }
         }
       }
@@ -138,9 +138,9 @@ private struct ForwardPass: @unchecked Sendable {
     let (blocks, count) = (network.blockCount, recipe.copies * share.count)
     let factors = lane.scratch(TrainableNetwork.Scratch.factors, count: blocks * count)
     for copy in 0..<recipe.copies {
-      for (at, member) in share.enumerated() {
+      for (at, sample) in share.enumerated() {
         var random = TrainingRandom.numbers(
-          recipe.seed, .depth, [recipe.stage, number, member, copy])
+          recipe.seed, .depth, [recipe.stage, number, sample, copy])
         for block in 0..<blocks {
           let chance = recipe.dropPath * Double(block) / Double(max(blocks - 1, 1))
           let isLeftOut = Double.random(in: 0..<1, using: &random) < chance

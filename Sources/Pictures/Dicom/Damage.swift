@@ -52,13 +52,13 @@ extension DicomObject {
   /// The same for a file that is too large for memory. It reads the header of each element.
   public static func damage(fileBytes: Int, read: FrameLocator.Read) async throws -> String? {
     let prefix = try await read(0..<min(fileBytes, 1 << 20))
-    guard let head = try? DicomObject(prefix: prefix),
-      head.transferSyntax != TransferSyntax.deflated
+    guard let header = try? DicomObject(prefix: prefix),
+      header.transferSyntax != TransferSyntax.deflated
     else { return "the object cannot be checked" }
-    var described = head.dataSet
+    var described = header.dataSet
     described.set(.pixelData, bytes: [])
-    let (encoding, stored) = (Encoding(head.transferSyntax), StoredPixels(described))
-    var (offset, depth, hasPixels) = (head.dataSetOffset, 0, false)
+    let (encoding, stored) = (Encoding(header.transferSyntax), StoredPixels(described))
+    var (offset, depth, hasPixels) = (header.dataSetOffset, 0, false)
     var fragments = 0
     for _ in 0..<1 << 22 {
       guard offset + 8 <= fileBytes, !hasPixels || depth != 0 else { break }
@@ -75,7 +75,7 @@ extension DicomObject {
       if tag.isPixelData, depth == 0 {
         hasPixels = true
         let isShort = stored.map { $0.nativeBytes > length } == true
-        if isShort, TransferSyntax.isNative(head.transferSyntax) { return "pixels are missing" }
+        if isShort, TransferSyntax.isNative(header.transferSyntax) { return "pixels are missing" }
       }
       if hasPixels, tag == .item { fragments += 1 }
       offset += end + (isDelimited ? 0 : length)
@@ -84,9 +84,10 @@ extension DicomObject {
     guard depth == 0, hasPixels ? offset <= fileBytes : offset == fileBytes else {
       return "\(DicomError.truncated)"
     }
-    if FrameCodec(head.transferSyntax) != nil, (1..<(stored?.frames ?? 1) + 1).contains(fragments) {
+    if FrameCodec(header.transferSyntax) != nil, (1..<(stored?.frames ?? 1) + 1).contains(fragments)
+    {
       return "pixels are missing"
     }
-    return hasPixels ? nil : head.damageWithoutPixels(isPrefix: true)
+    return hasPixels ? nil : header.damageWithoutPixels(isPrefix: true)
   }
 }

@@ -50,9 +50,9 @@ public struct DicomObject: Sendable {
   }
 
   /// Whether a file has the magic word (PS3.10, section 7.1), or starts with valid elements.
-  public static func recognizes(_ head: [UInt8]) -> Bool {
-    guard let start = start(of: head) else { return false }
-    return start > 0 || TransferSyntax.plain.contains(where: EncodingProbe(head[...]).starts)
+  public static func recognizes(_ header: [UInt8]) -> Bool {
+    guard let start = start(of: header) else { return false }
+    return start > 0 || TransferSyntax.plain.contains(where: EncodingProbe(header[...]).starts)
   }
 
   private static func start(of file: [UInt8]) -> Int? {

@@ -3,14 +3,14 @@ public struct FrameLocator: Sendable {
   /// Returns these bytes of the file.
   public typealias Read = (Range<Int>) async throws -> [UInt8]
 
-  public static let maximumHeadBytes = 16 << 20
+  public static let maximumHeaderBytes = 16 << 20
   public static let maximumFrameBytes = 64 << 20
   private static let maximumFragments = 1 << 20
   private static let itemTag: [UInt8] = [0xFE, 0xFF, 0x00, 0xE0]
 
   public let frameCount: Int
   /// The file up to the length of the pixel data.
-  private let head: [UInt8]
+  private let header: [UInt8]
   private let fileBytes: Int
   private let isBigEndian: Bool
   /// Nil if the frames are not compressed.
@@ -20,7 +20,7 @@ public struct FrameLocator: Sendable {
   private var starts: [Int] = []
   private var trustsTable = false
 
-  private var pixelOffset: Int { head.count + 4 }
+  private var pixelOffset: Int { header.count + 4 }
 
   /// Nil if the file has no frames that can be read one by one.
   public init?(fileBytes: Int, read: Read) async throws {
@@ -33,15 +33,15 @@ public struct FrameLocator: Sendable {
     while true {
       var reader = DataSetReader(prefix[start.dataSetOffset...])
       found = (try? reader.skipToPixels(encoding)).map { (reader.rest.startIndex, $0) }
-      let end = min(fileBytes, 4 * prefix.count, Self.maximumHeadBytes)
+      let end = min(fileBytes, 4 * prefix.count, Self.maximumHeaderBytes)
       if found != nil || end == prefix.count { break }
       prefix += try await read(prefix.count..<end)
     }
     guard let (offset, length) = found else { return nil }
-    (head, self.fileBytes, isBigEndian) = (
+    (header, self.fileBytes, isBigEndian) = (
       Array(prefix[..<(offset - 4)]), fileBytes, encoding.isBigEndian
     )
-    guard let set = try? DicomObject(head + [0, 0, 0, 0]).dataSet, let stored = StoredPixels(set)
+    guard let set = try? DicomObject(header + [0, 0, 0, 0]).dataSet, let stored = StoredPixels(set)
     else { return nil }
     (frameCount, frameBytes) = (
       stored.frames, Int(clamping: stored.nativeBytes / Int128(stored.frames))
@@ -67,7 +67,7 @@ public struct FrameLocator: Sendable {
   /// Without a table of offsets it reads all compressed frames before this one, once.
   public mutating func excerpt(ofFrame index: Int, read: Read) async throws -> [UInt8]? {
     guard (0..<frameCount).contains(index) else { return nil }
-    var file = head
+    var file = header
     if codec == nil {
       let start = pixelOffset + index * frameBytes
       file.append(frameBytes, width: 4, bigEndian: isBigEndian)

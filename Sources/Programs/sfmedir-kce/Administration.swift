@@ -99,7 +99,7 @@ struct GiveUp: ParsableCommand {
     commandName: "give-up",
     abstract: "Give up keys that the key store has lost and no copy has.",
     discussion: """
-      Images under these keys are lost. If a newer copy of the key store exists, restore it instead.
+      Files under these keys are lost. If a newer copy of the key store exists, restore it instead.
       Afterwards restart the key control entity, then all owners, users and masters.
 
       Example: sfmedir-kce give-up --config /etc/sfmedir/kce.toml --yes
@@ -107,11 +107,11 @@ struct GiveUp: ParsableCommand {
 
   @OptionGroup var options: ConfigurationOption
 
-  @Flag(name: .long, help: "Confirm that images under these keys are lost.")
+  @Flag(name: .long, help: "Confirm that files under these keys are lost.")
   var yes = false
 
   func validate() throws {
-    guard yes else { throw ValidationError("Images will be lost; add --yes to confirm.") }
+    guard yes else { throw ValidationError("Files will be lost; add --yes to confirm.") }
   }
 
   func run() throws {

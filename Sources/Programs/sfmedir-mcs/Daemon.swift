@@ -13,7 +13,7 @@ struct MasterCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "sfmedir-mcs",
     abstract:
-      "Run a master cloud server: it places shadows, searches masked codes and rebuilds images.",
+      "Run a master cloud server: it places shadows, searches masked codes and rebuilds files.",
     discussion: """
       Two masters need a witness, which stores their log but serves no clients. Initialize each \
       node once, before its first start, with --initialize. If a node's disk is lost, never \
@@ -73,7 +73,7 @@ struct MasterCommand: AsyncParsableCommand {
       valueName: "folder"))
   var log: String?
 
-  @Flag(name: .long, help: "With --recover: accept images that cannot be opened for lack of a key.")
+  @Flag(name: .long, help: "With --recover: accept files that cannot be opened for lack of a key.")
   var withoutKeys = false
 
   @Flag(name: .long, help: "With --recover: do it. Otherwise only print what would be lost.")

@@ -12,7 +12,7 @@ struct ImageOwnerCommand: AsyncParsableCommand {
 
   static let configuration = CommandConfiguration(
     commandName: "sfmedir-mo",
-    abstract: "The medical image owner: encrypts this hospital's images and stores them.",
+    abstract: "The medical image owner: encrypts this hospital's files and stores them.",
     discussion: """
       Example:
         sfmedir-mo --config /etc/sfmedir/mo.toml --check

@@ -32,6 +32,8 @@ final class ArchiveReader {
     input.deallocate()
   }
 
+  private var format: Int32 { archive_format(archive) & ARCHIVE_FORMAT_BASE_MASK }
+
   private func decompress() throws -> Bool {
     // A filter that would run an external program returns a warning here.
     let codes = [
@@ -54,10 +56,14 @@ final class ArchiveReader {
     while true {
       var entry: OpaquePointer?
       switch archive_read_next_header(archive, &entry) {
-      case ARCHIVE_OK, ARCHIVE_WARN: try copy(entry)
+      case ARCHIVE_OK: try copy(entry)
+      case ARCHIVE_WARN:
+        // For ZIP and tar, warnings are about names. For a disc, they mean that content is skipped.
+        guard format != ARCHIVE_FORMAT_ISO9660 else { return false }
+        try copy(entry)
       case ARCHIVE_EOF:
         // libarchive accepts a tar file that is cut off between two entries.
-        return archive_format(archive) & ARCHIVE_FORMAT_BASE_MASK != ARCHIVE_FORMAT_TAR
+        return format != ARCHIVE_FORMAT_TAR
           || archive_filter_bytes(archive, 0) > archive_read_header_position(archive)
       default: return false
       }

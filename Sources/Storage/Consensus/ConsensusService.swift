@@ -68,15 +68,15 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     }
     reply.alarm = (alarms() + [status.isWitnessFull ? full : "", lost ?? ""])
       .filter { !$0.isEmpty }.joined(separator: "; ")
-    let peers = Dictionary(uniqueKeysWithValues: status.peers.map { ($0.member.id, $0) })
-    for member in status.membership.everyone {
-      let health = MemberHealth(
-        node: member.id.name, address: member.address, witness: member.role == .witness,
-        leader: member.id == status.leadership.leader,
-        match: member.id == status.node ? status.last.index : peers[member.id]?.match ?? 0,
-        millisecondsSinceHeard: peers[member.id]?.millisecondsSinceHeard ?? 0,
-        leaving: !status.membership.members.contains(member))
-      reply.members.append(health)
+    let peers = Dictionary(uniqueKeysWithValues: status.peers.map { ($0.voter.id, $0) })
+    for voter in status.membership.everyone {
+      let health = VoterHealth(
+        node: voter.id.name, address: voter.address, witness: voter.role == .witness,
+        leader: voter.id == status.leadership.leader,
+        match: voter.id == status.node ? status.last.index : peers[voter.id]?.match ?? 0,
+        millisecondsSinceHeard: peers[voter.id]?.millisecondsSinceHeard ?? 0,
+        leaving: !status.membership.voters.contains(voter))
+      reply.voters.append(health)
     }
     return reply
   }
@@ -86,7 +86,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
   ) async throws -> ConsensusStatusReply {
     let status = await driver.status()
     guard status.leadership.role == .leader else { throw notLeader(status) }
-    let data = status.membership.members.filter { $0.role == .data && $0.id != driver.node }
+    let data = status.membership.voters.filter { $0.role == .data && $0.id != driver.node }
     guard request.to.isEmpty ? !data.isEmpty : data.contains(where: { $0.id.name == request.to })
     else {
       throw RPCError(
@@ -106,7 +106,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
   }
 
   private func notLeader(_ status: ConsensusStatus) -> RPCError {
-    let leader = status.leadership.leader.flatMap { status.membership.member($0) }
+    let leader = status.leadership.leader.flatMap { status.membership.voter($0) }
     return ConsensusFailure.notLeader(leader: leader, term: status.leadership.term).rpcError
   }
 
@@ -116,7 +116,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
   /// own would keep entries that the others do not have.
   private func checkJoin(with leader: NodeID) async throws -> CheckJoinReply {
     let status = await driver.status()
-    guard status.membership.members.isEmpty, status.last.index == 0, status.haltReason == nil else {
+    guard status.membership.voters.isEmpty, status.last.index == 0, status.haltReason == nil else {
       throw RPCError(
         .failedPrecondition, "it has a log already; see the runbook add-or-remove")
     }
@@ -128,7 +128,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
       }
       return address
     }
-    let caller = Member(id: leader, role: .data, address: try address(of: leader))
+    let caller = Voter(id: leader, role: .data, address: try address(of: leader))
     let view: ConsensusStatusReply
     do {
       view = try await links.ask(caller, ConsensusMethods.consensusStatus, timeout: .seconds(3))
@@ -136,7 +136,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
       throw RPCError(.failedPrecondition, "it cannot reach \(leader): \(error.message)")
     }
     // Each running master may become the leader before this node has the log.
-    for master in view.members
+    for master in view.voters
     where !master.witness && master.match > 0 && master.millisecondsSinceHeard < 1000 {
       _ = try address(of: NodeID(master.node))
     }
@@ -197,7 +197,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     guard status.membership.admits(node, configured: status.configured) else {
       throw RPCError(
         .notAMember,
-        "\(node) is not a member: it was removed, or is not in the configuration of "
+        "\(node) is not a voter: it was removed, or is not in the configuration of "
           + "\(driver.node)")
     }
     return log != 0 && status.membership.announcedLogIdentity != 0

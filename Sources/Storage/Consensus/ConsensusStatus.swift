@@ -3,7 +3,7 @@ import Raft
 /// The state of a node for operators.
 public struct ConsensusStatus: Sendable {
   public struct Peer: Sendable {
-    public var member: Member
+    public var voter: Voter
     /// The last log entry that the peer is known to have.
     public var match: Index
     public var millisecondsSinceHeard: UInt64
@@ -35,7 +35,7 @@ public struct ConsensusStatus: Sendable {
 /// Why this node did not carry out a command or a read.
 public enum ConsensusFailure: Error, Sendable, Equatable {
   /// Another node leads, or none does. The request had no effect.
-  case notLeader(leader: Member?, term: Term)
+  case notLeader(leader: Voter?, term: Term)
   /// The request had no effect. It may succeed later.
   case refused(Refusal)
   /// The command had no effect and never will.

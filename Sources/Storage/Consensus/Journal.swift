@@ -84,7 +84,7 @@ public final class Journal {
 
   /// Creates the journal of a new node in a folder without one. Blocks until it is durable.
   ///
-  /// - Parameter membership: empty for a node that replaces another. It learns the members from the
+  /// - Parameter membership: empty for a node that replaces another. It learns the voters from the
   ///   leader.
   public static func create(
     directory: String, disk: any Disk, cluster: String, node: NodeID, membership: Membership,

@@ -158,7 +158,7 @@ extension JournalRecord {
   }
 }
 
-/// Encodes an entry for disk and wire: term (8), kind (1), optional tag, length (4), content.
+/// Encodes an entry for disk and wire: term (8), kind (1), optional MAC, length (4), content.
 public enum EntryCodec {
   static func append(_ entry: Entry, to bytes: inout [UInt8]) {
     bytes.append(bigEndian: entry.term)
@@ -168,23 +168,23 @@ public enum EntryCodec {
       case .command(let command): (1, command)
       case .membership(let membership): (2, MembershipCodec.encode(membership))
       }
-    bytes += entry.tag.isEmpty ? [kind] : [kind | hasTag, UInt8(entry.tag.count)] + entry.tag
+    bytes += entry.mac.isEmpty ? [kind] : [kind | hasMAC, UInt8(entry.mac.count)] + entry.mac
     bytes.append(bigEndian: UInt32(content.count))
     bytes += content
   }
 
-  private static let hasTag: UInt8 = 0x80
+  private static let hasMAC: UInt8 = 0x80
 
   static func read(_ reader: inout ByteReader<JournalDamage>) throws(JournalDamage) -> Entry {
     let term = try reader.index()
     let kind = try reader.byte()
-    let tag = kind & hasTag == 0 ? [] : try reader.bytes(Int(try reader.byte()))
+    let mac = kind & hasMAC == 0 ? [] : try reader.bytes(Int(try reader.byte()))
     let content = try reader.bytes(Int(try reader.integer(UInt32.self)))
-    switch kind & ~hasTag {
+    switch kind & ~hasMAC {
     case 0 where content.isEmpty && kind == 0: return Entry(term: term, payload: .nothing)
-    case 1: return Entry(term: term, payload: .command(content), tag: tag)
+    case 1: return Entry(term: term, payload: .command(content), mac: mac)
     case 2:
-      return Entry(term: term, payload: .membership(try MembershipCodec.decode(content)), tag: tag)
+      return Entry(term: term, payload: .membership(try MembershipCodec.decode(content)), mac: mac)
     default: throw JournalDamage("an entry of kind \(kind) with \(content.count) bytes")
     }
   }
@@ -203,8 +203,8 @@ public enum EntryCodec {
   }
 }
 
-/// Encodes a membership: a count (1), then role (1), name and address of each member; the same for
-/// the previous members, or a count of 0; then a count (1) and the names of replaced nodes.
+/// Encodes a membership: a count (1), then role (1), name and address of each voter; the same for
+/// the previous voters, or a count of 0; then a count (1) and the names of replaced nodes.
 public enum MembershipCodec {
   public static let maximumAddressBytes = 255
 
@@ -222,12 +222,12 @@ public enum MembershipCodec {
   }
 
   static func append(_ membership: Membership, to bytes: inout [UInt8]) {
-    for set in [membership.members, membership.previous ?? []] {
+    for set in [membership.voters, membership.previous ?? []] {
       bytes.append(UInt8(set.count))
-      for member in set {
-        bytes.append(member.role.rawValue)
-        bytes.append(short: member.id.name)
-        bytes.append(short: member.address)
+      for voter in set {
+        bytes.append(voter.role.rawValue)
+        bytes.append(short: voter.id.name)
+        bytes.append(short: voter.address)
       }
     }
     bytes.append(UInt8(membership.removed.count))
@@ -236,19 +236,19 @@ public enum MembershipCodec {
   }
 
   static func read(_ reader: inout ByteReader<JournalDamage>) throws(JournalDamage) -> Membership {
-    var sets: [[Member]] = []
+    var sets: [[Voter]] = []
     for _ in 0..<2 {
-      var set: [Member] = []
+      var set: [Voter] = []
       for _ in 0..<(try reader.byte()) {
-        guard let role = Member.Role(rawValue: try reader.byte()) else {
-          throw JournalDamage("a member with an unknown role")
+        guard let role = Voter.Role(rawValue: try reader.byte()) else {
+          throw JournalDamage("a voter with an unknown role")
         }
-        let member = Member(
+        let voter = Voter(
           id: NodeID(try reader.short()), role: role, address: try reader.short())
-        guard !set.contains(where: { $0.id == member.id }) else {
-          throw JournalDamage("\(member.id) is a duplicate member")
+        guard !set.contains(where: { $0.id == voter.id }) else {
+          throw JournalDamage("\(voter.id) is a duplicate voter")
         }
-        set.append(member)
+        set.append(voter)
       }
       sets.append(set)
     }

@@ -21,18 +21,18 @@ public final class PeerLinks: PeerTransport {
   private let logger: Logger
   private let state = Locked(State())
   private let lost: @Sendable (NodeID) -> Void
-  private let known: [NodeID: Member]
+  private let known: [NodeID: Voter]
   private let log: LogIdentity
 
   /// - Parameters:
-  ///   - known: the members in this node's configuration, for nodes that the log does not contain
+  ///   - known: the voters in this node's configuration, for nodes that the log does not contain
   ///     yet.
   ///   - dialer: should close silent connections soon. After a network failure an old connection
   ///     recovers slowly.
   ///   - logIdentity: returns the identity of this node's log, or 0 if it is not known yet.
   ///   - lost: called when a connection is refused or closed. The process may have ended.
   public init(
-    node: NodeID, cluster: String, known: [Member], dialer: Dialer, logger: Logger,
+    node: NodeID, cluster: String, known: [Voter], dialer: Dialer, logger: Logger,
     logIdentity: @escaping @Sendable () async -> UInt64,
     lost: @escaping @Sendable (NodeID) -> Void
   ) {
@@ -45,27 +45,27 @@ public final class PeerLinks: PeerTransport {
     self.lost = lost
   }
 
-  public func send(_ messages: [Message], to node: NodeID, _ member: Member?) {
-    guard let member = member ?? known[node] else { return }
-    link(to: member)?.send(messages)
+  public func send(_ messages: [Message], to node: NodeID, _ voter: Voter?) {
+    guard let voter = voter ?? known[node] else { return }
+    link(to: voter)?.send(messages)
   }
 
-  private func channel(to member: Member, at address: Address) -> Channel {
+  private func channel(to voter: Voter, at address: Address) -> Channel {
     dialer.channel(
       to: address,
       expecting: PeerExpectation(
-        cluster: cluster, role: member.role == .witness ? .witness : .master,
-        node: member.id.name))
+        cluster: cluster, role: voter.role == .witness ? .witness : .master,
+        node: voter.id.name))
   }
 
-  /// Calls a node, which need not be a member, on a connection of its own.
+  /// Calls a node, which need not be a voter, on a connection of its own.
   public func ask<Reply>(
-    _ member: Member, _ method: Method<Empty, Reply>, timeout: Duration
+    _ voter: Voter, _ method: Method<Empty, Reply>, timeout: Duration
   ) async throws(RPCError) -> Reply {
-    guard let address = Address(member.address) else {
-      throw RPCError(.failedPrecondition, "the address of \(member.id) is unknown")
+    guard let address = Address(voter.address) else {
+      throw RPCError(.failedPrecondition, "the address of \(voter.id) is unknown")
     }
-    let channel = channel(to: member, at: address)
+    let channel = channel(to: voter, at: address)
     defer { channel.close() }
     // The daemon may be starting.
     var options = CallOptions(timeout: timeout)
@@ -73,45 +73,44 @@ public final class PeerLinks: PeerTransport {
     return try await channel.unary(method, Empty(), options)
   }
 
-  private func link(to member: Member) -> PeerLink? {
+  private func link(to voter: Voter) -> PeerLink? {
     state.withLock { state in
       if state.isClosed { return nil }
-      if let link = state.links[member.id],
-        link.member.address == member.address
+      if let link = state.links[voter.id],
+        link.voter.address == voter.address
       {
         return link
       }
-      guard let address = Address(member.address) else { return nil }
-      state.links[member.id]?.close()
-      let channel = channel(to: member, at: address)
+      guard let address = Address(voter.address) else { return nil }
+      state.links[voter.id]?.close()
+      let channel = channel(to: voter, at: address)
       let link = PeerLink(
-        from: node, to: member, channel: channel, log: log, logger: logger, lost: lost)
-      state.links[member.id] = link
+        from: node, to: voter, channel: channel, log: log, logger: logger, lost: lost)
+      state.links[voter.id] = link
       return link
     }
   }
 
   public func sendSnapshot(
-    _ path: String, base: LogBase, term: Term, to member: Member,
+    _ path: String, base: LogBase, term: Term, to voter: Voter,
     done: @escaping @Sendable (Index?) -> Void
   ) {
-    guard let link = link(to: member) else { return done(nil) }
+    guard let link = link(to: voter) else { return done(nil) }
     Task { [node, logger] in
       do {
-        let sender = SnapshotSender(from: node, to: member.id, channel: link.channel)
+        let sender = SnapshotSender(from: node, to: voter.id, channel: link.channel)
         done(try await sender.send(path, base: base, term: term))
       } catch {
         logger.warning(
-          "snapshot not sent", metadata: ["to": "\(member.id)", "reason": "\(error)"])
+          "snapshot not sent", metadata: ["to": "\(voter.id)", "reason": "\(error)"])
         done(nil)
       }
     }
   }
 
   /// Returns the state hashes of another data node.
-  public func stateMarks(of member: Member, timeout: Duration) async throws(RPCError) -> [StateMark]
-  {
-    guard let link = link(to: member) else { return [] }
+  public func stateMarks(of voter: Voter, timeout: Duration) async throws(RPCError) -> [StateMark] {
+    guard let link = link(to: voter) else { return [] }
     return try await link.channel.unary(
       ConsensusMethods.listStateMarks, Empty(), CallOptions(timeout: timeout)
     ).marks
@@ -154,7 +153,7 @@ private final class PeerLink: Sendable {
     var isClosed = false
   }
 
-  let member: Member
+  let voter: Voter
   let channel: Channel
   private let node: NodeID
   private let log: LogIdentity
@@ -179,11 +178,11 @@ private final class PeerLink: Sendable {
   private static let pauseAfterFailure = Duration.milliseconds(30)
 
   init(
-    from node: NodeID, to member: Member, channel: Channel, log: LogIdentity, logger: Logger,
+    from node: NodeID, to voter: Voter, channel: Channel, log: LogIdentity, logger: Logger,
     lost: @escaping @Sendable (NodeID) -> Void
   ) {
     self.node = node
-    self.member = member
+    self.voter = voter
     self.log = log
     self.channel = channel
     self.logger = logger
@@ -252,15 +251,15 @@ private final class PeerLink: Sendable {
       do throws(RPCError) {
         let call = try await open()
         let wire = RaftMessages(
-          from: node.name, to: member.id.name, messages: batch.map(MessageCodec.encode),
+          from: node.name, to: voter.id.name, messages: batch.map(MessageCodec.encode),
           logIdentity: await log.value)
         try await call.send(wire)
       } catch {
         openCall.withLock { $0 = nil }
-        if error.code == .unavailable { lost(member.id) }
+        if error.code == .unavailable { lost(voter.id) }
         if error.reason == .otherLog { logOtherLog(error) }
         logger.debug(
-          "messages dropped", metadata: ["to": "\(member.id)", "reason": "\(error)"])
+          "messages dropped", metadata: ["to": "\(voter.id)", "reason": "\(error)"])
         try? await Runtime.clock.sleep(for: Self.pauseAfterFailure)
       }
     }
@@ -275,7 +274,7 @@ private final class PeerLink: Sendable {
     guard isFirst else { return }
     logger.critical(
       "refused by a voter of another log",
-      metadata: ["by": "\(member.id)", "reason": "\(error.message)"])
+      metadata: ["by": "\(voter.id)", "reason": "\(error.message)"])
   }
 
   private func open() async throws(RPCError) -> ClientCall<RaftMessages, Empty> {

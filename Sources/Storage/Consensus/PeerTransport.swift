@@ -2,12 +2,12 @@ import Raft
 
 /// Sends a driver's messages to other nodes. No method waits.
 public protocol PeerTransport: AnyObject, Sendable {
-  /// - Parameter member: nil if the log does not contain the node yet.
-  func send(_ messages: [Message], to node: NodeID, _ member: Member?)
+  /// - Parameter voter: nil if the log does not contain the node yet.
+  func send(_ messages: [Message], to node: NodeID, _ voter: Voter?)
   /// Sends a snapshot file. `done` gets the index that the receiver installed, or nil after a
   /// failure.
   func sendSnapshot(
-    _ path: String, base: LogBase, term: Term, to node: Member,
+    _ path: String, base: LogBase, term: Term, to node: Voter,
     done: @escaping @Sendable (Index?) -> Void)
   func close()
 }

@@ -71,11 +71,11 @@ extension ReplicaDriver {
     }
   }
 
-  func sendSnapshot(_ base: LogBase, to member: Member, _ term: Term) {
+  func sendSnapshot(_ base: LogBase, to voter: Voter, _ term: Term) {
     logger.notice(
-      "sending snapshot", metadata: ["to": "\(member.id)", "index": "\(base.position.index)"])
+      "sending snapshot", metadata: ["to": "\(voter.id)", "index": "\(base.position.index)"])
     let path = outgoingSnapshotPath
-    transport?.sendSnapshot(path, base: base, term: term, to: member) {
+    transport?.sendSnapshot(path, base: base, term: term, to: voter) {
       [weak self, steps, disk] installed in
       steps.submit { [weak self] in
         try? disk.remove(path)

@@ -128,7 +128,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     if let failure { throw failure }
   }
 
-  /// Changes the voters. Returns when the majorities of the old and new members have agreed.
+  /// Changes the voters. Returns when the majorities of the old and new voters have agreed.
   public func change(_ change: MembershipChange) async throws(ConsensusFailure) {
     let failure = await withCheckedContinuation { put(.change(change, $0)) }
     if let failure { throw failure }
@@ -274,7 +274,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   /// Sends and writes everything that the last inputs caused, in one go.
   private func flush() {
     for (node, messages) in outgoing {
-      transport?.send(messages, to: node, replica.raft.membership.member(node))
+      transport?.send(messages, to: node, replica.raft.membership.voter(node))
     }
     outgoing.removeAll(keepingCapacity: true)
     guard replica.canWriteJournal else { return }
@@ -384,7 +384,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       case .commit: commit()
       case .checkpoint: checkpoint()
       case .writeSnapshot: writeSnapshot()
-      case .sendSnapshot(let base, let member, let term): sendSnapshot(base, to: member, term)
+      case .sendSnapshot(let base, let voter, let term): sendSnapshot(base, to: voter, term)
       case .deleteSnapshot: try? disk.remove(outgoingSnapshotPath)
       case .installSnapshot(let base): install(base)
       case .discardSnapshot: endSnapshot(installed: nil, deletesFile: true)
@@ -407,7 +407,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     switch failure {
     case .refused(.notLeader(let leadership)):
       .notLeader(
-        leader: leadership.leader.flatMap { replica.raft.membership.member($0) },
+        leader: leadership.leader.flatMap { replica.raft.membership.voter($0) },
         term: leadership.term)
     case .refused(let refusal): .refused(refusal)
     case .superseded: .superseded
@@ -445,8 +445,8 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       last: raft.lastPosition, commit: raft.commit, applied: replica.applied,
       logSizeBytes: raft.logSizeBytes, isWitnessFull: raft.isWitnessFull,
       peers: raft.peers.compactMap { peer in
-        raft.membership.member(peer.id).map {
-          .init(member: $0, match: peer.match, millisecondsSinceHeard: peer.ticksSinceHeard)
+        raft.membership.voter(peer.id).map {
+          .init(voter: $0, match: peer.match, millisecondsSinceHeard: peer.ticksSinceHeard)
         }
       }, haltReason: replica.haltReason, lostEntriesThrough: raft.lostEntriesThrough,
       purgedThrough: journal.purgedThrough,

@@ -6,7 +6,7 @@ public enum ImageCipherError: Error, Equatable, Sendable, CustomStringConvertibl
   case unknownVersion(UInt8)
   /// The container has unknown flags.
   case unknownFlags(UInt8)
-  /// There are fewer bytes than a header and a tag have.
+  /// There are fewer bytes than a header and a MAC have.
   case truncated(containerBytes: Int)
   /// The length in the header does not match the length of the container.
   case lengthMismatch(declaredPlaintextBytes: UInt64, containerBytes: Int)
@@ -30,7 +30,7 @@ public enum ImageCipherError: Error, Equatable, Sendable, CustomStringConvertibl
       "the encrypted image has flags \(flags); this program supports only \(QMS1.Header.flags)"
     case .truncated(let count):
       "the encrypted image is truncated: it has \(count) bytes, and the shortest one has "
-        + "\(QMS1.Header.byteCount + QMS1.tagBytes)"
+        + "\(QMS1.Header.byteCount + QMS1.macBytes)"
     case .lengthMismatch(let declared, let count):
       "the encrypted image has \(count) bytes, which does not match the length of the file in its "
         + "header, \(declared) bytes"

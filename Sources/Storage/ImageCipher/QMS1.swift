@@ -8,7 +8,7 @@ import Glibc
 /// layer is a bijection keyed by an independent HKDF output, so it can neither help nor hurt.
 public enum QMS1 {
   public static let keyBytes = 32
-  public static let tagBytes = AES256GCM.tagBytes
+  public static let macBytes = AES256GCM.macBytes
   /// AES-GCM seals at most 2^36 - 32 bytes under one nonce (NIST SP 800-38D). This is the limit in
   /// whole blocks.
   public static let maximumPlaintextBytes = (1 << 36) - blockBytes
@@ -21,7 +21,7 @@ public enum QMS1 {
   /// Returns the size of the container for a file of this length.
   public static func containerBytes(plaintextBytes: Int) -> Int {
     let blocks = (plaintextBytes + blockBytes - 1) / blockBytes
-    return Header.byteCount + blocks * blockBytes + tagBytes
+    return Header.byteCount + blocks * blockBytes + macBytes
   }
 
   /// Encrypts a file, byte for byte, into a sealed container.
@@ -81,7 +81,7 @@ public enum QMS1 {
     check(key, "a data key")
     let header = try Header(of: container)
     let keys = ImageKeys(dataKey: key, nonce: header.nonce)
-    let tag = Array(container.suffix(tagBytes))
+    let mac = Array(container.suffix(macBytes))
     var sealFits = true
     // The buffer holds the padded payload, which begins with the file.
     let plaintext = [UInt8](unsafeUninitializedCapacity: header.paddedBytes) { buffer, count in
@@ -94,7 +94,7 @@ public enum QMS1 {
         do throws(AuthenticationFailure) {
           try keys.withSealingKey { key, nonce throws(AuthenticationFailure) in
             try AES256GCM.open(
-              inPlace: payload, tag: tag, key: key, nonce: nonce,
+              inPlace: payload, mac: mac, key: key, nonce: nonce,
               authenticating: UnsafeRawBufferPointer(rebasing: sealed[..<Header.byteCount]))
           }
         } catch {
@@ -121,7 +121,7 @@ public enum QMS1 {
       "\(plaintext.count) bytes are more than the \(maximumPlaintextBytes) that one seal covers")
     let keys = ImageKeys(dataKey: key, nonce: header.nonce)
     let padded = header.paddedBytes
-    let total = Header.byteCount + padded + tagBytes
+    let total = Header.byteCount + padded + macBytes
     return [UInt8](unsafeUninitializedCapacity: total) { buffer, count in
       let container = UnsafeMutableRawBufferPointer(buffer)
       let payload = UnsafeMutableRawBufferPointer(
@@ -131,13 +131,13 @@ public enum QMS1 {
       UnsafeMutableRawBufferPointer(rebasing: payload[plaintext.count...])
         .initializeMemory(as: UInt8.self, repeating: 0)
       ChaosLayer(key: keys.chaosKey).apply(.encrypting, to: payload, cores: cores)
-      let tag = keys.withSealingKey { key, nonce in
+      let mac = keys.withSealingKey { key, nonce in
         AES256GCM.seal(
           inPlace: payload, key: key, nonce: nonce,
           authenticating: UnsafeRawBufferPointer(rebasing: container[..<Header.byteCount]))
       }
       UnsafeMutableRawBufferPointer(rebasing: container[(Header.byteCount + padded)...])
-        .copyBytes(from: tag)
+        .copyBytes(from: mac)
       count = total
     }
   }

@@ -3,7 +3,7 @@ import Base
 extension QMS1 {
   /// The unencrypted start of a container (docs/formats/qms1.md).
   ///
-  /// The values are not verified before ``QMS1/decrypt(_:key:cores:)`` has checked the tag, which
+  /// The values are not verified before ``QMS1/decrypt(_:key:cores:)`` has checked the MAC, which
   /// covers the header too. The dimensions only describe the picture; nothing is computed from
   /// them.
   public struct Header: Equatable, Sendable {
@@ -59,7 +59,7 @@ extension QMS1.Header {
       throw .truncated(containerBytes: container.count)
     }
     guard container[4] == Self.version else { throw .unknownVersion(container[4]) }
-    guard container.count >= Self.byteCount + QMS1.tagBytes,
+    guard container.count >= Self.byteCount + QMS1.macBytes,
       let width = UInt32(bigEndian: container, at: 8),
       let height = UInt32(bigEndian: container, at: 12),
       let plaintextBytes = UInt64(bigEndian: container, at: 16)
@@ -72,7 +72,7 @@ extension QMS1.Header {
     self.plaintextBytes = plaintextBytes
     nonce = Array(container[Self.nonceOffset..<Self.byteCount])
     guard plaintextBytes <= UInt64(QMS1.maximumPlaintextBytes),
-      container.count == Self.byteCount + paddedBytes + QMS1.tagBytes
+      container.count == Self.byteCount + paddedBytes + QMS1.macBytes
     else {
       throw .lengthMismatch(
         declaredPlaintextBytes: plaintextBytes, containerBytes: container.count)

@@ -21,7 +21,7 @@ public final class SealedDescriptor {
     }
 
     /// Version, nonce, text and MAC: 93, 2141 or 797 bytes.
-    public var sealedBytes: Int { SealedDescriptor.textStart + textBytes + AES256GCM.tagBytes }
+    public var sealedBytes: Int { SealedDescriptor.textStart + textBytes + AES256GCM.macBytes }
   }
 
   /// The part of a picture that a sealed text belongs to. The text does not open for another one.

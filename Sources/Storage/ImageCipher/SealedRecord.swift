@@ -27,7 +27,7 @@ public enum SealedRecord {
   ) -> [UInt8]? {
     let nonceStart = hasKeyVersion ? 1 + keyVersionBytes : 1
     let sealedStart = nonceStart + AES256GCM.nonceBytes
-    guard record.first == version, record.count >= sealedStart + AES256GCM.tagBytes else {
+    guard record.first == version, record.count >= sealedStart + AES256GCM.macBytes else {
       return nil
     }
     return key.withBytes {

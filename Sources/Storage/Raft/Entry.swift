@@ -22,10 +22,10 @@ public struct Entry: Hashable, Sendable {
   public let term: Term
   public let payload: Payload
   /// Proves to other data nodes that a data node wrote the entry at its index. At most 255 bytes.
-  public let tag: [UInt8]
+  public let mac: [UInt8]
 
-  public init(term: Term, payload: Payload, tag: [UInt8] = []) {
-    (self.term, self.payload, self.tag) = (term, payload, tag)
+  public init(term: Term, payload: Payload, mac: [UInt8] = []) {
+    (self.term, self.payload, self.mac) = (term, payload, mac)
   }
 }
 

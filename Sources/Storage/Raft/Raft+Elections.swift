@@ -15,7 +15,7 @@ extension Raft {
     // Until its removal commits, a node may be the only one that can lead (dissertation, section
     // 4.2.2).
     let isLeaving = membership.removed.last == id && commit < log.latestMembership.index
-    guard membership.member(id) != nil || isLeaving else { return }
+    guard membership.voter(id) != nil || isLeaving else { return }
     // A witness helps only if a data node is behind and cannot win.
     guard !isWitness || hasRefusedStaleCandidate, !hasLostEntries else { return }
     start(.pre)
@@ -154,7 +154,7 @@ extension Raft {
   }
 
   private mutating func timeoutNow(from node: NodeID) {
-    guard role == .follower, leader == node, membership.member(id)?.role == .data,
+    guard role == .follower, leader == node, membership.voter(id)?.role == .data,
       !hasLostEntries
     else { return }
     start(.transfer)
@@ -185,7 +185,7 @@ extension Raft {
       : term == hardState.term && (hardState.vote == node || hardState.vote == nil)
         && leader == nil
     if !isUpToDate && term >= hardState.term && isWitness
-      && membership.member(node)?.role == .data && !hasRefusedStaleCandidate
+      && membership.voter(node)?.role == .data && !hasRefusedStaleCandidate
     {
       hasRefusedStaleCandidate = true
       electionDeadline = now + randomTicks(below: configuration.heartbeatTicks)
@@ -223,11 +223,11 @@ extension Raft {
         return
       }
     }
-    guard membership.member(node) != nil else { return }
+    guard membership.voter(node) != nil else { return }
     // A winning candidate has all committed entries, so ignore values beyond its log. They come
     // from before the state was reset.
     for (voter, index) in vote.acknowledged
-    where index <= log.lastIndex && membership.member(voter) != nil {
+    where index <= log.lastIndex && membership.voter(voter) != nil {
       acknowledged[voter] = max(acknowledged[voter] ?? 0, index)
     }
     count(vote: vote.isGranted, from: node)

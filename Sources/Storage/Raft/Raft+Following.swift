@@ -81,7 +81,7 @@ extension Raft {
     }
     // The leader's table includes what its voters knew, so it replaces this one.
     if !heartbeat.acknowledged.isEmpty {
-      acknowledged = heartbeat.acknowledged.filter { membership.member($0.key) != nil }
+      acknowledged = heartbeat.acknowledged.filter { membership.voter($0.key) != nil }
     }
     matchedIndex = max(matchedIndex, heartbeat.matched)
     commit = max(commit, min(heartbeat.commit, matchedIndex))
@@ -107,7 +107,7 @@ extension Raft {
     sendWhenDurable(.appended(.matched(base.position.index)), to: node)
   }
 
-  /// Accepts a snapshot from any member: snapshots contain only committed entries.
+  /// Accepts a snapshot from any voter: snapshots contain only committed entries.
   mutating func install(_ base: LogBase, from node: NodeID) {
     guard base.position.index > commit, base.position.term <= hardState.term, listens(to: node),
       role != .leader, !isWitness

@@ -85,8 +85,8 @@ extension Raft {
   }
 
   private mutating func write(_ payload: Payload) {
-    let tag = configuration.tag(Entry(term: hardState.term, payload: payload), log.lastIndex + 1)
-    append([Entry(term: hardState.term, payload: payload, tag: tag)])
+    let mac = configuration.mac(Entry(term: hardState.term, payload: payload), log.lastIndex + 1)
+    append([Entry(term: hardState.term, payload: payload, mac: mac)])
   }
 
   private func refusal(of payload: Payload) -> Refusal? {
@@ -117,7 +117,7 @@ extension Raft {
       actions.append(.refused(id: request, .badChange))
       return
     }
-    // The entry takes effect at once, and only a quorum of the new members could undo it.
+    // The entry takes effect at once, and only a quorum of the new voters could undo it.
     // A new leader counts all nodes as heard at first, so they must also have an entry of its term.
     let keepsQuorum = changed.afterChange.isQuorum { node in
       guard let progress = leading!.progress[node] else { return true }
@@ -143,9 +143,10 @@ extension Raft {
     let change = log.latestMembership.index
     if commit >= change && membership.previous != nil {
       // Both majorities have the joint membership. An entry ends it, so that nodes need no commit
-      // index to know the members. A witness cannot tag it, and leaves it to its successor.
+      // index to know the voters. A witness cannot authenticate it, and leaves it to its
+      // successor.
       if !isWitness { write(.membership(membership.afterChange)) }
-    } else if commit >= change && !membership.members.contains(where: { $0.id == id }) {
+    } else if commit >= change && !membership.voters.contains(where: { $0.id == id }) {
       // This node was replaced, and the entry that says so is committed.
       becomeFollower(of: nil)
       return
@@ -168,10 +169,10 @@ extension Raft {
   /// then commit without the witness.
   private var dataNodesKeepUp: Bool {
     guard !isWitness, membership.previous == nil else { return false }
-    let others = membership.members.filter { $0.role == .data && $0.id != id }
+    let others = membership.voters.filter { $0.role == .data && $0.id != id }
     return !others.isEmpty
-      && others.allSatisfy { member in
-        guard let progress = leading!.progress[member.id] else { return false }
+      && others.allSatisfy { voter in
+        guard let progress = leading!.progress[voter.id] else { return false }
         return progress.state == .replicate
           && now < progress.lastHeard + 2 * configuration.heartbeatTicks
           && progress.match >= leading!.lastIndexAtHeartbeats.earlier
@@ -180,7 +181,7 @@ extension Raft {
 
   private func isSpared(_ node: NodeID) -> Bool {
     guard let progress = leading!.progress[node], !progress.isDue, progress.state == .replicate,
-      membership.member(node)?.role == .witness
+      membership.voter(node)?.role == .witness
     else { return false }
     return log.bytes(through: log.lastIndex) - log.bytes(through: progress.next - 1)
       < configuration.maximumWitnessLagBytes
@@ -217,7 +218,7 @@ extension Raft {
 
   /// Handles a node whose next entry was compacted.
   private mutating func sendSnapshot(to node: NodeID) {
-    if membership.member(node)?.role == .witness {
+    if membership.voter(node)?.role == .witness {
       send(.installBase(log.base), to: node)
       leading!.progress[node]!.isPaused = true
     } else {

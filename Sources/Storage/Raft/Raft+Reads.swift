@@ -18,7 +18,7 @@ extension Raft {
     if !isUnderWay { heartbeat() }
   }
 
-  /// Whether no other node can lead now: a quorum answered a recent heartbeat, and its members
+  /// Whether no other node can lead now: a quorum answered a recent heartbeat, and its voters
   /// grant no votes until their election timeout (dissertation, section 6.4.1).
   public var hasLease: Bool {
     guard let leading, configuration.readsUseLease, !leading.hasForfeitedLease,
@@ -50,7 +50,7 @@ extension Raft {
 
   mutating func transfer(to target: NodeID?) {
     guard role == .leader, leading!.transfer == nil else { return }
-    let candidates = membership.members.filter { $0.role == .data && $0.id != id }.map(\.id)
+    let candidates = membership.voters.filter { $0.role == .data && $0.id != id }.map(\.id)
     let best = candidates.max { left, right in
       leading!.progress[left]!.match < leading!.progress[right]!.match
     }

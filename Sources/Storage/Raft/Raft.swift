@@ -65,12 +65,12 @@ public struct Raft: Sendable {
   /// Creates a node from its stored state.
   ///
   /// - Parameters:
-  ///   - role: needed for a new node that does not know the members yet.
+  ///   - role: needed for a new node that does not know the voters yet.
   ///   - entries: the log entries after `base`.
   ///   - acknowledged: the table in the last write that had one.
   ///   - applied: the state machine's index, at least that of `base`. A witness passes its base.
   public init(
-    id: NodeID, role: Member.Role = .data, configuration: RaftConfiguration,
+    id: NodeID, role: Voter.Role = .data, configuration: RaftConfiguration,
     hardState: HardState = HardState(),
     base: LogBase, entries: [Entry] = [], acknowledged: [NodeID: Index] = [:], applied: Index,
     now: Tick
@@ -107,7 +107,7 @@ public struct Raft: Sendable {
     refreshMembership()
     postponeElection()
     // A single voter needs no timeout.
-    if membership.members.map(\.id) == [id] { electionDeadline = now }
+    if membership.voters.map(\.id) == [id] { electionDeadline = now }
   }
 
   /// Processes an event.

@@ -1,7 +1,7 @@
 /// The settings of the consensus. Except for `seed` they must be the same on all nodes.
 public struct RaftConfiguration: Sendable {
-  /// Computes ``Entry/tag`` for an entry that this node writes at an index.
-  public var tag: @Sendable (Entry, Index) -> [UInt8] = { _, _ in [] }
+  /// Computes ``Entry/mac`` for an entry that this node writes at an index.
+  public var mac: @Sendable (Entry, Index) -> [UInt8] = { _, _ in [] }
   /// The interval between a leader's heartbeats.
   public var heartbeatTicks: Tick = 40
   /// The minimum election timeout. A voter that heard a leader within this time grants no votes.
@@ -35,7 +35,7 @@ public struct RaftConfiguration: Sendable {
   public var maximumWitnessLogBytes: UInt64 = 256 << 20
   /// The minimum number of entries that a compaction removes.
   public var compactionStep: UInt64 = 4096
-  /// The members and addresses from this node's configuration. They override the addresses in the
+  /// The voters and addresses from this node's configuration. They override the addresses in the
   /// log, which may be out of date. Nil accepts messages from all nodes that were not replaced.
   public var addresses: [NodeID: String]?
   /// The seed of election timeouts and of the stamps of heartbeat answers. Each process needs its

@@ -54,7 +54,7 @@ public struct Replica: Sendable {
     /// Write the state to a file. Report ``Completion/writeSnapshot(_:)``.
     case writeSnapshot
     /// Send the written snapshot. Report ``Completion/sendSnapshot(installed:)``.
-    case sendSnapshot(LogBase, to: Member, term: Term)
+    case sendSnapshot(LogBase, to: Voter, term: Term)
     /// Delete the written snapshot: its receiver does not need it any more.
     case deleteSnapshot
     /// Replace the state by the received snapshot, durably. Report ``Completion/installSnapshot``.
@@ -265,11 +265,11 @@ public struct Replica: Sendable {
   }
 
   private mutating func written(_ last: Position?, at now: Tick, _ effects: inout [Effect]) {
-    // Take the members from the log. A state that never applied a change of them lacks them.
+    // Take the voters from the log. A state that never applied a change of them lacks them.
     let base = last.flatMap { raft.snapshotBase(at: $0.index) }
     let (target, actions) = queue.snapshotWritten(isComplete: last != nil)
-    if let base, base.position == last, let member = raft.membership.member(target.node) {
-      effects.append(.sendSnapshot(base, to: member, term: target.term))
+    if let base, base.position == last, let voter = raft.membership.voter(target.node) {
+      effects.append(.sendSnapshot(base, to: voter, term: target.term))
     } else {
       effects.append(.deleteSnapshot)
       perform(queue.snapshotSent(installed: nil, at: now), at: now, &effects)

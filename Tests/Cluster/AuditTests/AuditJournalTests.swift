@@ -48,7 +48,7 @@ import Testing
     for (index, number) in try folder.numbers().enumerated() {
       for record in try folder.read(number).records() {
         let expected = ChainVerifier.Finding(
-          file: AuditSegment.name(number), entry: record.head.sequence,
+          file: AuditSegment.name(number), entry: record.tip.sequence,
           offset: record.range.lowerBound, problem: .changed)
         for offset in record.range {
           var changed = files
@@ -66,23 +66,23 @@ import Testing
     #expect(findings([all[0], all[2], all[1]]).first?.problem == .misplaced)
     #expect(findings([all[1], all[2]]).map(\.problem) == [.startMissing])
     let records = try folder.read(1).records()
-    var (changed, head) = (all[0], records[0].head)
+    var (changed, tip) = (all[0], records[0].tip)
     changed.removeSubrange(records[1].range)
     #expect(findings([changed]).map(\.entry) == [2])
     changed.insert(
-      contentsOf: AuditSegment.encode(AuditEntry(), after: &head), at: records[1].range.lowerBound)
+      contentsOf: AuditSegment.encode(AuditEntry(), after: &tip), at: records[1].range.lowerBound)
     #expect(findings([changed]).map(\.problem) == [.unlinked])
   }
 
-  @Test func theRememberedHeadRevealsATruncatedOrRecomputedChain() async throws {
+  @Test func theRememberedTipRevealsATruncatedOrRecomputedChain() async throws {
     try await write(5)
-    let head = try folder.verified().head
+    let tip = try folder.verified().tip
     try await write(1)
-    #expect(try folder.verified(remembered: head).findings == [])
+    #expect(try folder.verified(remembered: tip).findings == [])
     try folder.disk.remove(folder.path(of: 2))
-    #expect(try folder.verified(remembered: head).findings.map(\.problem) == [.truncated])
+    #expect(try folder.verified(remembered: tip).findings.map(\.problem) == [.truncated])
     try await write(4, action: "b")
-    #expect(try folder.verified(remembered: head).findings.map(\.problem) == [.rewritten])
+    #expect(try folder.verified(remembered: tip).findings.map(\.problem) == [.rewritten])
   }
 
   @Test(arguments: [(1, 0), (90, 0), (40, 4096)])

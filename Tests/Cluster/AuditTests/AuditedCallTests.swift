@@ -11,7 +11,7 @@ import Testing
   private let alice = identity(.operator, "north/alice")
   private let bob = identity(.operator, "south/bob")
   private let read = MasterCloudMethods.hasFiles
-  private let change = MasterCloudMethods.deleteImage
+  private let change = MasterCloudMethods.commit
 
   @Test func fourThousandCallsLeaveFourThousandEntriesBesideAnotherCaller() async throws {
     let server = try await AuditedServer()
@@ -19,15 +19,33 @@ import Testing
     #expect(await server.channel(bob).flood(read, count: 500) == 500)
     #expect(await flood == 4000)
     let entries = try server.entries()
-    #expect(entries.count { $0.person == alice.uri && $0.images == [someImage] } == 4000)
+    #expect(entries.count { $0.person == alice.uri && $0.files == [someFile] } == 4000)
     #expect(entries.count { $0.person == bob.uri } == 500)
     #expect(try server.log.journal.folder.verified().findings == [])
     let call = try await server.channel(bob).open(
       AuditJournalMethods.searchAudit, AuditedServer.options)
-    try await call.sendLast(AuditFilter(fileID: someImage, person: "alice"))
+    try await call.sendLast(AuditFilter(fileIDs: [someFile], person: "alice"))
     var found = 0
     while let reply = try await call.receiveMessage() { found += reply.entries.count }
     #expect(found == 4000)
+  }
+
+  @Test func anAuditorOfAnotherSiteSeesOnlyTheFilesThatTheSearchNames() async throws {
+    let server = try await AuditedServer()
+    let ids = (1...4).map { [UInt8](repeating: $0, count: 16) }
+    try await server.log.record(AuditEvent(action: "a", person: alice.uri, files: Array(ids[..<3])))
+    func found(_ ids: [[UInt8]]) async throws -> [[UInt8]] {
+      let call = try await server.channel(bob).open(
+        AuditJournalMethods.searchAudit, AuditedServer.options)
+      try await call.sendLast(AuditFilter(fileIDs: ids))
+      var files: [[UInt8]] = []
+      while let reply = try await call.receiveMessage() { files += reply.entries.flatMap(\.files) }
+      return files
+    }
+    #expect(try await found([ids[3], ids[0], ids[2]]) == [ids[0], ids[2]])
+    #expect(try await found([Array(ids[1].prefix(6))]) == [ids[1]])
+    for guess: [[UInt8]] in [[], [[]], [[1]]] { #expect(try await found(guess) == []) }
+    #expect(await rpcError { try await found([ids[3], []]) }?.code == .invalidArgument)
   }
 
   @Test func aFloodingCallerIsRefusedAndOthersAreNot() async throws {
@@ -66,7 +84,7 @@ import Testing
     let channel = server.channel(alice)
     let call = try await channel.open(MasterCloudMethods.fetchFiles, AuditedServer.options)
     _ = try await call.receiveMessage()
-    #expect(try server.entries().map(\.images) == [[someImage]])
+    #expect(try server.entries().map(\.files) == [[someFile]])
     call.cancel()
     try await eventually { try server.entries().count == 2 }
     await server.gate.open()
@@ -128,10 +146,10 @@ import Testing
     #expect(try server.log.journal.folder.entries().map(\.action) == ["audit disabled"])
   }
 
-  @Test func longListsOfImagesAreSplit() async throws {
+  @Test func longListsOfFilesAreSplit() async throws {
     let server = try await AuditedServer()
     try await server.log.record(
-      AuditEvent(action: "erased", images: Array(repeating: someImage, count: 10_001)))
-    #expect(try server.entries().map(\.images.count) == [10_000, 1])
+      AuditEvent(action: "erased", files: Array(repeating: someFile, count: 10_001)))
+    #expect(try server.entries().map(\.files.count) == [10_000, 1])
   }
 }

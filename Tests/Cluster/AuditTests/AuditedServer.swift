@@ -7,7 +7,7 @@ import Testing
 
 @testable import Audit
 
-let someImage = [UInt8](repeating: 7, count: 16)
+let someFile = [UInt8](repeating: 7, count: 16)
 
 func identity(_ role: Role, _ node: String) -> Identity {
   Identity(cluster: "test", role: role, node: node)!
@@ -18,7 +18,7 @@ extension AuditFolder {
     try numbers().flatMap { try read($0).records().compactMap(\.entry) }
   }
 
-  func verified(remembered: ChainHead? = nil) throws -> ChainVerifier {
+  func verified(remembered: ChainTip? = nil) throws -> ChainVerifier {
     var verifier = ChainVerifier(remembered: remembered)
     for number in try numbers() { verifier.add(try read(number)) }
     return verifier
@@ -61,13 +61,13 @@ final class AuditedServer: Sendable {
     router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply() }
     router.unary(MasterCloudMethods.hasFiles) { _, _ in HasFilesReply() }
     router.unary(MasterCloudMethods.acceptState) { _, _ in throw RPCError.notLeader() }
-    router.unary(MasterCloudMethods.deleteImage) { [removals] _, context in
+    router.unary(MasterCloudMethods.commit) { [removals] _, context in
       removals.withLock { $0 += 1 }
-      context.audit(images: [someImage])
-      return DeleteImageReply()
+      context.audit(files: [someFile])
+      return CommitReply()
     }
     router.streaming(MasterCloudMethods.fetchFiles) { [gate] call in
-      call.context.audit(images: [someImage])
+      call.context.audit(files: [someFile])
       try await call.context.commitAudit()
       try await call.send(FetchFilesHeader())
       await gate.wait()

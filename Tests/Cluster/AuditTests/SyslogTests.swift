@@ -149,10 +149,10 @@ import Testing
     let journal = AuditJournal(
       AuditFolder(directory.path("audit")), node: identity(.imageUser, "mu-1").uri,
       clock: SystemClock(), segmentBytes: 300)
-    func append(_ action: String, images: Int = 1) async {
+    func append(_ action: String, files: Int = 1) async {
       let entry = AuditEntry(
         caller: identity(.operator, "alice").uri, purpose: "care", action: action,
-        images: Array(repeating: someImage, count: images), outcome: "OK")
+        files: Array(repeating: someFile, count: files), outcome: "OK")
       await journal.append(entry, .flushed)
     }
     // Each export is new, as after a restart.
@@ -161,14 +161,14 @@ import Testing
       await export.catchUp()
       return !export.isFailing
     }
-    await append(ImageUserMethods.queryImages.name, images: 11)
+    await append(ImageUserMethods.queryImages.name, files: 11)
     await append(ImageUserMethods.getFile.name)
     #expect(await !export(), "no rsyslog runs yet")
 
     let killOffline = try await startRsyslog("offline", forwarding(to: 1))
     try #require(await export(), "\(log.text)")
     await killOffline()
-    await append(ImageOwnerMethods.removeImage.name)
+    await append(ImageOwnerMethods.remove.name)
     #expect(await !export(), "rsyslog was killed")
 
     let killMisled = try await startRsyslog(

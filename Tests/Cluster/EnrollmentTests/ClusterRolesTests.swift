@@ -31,10 +31,10 @@ import Testing
     Check Watch Join
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Renew
     mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Report
-    mo: PutObject HasFiles DeleteImage MasterCloud/RestoreImage ListRecords ResealImage SetWithheld
+    mo: PutObject HasFiles Lookup ListRecords
     mo mcs mu: FetchKeys ReturnKeys
     mo: SetCodes CountCodes
-    mo mu: MasterCloud/ListFiles FetchFiles
+    mo mu: MasterCloud/ListFiles FetchFiles Commit ReadRows
     mo mu operator: ListMasters MasterCloud/CompleteID
     mo mu admin operator auditor: ClusterStatus
     mcs: CheckJoin InstallSnapshot PutShadow DeleteShadows RestoreShadows ListShadows KeepMark
@@ -42,23 +42,24 @@ import Testing
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus GetShadow FindShadows
     mu: SearchCodes StreamChanges FetchRegions ReportResults
-    web reader: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels GetLists ChangeList
-    reader: ImageUser/CompleteID
-    web reader uploader: ListSeries
+    web reader: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels
+    reader uploader: ImageUser/CompleteID
+    web: SyncSettings
+    web reader uploader: ListSeries GetLists ChangeList GetLists ChangeList
     reader uploader: MakeLink
     officer: AdmitProvider EndLogins
     officer auditor: WebStatus
-    web uploader: CheckFiles LabelImages
-    gateway web uploader: StoreImage StoreSeries
+    web uploader: CheckFiles SetLabels
+    gateway web uploader: Store
     reader admin operator: UserStatus
     gateway: Similar
     gateway uploader: CheckInstances
     uploader: DiscardRefused SyncDay SendInstance
-    uploader: RemoveImage ImageOwner/RestoreImage MoveImage ListEntries
+    uploader: Remove Move History Undo ListObjections ListEntries
     uploader admin operator: OwnerStatus GatewayStatus
     uploader admin: RetryRefused
     uploader: ImageOwner/CompleteID
-    uploader officer: WithholdPatient
+    uploader officer: Withhold
     mo: CheckExcluded
     participant: SupportTraining
     uploader officer auditor: ListGrants

@@ -11,7 +11,7 @@ import Testing
 
 @Suite(.calls) struct KeyDeliveryTests {
   private let user: Identity
-  private static let images = KeyName.image(CollectionName(owner: "mo-1"))
+  private static let images = KeyName.image(CollectionName(site: "mo-1"))
   private let keys = [KeyID(Self.images, 3): SecretBytes([UInt8](100..<132))]
 
   init() throws { user = try #require(Identity(cluster: "test", role: .imageUser, node: "mu-1")) }

@@ -15,7 +15,8 @@ import Testing
 
   private func isSame(_ one: Campaign?, _ other: Campaign?) -> Bool {
     guard let one, let other else { return one == nil && other == nil }
-    return one.stored == other.stored && one.members == other.members && one.model == other.model
+    return one.stored == other.stored && one.participants == other.participants
+      && one.model == other.model
       && one.previous == other.previous && one.history == other.history
       && one.round.map(SavedRound.init) == other.round.map(SavedRound.init)
   }

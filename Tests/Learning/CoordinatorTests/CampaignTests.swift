@@ -9,13 +9,13 @@ import Testing
 @testable import Coordinator
 
 @Suite(.calls) struct CampaignTests {
-  @Test func theFirstRoundWaitsForAllNamedMembersOrForAnOfficer() throws {
+  @Test func theFirstRoundWaitsForAllNamedParticipantsOrForAnOfficer() throws {
     let five = try Consortium(named: "abcde")
     try five.accept("abcde", by: "abce")
     try five.accept("abcd", by: "d")
     let shown = try five.campaign.description(
       for: #require(Identity(cluster: "test", role: .officer, node: "alice")),
-      participants: five.participants)
+      enrolled: five.enrolled)
     #expect(shown.participants.map { $0.waitsFor.joined() } == ["", "", "", "", "d", "", ""])
     #expect(five.state == .registered)
     try five.accept("abcde", by: "d")
@@ -42,7 +42,7 @@ import Testing
     for (node, rounds) in [("alice", 1), ("north/nora", 0)] {
       let person = try #require(Identity(cluster: "test", role: .officer, node: node))
       #expect(
-        sites.campaign.description(for: person, participants: sites.participants).rounds.count
+        sites.campaign.description(for: person, enrolled: sites.enrolled).rounds.count
           == rounds)
     }
     try sites.accept("abc", by: "a")
@@ -54,7 +54,7 @@ import Testing
     try sites.play("abc")
     try sites.step(.decline(from: "d", round: 1, reason: String(repeating: "x", count: 999)))
     try sites.step(.leave("e"))
-    sites.participants["f"] = sites.participants["g"]
+    sites.enrolled["f"] = sites.enrolled["g"]
     try sites.step(.tick)
     #expect(sites.campaign.view(for: "f").order == nil)
     try sites.play("abc")
@@ -109,7 +109,7 @@ import Testing
     try sites.step(.expired)
     #expect(sites.state == .halted)
     try sites.step(.resume)
-    // The members had not judged the model, so it can still be rolled back.
+    // The participants had not judged the model, so it can still be rolled back.
     try sites.judge("ab", objects: true)
     #expect(sites.outcomes == [.failed, .rolledBack, .failed, .failed, .cancelled])
   }
@@ -132,12 +132,13 @@ import Testing
     let sites = try Consortium.running()
     let good = try sites.consent(of: "a")
     var twice = good
-    twice.members += good.members
+    twice.participants += good.participants
     #expect(sites.refusal(.consent(from: "a", twice))?.reason == .badConsent)
     #expect(sites.refusal(.consent(from: "d", good))?.reason == .badConsent)
     #expect(sites.refusal(.consent(from: "b", good))?.reason == .badSignature)
-    #expect(sites.refusal(.consent(from: "alice", good))?.reason == .unknownMember)
-    #expect(sites.refusal(.judge(from: "d", round: 1, objects: true))?.reason == .unknownMember)
+    #expect(sites.refusal(.consent(from: "alice", good))?.reason == .unknownParticipant)
+    #expect(
+      sites.refusal(.judge(from: "d", round: 1, objects: true))?.reason == .unknownParticipant)
     #expect(sites.refusal(.decline(from: "a", round: 2, reason: ""))?.reason == .otherOrder)
     #expect(sites.refusal(.message(from: "a", round: 1, []))?.reason == .wrongStage)
     let events: [Campaign.Event] = [

@@ -9,25 +9,26 @@ import Testing
 
 @testable import Coordinator
 
-/// A campaign with the participants a to g, whose members run the real protocol in this process.
+/// A campaign with the participants a to g, whose participants run the real protocol in this
+/// process.
 final class Consortium {
   static let id = [UInt8](repeating: 7, count: 16)
   static let first: [Float] = [1, 2]
 
   var now = SystemClock().wallMilliseconds()
   var campaign: Campaign
-  var participants: NodeKeys = [:]
+  var enrolled: NodeKeys = [:]
   var results: [UInt32: [Float]] = [:]
   /// Gets each change that must be saved, and may replace the campaign.
   var save: (inout Campaign, [Campaign.Action]) throws -> Void = { _, _ in }
-  private var members: [String: SumMember] = [:]
+  private var participants: [String: SumParticipant] = [:]
   private var secrets: [String: SecretBytes] = [:]
 
-  /// - Parameter named: the members in the terms, one letter each.
+  /// - Parameter named: the participants in the terms, one letter each.
   init(named: String = "abc", aggregation: String = "median") throws {
     for name in Self.names("abcdefg") {
       let key = SigningKey()
-      participants[name] = key.publicKey.point
+      enrolled[name] = key.publicKey.point
       secrets[name] = key.secret
     }
     campaign = try Campaign(
@@ -55,7 +56,7 @@ final class Consortium {
         {"name":"one","rounds":2,"local_epochs":1,"server_momentum":0.5,"average_decay":0.9},
         {"name":"two","rounds":1,"local_epochs":1}],
        "aggregation":"\(aggregation)","weight_cap":8,"model_goes_to":"consortium","hours":1,
-       "members":\(names(named))}
+       "participants":\(names(named))}
       """.utf8)
   }
 
@@ -67,7 +68,7 @@ final class Consortium {
   @discardableResult
   func step(_ event: Campaign.Event) throws -> [Campaign.Action] {
     var changed = campaign
-    let actions = try changed.step(event, participants: participants, at: now)
+    let actions = try changed.step(event, enrolled: enrolled, at: now)
     if actions.contains(.save) { try save(&changed, actions) }
     campaign = changed
     for case .keep(let stage, let result) in actions { results[stage] = result }
@@ -82,11 +83,13 @@ final class Consortium {
   func consent(
     of name: String, to letters: String = "abc", in id: [UInt8] = Consortium.id
   ) throws -> ConsentRequest {
-    let keys = participants.filter { letters.contains($0.key) }
-    let text = Consent.text(termsDigest: campaign.terms.digest, members: keys)
+    let keys = enrolled.filter { letters.contains($0.key) }
+    let text = Consent.text(termsDigest: campaign.terms.digest, participants: keys)
     return ConsentRequest(
       campaign: id,
-      members: keys.sorted { $0.key < $1.key }.map { AcceptedMember(name: $0, nodeKey: $1) },
+      participants: keys.sorted { $0.key < $1.key }.map {
+        AcceptedParticipant(name: $0, nodeKey: $1)
+      },
       signature: try StandardCryptography().sign(text, with: #require(secrets[name])))
   }
 
@@ -100,29 +103,32 @@ final class Consortium {
     for name in Self.names(letters) { try step(.judge(from: name, round: round, objects: objects)) }
   }
 
-  /// What a member sends for its prompt. Its update is always (0.5, -0.25).
+  /// What a participant sends for its prompt. Its update is always (0.5, -0.25).
   func message(of name: String, for offered: CampaignOrder?) throws -> [UInt8]? {
     guard let offered, !offered.prompt.isEmpty else { return nil }
     let order = try Order(bytes: offered.order)
-    let context = SumMember.Context(
+    let context = SumParticipant.Context(
       name: name, nodeSecret: try #require(secrets[name]),
       consent: Consent(
         campaign: order.campaign, termsDigest: campaign.terms.digest, mode: order.mode,
-        minimumMembers: 3, weightCap: 8, members: participants), entropy: SystemEntropy())
-    let riders = Riders(
+        minimumParticipants: 3, weightCap: 8, participants: enrolled), entropy: SystemEntropy())
+    let statistics = RoundStatistics(
       weight: 8, steps: 1, loss: 1, clean: .init(queries: 4, sum: 3),
       attacked: .init(queries: 0, sum: 0), pictures: [3, 5])
-    let events: [SumMember.Event] = [
-      .order(order), .trained(update: order.isClosing ? [] : [0.5, -0.25], riders: riders.words),
+    let events: [SumParticipant.Event] = [
+      .order(order),
+      .trained(update: order.isClosing ? [] : [0.5, -0.25], statistics: statistics.words),
       .request(offered.prompt),
     ]
-    switch try events.flatMap({ try members[name, default: SumMember()].step($0, context) }).last {
+    switch try events.flatMap({
+      try participants[name, default: SumParticipant()].step($0, context)
+    }).last {
     case .send(let bytes), .upload(let bytes): return bytes
     default: return nil
     }
   }
 
-  /// Lets members answer until the round ends or waits for others.
+  /// Lets participants answer until the round ends or waits for others.
   func play(_ letters: String? = nil) throws {
     let (number, letters) = (round, letters ?? invited)
     try judge(letters)

@@ -21,7 +21,7 @@ import Testing
     _ sites: Consortium, _ path: String, _ disk: any Disk = SystemDisk()
   ) -> Coordinator {
     Coordinator(path: path, disk: disk, clock: clock, logger: CapturedLog().logger) {
-      [participants = sites.participants] in participants
+      [enrolled = sites.enrolled] in enrolled
     }
   }
 
@@ -67,7 +67,7 @@ import Testing
     #expect(isHalted(present))
   }
 
-  @Test func withoutTheRegisterNoMemberIsRemoved() async throws {
+  @Test func withoutTheRegisterNoParticipantIsRemoved() async throws {
     let (sites, folder) = try (Consortium(), TemporaryDirectory("campaigns"))
     let id = try await begin(coordinator(sites, folder.path), sites)
     let blind = Coordinator(
@@ -78,7 +78,7 @@ import Testing
     #expect(try await blind.list().first?.state == .running)
   }
 
-  @Test func aFullDiskChangesNothingAndCostsTheMembersNoTime() async throws {
+  @Test func aFullDiskChangesNothingAndCostsTheParticipantsNoTime() async throws {
     let (sites, disk) = (try Consortium(), SimulatedDisk())
     let present = coordinator(sites, "/campaigns", disk)
     let id = try await begin(present, sites)
@@ -161,7 +161,7 @@ import Testing
     ]
     #expect(
       refusals.map { $0?.reason } == [
-        .badLength, .unknownMember, .unknownMember, .noResult, .noSuchCampaign,
+        .badLength, .unknownParticipant, .unknownParticipant, .noResult, .noSuchCampaign,
       ])
     for _ in 1...FederationService.consentBurst { _ = await d.refusal(Methods.leave) }
     #expect(await d.refusal(Methods.leave)?.code == .resourceExhausted)

@@ -16,20 +16,20 @@ import Testing
   }
 
   private func agree(_ site: Int, _ counted: UInt64) throws -> [UInt8] {
-    try session.ask(site, .agree, MemberSet(bits: counted).bytes)
+    try session.ask(site, .agree, ParticipantSet(bits: counted).bytes)
   }
 
-  @Test func madeUpMembersAndKnownNamesWithOtherKeysAreRefused() throws {
+  @Test func madeUpParticipantsAndKnownNamesWithOtherKeysAreRefused() throws {
     let own = try session.entries()[0]
     let fakes = try Session(7, cryptography: StandardCryptography()).entries()
-    #expect(share(0, [own, fakes[5], fakes[6]]) == .unknownMember)
-    #expect(share(0, [own, fakes[1], fakes[2]]) == .unknownMember)
+    #expect(share(0, [own, fakes[5], fakes[6]]) == .unknownParticipant)
+    #expect(share(0, [own, fakes[1], fakes[2]]) == .unknownParticipant)
     #expect(share(0, Array(fakes[..<3])) == .notInRoster)
   }
 
-  @Test func aSumOfTwoMembersIsRefused() throws {
+  @Test func aSumOfTwoParticipantsIsRefused() throws {
     let entries = try session.entries()
-    #expect(share(0, [entries[0], entries[1]]) == .tooFewMembers)
+    #expect(share(0, [entries[0], entries[1]]) == .tooFewParticipants)
     #expect(share(0, [entries[0], entries[1], entries[1]]) == .badRoster)
   }
 
@@ -41,7 +41,7 @@ import Testing
     #expect(share(0, entries) == .badSignature)
   }
 
-  @Test func anotherModelForOneMemberIsRefused() throws {
+  @Test func anotherModelForOneParticipantIsRefused() throws {
     try session.train(0, session.sites.order(parameters: 3, model: 1), [0, 0, 0])
     let entries = try session.entries()
     #expect(share(1, entries) == .badSignature)
@@ -66,8 +66,8 @@ import Testing
 
   @Test func aSumOfFewerThanTwoThirdsIsNotUnmasked() throws {
     try session.run(until: .agreeing)
-    #expect(refusal { try agree(0, 0b00001) } == .tooFewMembers)
-    #expect(refusal { try agree(0, 0b00111) } == .tooFewMembers)
+    #expect(refusal { try agree(0, 0b00001) } == .tooFewParticipants)
+    #expect(refusal { try agree(0, 0b00111) } == .tooFewParticipants)
     #expect(refusal { try agree(0, 0b1110_0001) } == .notInRoster)
   }
 
@@ -85,13 +85,13 @@ import Testing
   @Test func anUpdateIsInOneSessionOnly() throws {
     try session.run(until: .agreeing)
     try session.step(0, .order(session.round.order))
-    try session.step(0, .trained(update: [0, 0, 0], riders: SumSites.riders(of: 0).words))
+    try session.step(0, .trained(update: [0, 0, 0], statistics: SumSites.statistics(of: 0).words))
     #expect(refusal { try session.ask(0, .join, session: 2) } == .updateSpent)
     try session.step(0, .wipe)
     #expect(refusal { try session.step(0, .order(session.round.order)) } == .otherOrder)
   }
 
-  @Test func aSecureMemberNeverSendsAPlainUpdate() throws {
+  @Test func aSecureParticipantNeverSendsAPlainUpdate() throws {
     try session.ask(0, .join)
     #expect(refusal { try session.ask(0, .upload) } == .wrongStage)
     var plain = try session.sites.order(round: 2, parameters: 3).bytes
@@ -110,7 +110,7 @@ import Testing
     for offset in [0, 5, 6, 7, 28, 32, 36, 40] {
       #expect(refusal { try Order(bytes: order.bytes.altered(at: offset)) } == .badOrder)
     }
-    session.sites.contexts[0].consent.minimumMembers = 4
+    session.sites.contexts[0].consent.minimumParticipants = 4
     #expect(refusal { try session.step(0, .order(order)) } == .otherOrder)
   }
 }

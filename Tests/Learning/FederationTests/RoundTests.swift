@@ -7,7 +7,7 @@ import Testing
 @testable import Federation
 
 @Suite(.computes) struct SumRoundTests {
-  @Test func aRoundPassesAllPhasesAndSumsTheRiders() throws {
+  @Test func aRoundPassesAllPhasesAndSumsTheStatistics() throws {
     let session = try Session()
     try session.step(.verdict(from: "mo-00", objects: false))
     try session.run()
@@ -16,17 +16,17 @@ import Testing
     }
     #expect(phases == [.training, .joining, .sharing, .uploading, .agreeing, .opening, .done])
     let aggregate = try #require(session.aggregate)
-    let sums = Riders(
+    let sums = RoundStatistics(
       weight: 3630, steps: 465, loss: -2, clean: .init(queries: 50, sum: 45),
       attacked: .init(queries: 20, sum: 5), pictures: [1500, 2000])
-    #expect(aggregate.riders == sums && session.actions.last == .ended(.done(aggregate)))
-    #expect(session.members[0].counted == aggregate.counted)
+    #expect(aggregate.statistics == sums && session.actions.last == .ended(.done(aggregate)))
+    #expect(session.participants[0].counted == aggregate.counted)
   }
 
-  @Test func aClosingOrderSumsOnlyRiders() throws {
+  @Test func aClosingOrderSumsOnlyStatistics() throws {
     let session = try Session { _ in [] }
     try session.run()
-    #expect(session.round.order.isClosing && session.aggregate?.riders.attacked.mean == 0.25)
+    #expect(session.round.order.isClosing && session.aggregate?.statistics.attacked.mean == 0.25)
   }
 
   @Test func theNormBoundFollowsTheMeanNorm() throws {
@@ -46,7 +46,7 @@ import Testing
       return session
     }
     #expect(try run(.uploading, before).aggregate?.counted.count == count - before)
-    #expect(try run(.uploading, before + 1).failure == .tooFewMembers)
+    #expect(try run(.uploading, before + 1).failure == .tooFewParticipants)
     #expect(try run(.agreeing, after).aggregate == run(.done, 0).aggregate)
     #expect(try run(.agreeing, after + 1).failure == .tooFewAgree)
     #expect(try run(.opening, after + 1).failure == .tooFewShares)
@@ -74,9 +74,9 @@ import Testing
     try session.run(until: .agreeing, silent: 0..<1)
     #expect(refusal { try session.send(0, late) } == .tooLate)
     #expect(try session.send(1, upload) == [])
-    // The late member helps to open.
+    // The late participant helps to open.
     try session.run(silent: 4..<5)
-    #expect(session.aggregate?.riders.steps == 372)
+    #expect(session.aggregate?.statistics.steps == 372)
   }
 
   @Test(arguments: [(10, 2), (10, 3), (10, 4), (64, 21)])
@@ -86,7 +86,7 @@ import Testing
     try session.run(until: .opening)
     for site in 0..<liars { try session.send(site, session.answer(site).altered()) }
     try session.run()
-    let faults = (0..<liars).map { Fault(member: SumSites.name($0), reason: .badShares) }
+    let faults = (0..<liars).map { Fault(participant: SumSites.name($0), reason: .badShares) }
     #expect(session.round.faults == faults && session.actions.contains(.fault(faults[0])))
     #expect(session.failure == (3 * liars > count ? .tooFewShares : nil))
   }
@@ -94,10 +94,12 @@ import Testing
   @Test func aDealerCannotFrameTheHolderOfAShare() throws {
     let session = try Session()
     try session.run(until: .sharing)
-    // The last member has one commitment. The digest of the first member's share follows it.
+    // The last participant has one commitment. The digest of the first participant's share follows
+    // it.
     try session.send(4, session.answer(4).altered(at: SumMessage.headerBytes + 32))
     try session.run()
-    #expect(session.round.faults == [Fault(member: "mo-04", reason: .badShares, reporter: "mo-00")])
+    #expect(
+      session.round.faults == [Fault(participant: "mo-04", reason: .badShares, reporter: "mo-00")])
     #expect(session.aggregate?.counted == (1..<5).map(SumSites.name))
   }
 
@@ -106,7 +108,8 @@ import Testing
     try session.run(until: .sharing)
     try session.send(4, session.answer(4).altered(at: SumMessage.headerBytes))
     try session.run()
-    #expect(session.failure == .sharesDoNotFit && session.round.faults.map(\.member) == ["mo-04"])
+    #expect(
+      session.failure == .sharesDoNotFit && session.round.faults.map(\.participant) == ["mo-04"])
   }
 
   /// The offsets are the highest bytes of a parameter and of the weight.
@@ -135,19 +138,21 @@ import Testing
       var damaged = [[], answer.dropLast(), answer + [0]] + [0, 1, 36].map(answer.altered)
       if phase != .uploading && phase != .opening { damaged.append(answer.altered()) }
       for bytes in damaged { #expect(refusal { try session.send(0, bytes) } != nil) }
-      #expect(refusal { try session.send(9, answer) } == .unknownMember)
+      #expect(refusal { try session.send(9, answer) } == .unknownParticipant)
       #expect(SavedRound(session.round) == saved)
       var cut = saved
       cut.vector.append(0)
       if phase != .ordered { #expect(refusal { try cut.restored() } == .badState) }
-      #expect(refusal { try SumMember(bytes: session.members[0].bytes.dropLast()) } == .badState)
+      #expect(
+        refusal { try SumParticipant(bytes: session.participants[0].bytes.dropLast()) } == .badState
+      )
     }
     #expect(refusal { try session.train(0, session.round.order, [0, .nan, 0]) } == .notFinite)
     #expect(refusal { try session.train(0, session.round.order, [0]) } == .badLength)
   }
 
   @Test(arguments: [(3, 2), (6, 2), (7, 3), (10, 4)], [true, false])
-  func aThirdOfTheMembersRollsBack(size: (count: Int, needed: Int), mayRollBack: Bool) throws {
+  func aThirdOfTheParticipantsRollsBack(size: (count: Int, needed: Int), mayRollBack: Bool) throws {
     let session = try Session(size.count)
     session.round = try session.sites.round(session.round.order, mayRollBack: mayRollBack)
     for name in (0..<size.needed).map(SumSites.name) {
@@ -169,7 +174,7 @@ import Testing
     }
     let session = try Session(5, .trimmed(2))
     try session.run(silent: 0..<1)
-    #expect(session.failure == .tooFewMembers)
+    #expect(session.failure == .tooFewParticipants)
   }
 
   @Test func plainUpdatesAreCheckedAndNeverSaved() throws {
@@ -177,7 +182,7 @@ import Testing
     try session.run(until: .uploading)
     let (upload, saved) = (try session.answer(1), SavedRound(session.round))
     let damages: [Int: Reason] = [
-      3: .sumOutOfBounds, 7: .notFinite, 15: .badRiders,
+      3: .sumOutOfBounds, 7: .notFinite, 15: .badStatistics,
     ]
     for (offset, reason) in damages {
       let damaged = upload.altered(at: SumMessage.headerBytes + offset)
@@ -188,11 +193,11 @@ import Testing
     #expect(try saved.restored().awaited.count == 3 && session.answer(0).count == upload.count)
   }
 
-  @Test func ridersAreClampedToTheirRange() {
-    let riders = Riders(
+  @Test func statisticsAreClampedToTheirRange() {
+    let statistics = RoundStatistics(
       weight: 1, steps: .max, loss: .nan, clean: .init(queries: 8192, sum: 4096),
       attacked: .init(queries: -1, sum: .infinity), pictures: [-1])
     let expected: [UInt32] = [1, 0x3FF_FFFF, 0, 0, 4096, 0x80_0000, 0, 0, 0, 0]
-    #expect(riders.words == expected)
+    #expect(statistics.words == expected)
   }
 }

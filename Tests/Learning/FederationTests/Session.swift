@@ -4,10 +4,10 @@ import Simulator
 
 @testable import Federation
 
-/// Trained members and a coordinator. Both restart from their saved bytes after each step.
+/// Trained participants and a coordinator. Both restart from their saved bytes after each step.
 final class Session {
   var sites: SumSites
-  var members: [SumMember] = []
+  var participants: [SumParticipant] = []
   var round: Round
   /// The actions of the coordinator so far.
   var actions: [Round.Action] = []
@@ -21,8 +21,8 @@ final class Session {
     sites = try SumSites(
       count: count, aggregation: aggregation, entropy: SystemEntropy(), cryptography: cryptography)
     round = try sites.round(sites.order(parameters: update(0).count))
-    members = Array(repeating: SumMember(), count: count)
-    for site in members.indices { try train(site, round.order, update(site)) }
+    participants = Array(repeating: SumParticipant(), count: count)
+    for site in participants.indices { try train(site, round.order, update(site)) }
   }
 
   var aggregate: Aggregate? {
@@ -34,15 +34,17 @@ final class Session {
   }
 
   func train(_ site: Int, _ order: Order, _ update: [Float]) throws {
-    members[site] = SumMember()
+    participants[site] = SumParticipant()
     try step(site, .order(order))
-    try step(site, .trained(update: update, riders: SumSites.riders(of: site).words))
+    try step(site, .trained(update: update, statistics: SumSites.statistics(of: site).words))
   }
 
-  @discardableResult func step(_ site: Int, _ event: SumMember.Event) throws -> [SumMember.Action] {
-    var member = members[site]
-    let actions = try member.step(event, sites.contexts[site])
-    if actions.first == .save { members[site] = try SumMember(bytes: member.bytes) }
+  @discardableResult func step(_ site: Int, _ event: SumParticipant.Event) throws -> [SumParticipant
+    .Action]
+  {
+    var participant = participants[site]
+    let actions = try participant.step(event, sites.contexts[site])
+    if actions.first == .save { participants[site] = try SumParticipant(bytes: participant.bytes) }
     return actions
   }
 
@@ -57,16 +59,16 @@ final class Session {
     return new
   }
 
-  /// Returns a member's answer to the coordinator's request.
+  /// Returns a participant's answer to the coordinator's request.
   func answer(_ site: Int) throws -> [UInt8] {
     try step(site, .request(round.request(for: SumSites.name(site)) ?? [])).message ?? []
   }
 
-  /// Returns the body of a member's answer to a made-up request.
+  /// Returns the body of a participant's answer to a made-up request.
   @discardableResult func ask(
     _ site: Int, _ kind: SumMessage.Kind, _ body: [UInt8] = [], session: Int = 1
   ) throws -> [UInt8] {
-    let order = members[site].order ?? round.order
+    let order = participants[site].order ?? round.order
     let request = SumMessage.bytes(kind, order: order, session: session, body: body)
     return Array((try step(site, .request(request)).message ?? []).dropFirst(37))
   }
@@ -77,7 +79,9 @@ final class Session {
 
   /// Runs until the phase begins or the round ends. Time runs out if only silent sites are awaited.
   func run(until phase: Round.Phase = .done, silent: Range<Int> = 0..<0) throws {
-    let speaking = members.indices.filter { !silent.contains($0) }.map { ($0, SumSites.name($0)) }
+    let speaking = participants.indices.filter { !silent.contains($0) }.map {
+      ($0, SumSites.name($0))
+    }
     while round.phase != phase, let timer = round.timer {
       let awaited = Set(round.awaited)
       if let (site, _) = speaking.first(where: { awaited.contains($0.1) }) {
@@ -88,9 +92,9 @@ final class Session {
     }
   }
 
-  /// Lets all members join, and returns their entries for a roster.
+  /// Lets all participants join, and returns their entries for a roster.
   func entries() throws -> [Roster.Entry] {
-    try members.indices.map {
+    try participants.indices.map {
       let name = SumSites.name($0)
       return Roster.Entry(name: name, nodeKey: round.invited[name]!, join: try ask($0, .join))
     }
@@ -108,7 +112,7 @@ func refusal(_ body: () throws -> Any) -> Reason? {
 }
 
 func opening(_ counted: UInt64, _ signatures: [Int: [UInt8]]) -> [UInt8] {
-  var body = MemberSet(bits: counted).bytes
+  var body = ParticipantSet(bits: counted).bytes
   body.append(table: signatures)
   return body
 }

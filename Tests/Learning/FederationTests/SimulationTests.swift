@@ -8,7 +8,7 @@ import Testing
     #expect(report.violations == [])
     let expected = [
       "done", "drop_outs", "duplicates", "failed", "further_sessions", "hostile_rounds", "lost",
-      "named_members", "refused_attacks", "restarts", "rolled_back",
+      "named_participants", "refused_attacks", "restarts", "rolled_back",
     ]
     #expect(report.counts.keys.sorted() == expected)
   }
@@ -25,8 +25,8 @@ import Testing
     #expect(isFound)
   }
 
-  @Test func fiveMembersSendFarLessThanAPercentBesideTheDefaultModel() throws {
-    let cost = try SumCost(members: 5, parameters: 20_001, isMedian: false)
-    #expect(cost.members.allSatisfy { $0.sentBytes < 90_000 && $0.receivedBytes < 15_000 })
+  @Test func fiveParticipantsSendFarLessThanAPercentBesideTheDefaultModel() throws {
+    let cost = try SumCost(participants: 5, parameters: 20_001, isMedian: false)
+    #expect(cost.participants.allSatisfy { $0.sentBytes < 90_000 && $0.receivedBytes < 15_000 })
   }
 }

@@ -40,19 +40,19 @@ import Testing
     #expect(Array(stream.suffix(4)) == JSONValue.array([mask.at("word_1181999")]).vector)
   }
 
-  @Test func tiesRoundToEvenAndTheLastRidersAgree() throws {
+  @Test func tiesRoundToEvenAndTheLastStatisticsAgree() throws {
     let ties = vectors.at("ties")
     let order = try Order(bytes: ties.at("order_bytes").raw)
-    let riders = Riders(
+    let statistics = RoundStatistics(
       weight: 1000, steps: 31, loss: -1.25, clean: .init(queries: 10, sum: 7.5),
       attacked: .init(queries: 8, sum: 2.25), pictures: [400, 600])
-    let encoded = try order.encode(ties.at("update").floats, riders: riders.words)
+    let encoded = try order.encode(ties.at("update").floats, statistics: statistics.words)
     #expect(encoded.bytes == ties.at("values").vector)
   }
 
   @Test(arguments: [0, 1]) func aSessionAgrees(index: Int) throws {
     let record = vectors.at("sessions").list[index]
-    let members = record.at("members").list
+    let participants = record.at("participants").list
     let session = try begin(record)
     let order = session.round.order
     let roster = try Roster(bytes: record.at("roster").raw, order: order)
@@ -61,33 +61,34 @@ import Testing
       let bytes = SumMessage.bytes(kind, order: order, session: 1, body: body)
       try session.step(.message(from: roster.entries[site].name, bytes))
     }
-    // Signatures and seals are random, so the recorded ones take the place of the members' own.
+    // Signatures and seals are random, so the recorded ones take the place of the participants'
+    // own.
     for (site, entry) in roster.entries.enumerated() {
       #expect(try session.ask(site, .join).starts(with: entry.kemKey))
       try send(site, .join, entry.join)
     }
-    for (site, member) in members.enumerated() {
+    for (site, participant) in participants.enumerated() {
       let body = try session.ask(site, .share, roster.bytes)
       let own = try Dealing(body, dealer: site + 1, roster: roster)
-      #expect(own.commitments == member.at("commitments").raw)
-      #expect(own.deliveries.map(\.digests) == member.at("share_digests").list.map(\.raw))
-      let deliveries = zip(own.deliveries, members).map {
+      #expect(own.commitments == participant.at("commitments").raw)
+      #expect(own.deliveries.map(\.digests) == participant.at("share_digests").list.map(\.raw))
+      let deliveries = zip(own.deliveries, participants).map {
         let recorded = $1.at("letters").numbered[site + 1]?.raw
         return Dealing.Delivery(digests: $0.digests, message: recorded ?? $0.message)
       }
       try send(site, .share, Dealing(commitments: own.commitments, deliveries: deliveries).bytes)
     }
     var total = [UInt8](repeating: 0, count: order.vectorBytes)
-    for (site, member) in members.enumerated() where member.at("masked") != .null {
-      let seed = member.at("seeds").at("\(site + 1) \(site + 1)").raw
-      let secrets = [member.at("values").vector, member.at("kem_seed").raw, seed]
+    for (site, participant) in participants.enumerated() where participant.at("masked") != .null {
+      let seed = participant.at("seeds").at("\(site + 1) \(site + 1)").raw
+      let secrets = [participant.at("values").vector, participant.at("kem_seed").raw, seed]
       func saved() -> Int {
-        secrets.count { Data(session.members[site].bytes).range(of: Data($0)) != nil }
+        secrets.count { Data(session.participants[site].bytes).range(of: Data($0)) != nil }
       }
       #expect(saved() == 3)
       let request = try #require(session.round.request(for: roster.entries[site].name))
       let masked = try session.ask(site, .upload, Array(request.dropFirst(37)))
-      #expect(masked == member.at("masked").raw && saved() == 0)
+      #expect(masked == participant.at("masked").raw && saved() == 0)
       try send(site, .upload, masked)
       total.add(words: secrets[0][...])
     }
@@ -100,37 +101,41 @@ import Testing
       try send(number - 1, .open, shares.raw)
     }
     let mean = record.at("mean").list.map { Double(bitPattern: UInt64($0.word, radix: 16)!) }
-    #expect(try order.decode(total, members: signatures.count) == mean)
+    #expect(try order.decode(total, participants: signatures.count) == mean)
     #expect(session.aggregate?.mean == mean.map { Float($0) })
-    #expect(session.aggregate?.riderSums == record.at("rider_sums").words)
+    #expect(session.aggregate?.statisticSums == record.at("statistic_sums").words)
   }
 
   private func begin(_ record: JSONValue) throws -> Session {
-    let (members, fields) = (record.at("members").list, record.at("order"))
+    let (participants, fields) = (record.at("participants").list, record.at("order"))
     let order = try Order(
-      mode: .secure, minimumMembers: 3, invited: members.count, campaign: fields.at("campaign").raw,
-      round: 1, parameters: 6, riders: 8, weightCap: 2000, normBound: 32,
+      mode: .secure, minimumParticipants: 3, invited: participants.count,
+      campaign: fields.at("campaign").raw,
+      round: 1, parameters: 6, statistics: 8, weightCap: 2000, normBound: 32,
       modelDigest: fields.at("model_digest").raw, termsDigest: fields.at("terms_digest").raw)
     #expect(order.bytes == record.at("order_bytes").raw)
     let keys = Dictionary(
-      uniqueKeysWithValues: members.map { ($0.at("name").word, $0.at("node_key").raw) })
+      uniqueKeysWithValues: participants.map { ($0.at("name").word, $0.at("node_key").raw) })
     let consent = Consent(
-      campaign: order.campaign, termsDigest: order.termsDigest, mode: .secure, minimumMembers: 3,
-      weightCap: 2000, members: keys)
-    let session = try Session(members.count)
+      campaign: order.campaign, termsDigest: order.termsDigest, mode: .secure,
+      minimumParticipants: 3,
+      weightCap: 2000, participants: keys)
+    let session = try Session(participants.count)
     session.round = try Round(order: order, invited: keys, aggregation: .secure, mayRollBack: false)
-    for (site, member) in members.enumerated() {
-      let entropy = LabelledEntropy(member.at("random").word)
+    for (site, participant) in participants.enumerated() {
+      let entropy = LabelledEntropy(participant.at("random").word)
       let drawn = entropy.bytes(32)
       var scalar = zip([0] + drawn, drawn).map { (high: UInt8, low: UInt8) in high << 7 | low >> 1 }
       scalar[31] |= 1
       session.sites.contexts[site] = .init(
-        name: member.at("name").word, nodeSecret: SecretBytes(scalar), consent: consent,
+        name: participant.at("name").word, nodeSecret: SecretBytes(scalar), consent: consent,
         entropy: entropy)
-      session.members[site] = SumMember()
+      session.participants[site] = SumParticipant()
       try session.step(site, .order(order))
       try session.step(
-        site, .trained(update: member.at("update").floats, riders: member.at("riders").words))
+        site,
+        .trained(
+          update: participant.at("update").floats, statistics: participant.at("statistics").words))
     }
     return session
   }

@@ -8,7 +8,7 @@ import Testing
 import TrainingSteps
 
 /// Small valid terms.
-/// - Parameter changes: JSON members that replace others. `null` removes a key.
+/// - Parameter changes: JSON participants that replace others. `null` removes a key.
 func smallTerms(_ changes: String = "") throws -> [UInt8] {
   let text = """
     {"name": "t", "purpose": "p", "contact": "c", "ends": "2099-12-31", "classes": ["a", "b", "c"],
@@ -19,7 +19,9 @@ func smallTerms(_ changes: String = "") throws -> [UInt8] {
   guard case .object(var terms) = try JSONValue(parsing: text),
     case .object(let changed) = try JSONValue(parsing: "{\(changes)}")
   else { return [] }
-  for member in changed.members { terms[member.key] = member.value == .null ? nil : member.value }
+  for participant in changed.participants {
+    terms[participant.key] = participant.value == .null ? nil : participant.value
+  }
   return Array(terms.line.utf8)
 }
 

@@ -17,7 +17,7 @@ import TrainingSteps
     #""stages": [{"name": "clean", "rounds": \#(rounds), "local_steps": \#(count)}]"#
   }
 
-  @Test func membersTrainAsTheClientsOfASimulationBitForBit() throws {
+  @Test func participantsTrainAsTheClientsOfASimulationBitForBit() throws {
     let recipes = try TestSite.plan(Terms(parsing: smallTerms(Self.twoStages))).recipes
     var plan = TrainingPlan(
       configuration: TestSite.configuration, side: 32,

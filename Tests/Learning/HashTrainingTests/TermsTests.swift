@@ -10,12 +10,13 @@ import Testing
     #expect(terms.digest == sha256(try smallTerms()))
     #expect(terms.endsAtMilliseconds == 4_102_444_800_000)
     #expect(terms.normBound == 16 && terms.vetoLoss == 0.05 && terms.limits.uploadSeconds == 600)
-    #expect([0, 6, 7].map(terms.minimumMembers(accepted:)) == [3, 3, 4])
+    #expect([0, 6, 7].map(terms.minimumParticipants(accepted:)) == [3, 3, 4])
   }
 
   @Test func otherKeysOfAStageAreItsRecipe() throws {
     let changes = """
-      "members": ["mo-1", "north/mo-2"], "aggregation": "trimmed", "trim": 2, "stages": [{"name":
+      "participants": ["mo-1", "north/mo-2"], "aggregation": "trimmed", "trim": 2, "stages": \
+      [{"name":
       "adversarial", "rounds": 9, "local_steps": 8, "warm_up": 0.5, "no_flip": true,
       "server_momentum": 0.5, "loss": "central"}]
       """
@@ -23,7 +24,8 @@ import Testing
     let stage = terms.stages[0]
     #expect(stage.recipe == ["warm_up": "0.5", "no_flip": "true", "loss": "central"])
     #expect(stage.isAdversarial && stage.work == .steps(8) && stage.serverMomentum == 0.5)
-    #expect(terms.members == ["mo-1", "north/mo-2"] && terms.minimumMembers(accepted: 5) == 5)
+    #expect(
+      terms.participants == ["mo-1", "north/mo-2"] && terms.minimumParticipants(accepted: 5) == 5)
   }
 
   @Test(arguments: [
@@ -34,7 +36,7 @@ import Testing
     #"network.dims[3] "network": {"depths": [1, 1, 1, 1], "dims": [4, 4, 4, 0]}"#,
     #"network "network": {"depths": [9, 9, 9, 9], "dims": [4, 4, 4, 4096]}"#,
     #"begins_with "begins_with": -1"#, #"trim "trim": 1"#, #"weight_cap "weight_cap": 67108864"#,
-    #"minimum_members "minimum_members": 2"#, #"members "members": ["a", "a"]"#,
+    #"minimum_participants "minimum_participants": 2"#, #"participants "participants": ["a", "a"]"#,
     #"stages "stages": []"#, #"stages[0] "stages": [{"name": "a", "rounds": 1}]"#,
     #"stages[0].class_codes "stages": [{"name": "a", "local_steps": 1, "class_codes": "frozen"}]"#,
   ])

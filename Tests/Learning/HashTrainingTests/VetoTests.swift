@@ -5,7 +5,7 @@ import TestScheduling
 import Testing
 
 @Suite(.computes) struct VetoTests {
-  /// The positions at which a member with 90 held-out pictures of three classes objects.
+  /// The positions at which a participant with 90 held-out pictures of three classes objects.
   private func objections(
     models: Int, _ strictness: Veto.Strictness = .strict, picturesOfPatient: Int = 1,
     precision: (_ position: Int, _ picture: Int) -> Double

@@ -18,7 +18,7 @@ import Testing
       [.participant]: "/Consent/Leave/Follow/GetCommonModel/Judge/Decline/Answer/Upload",
       [.officer]: "/StartCampaign/PauseCampaign/ResumeCampaign/StopCampaign/ExportCampaign",
       [.admin, .officer]:
-        "/ShowCampaigns/AcceptCampaign/LeaveCampaign/MemberStatus/MeasureModel/CheckPictures",
+        "/ShowCampaigns/AcceptCampaign/LeaveCampaign/ParticipantStatus/MeasureModel/CheckPictures",
     ]
     #expect(methods == expected)
   }

@@ -13,8 +13,8 @@ import Testing
     var balancer = Balancer(count: count, policy: policy)
     var random = SplitMix64(seed: 1)
     for endpoint in 0..<count {
-      let visit = balancer.begin(at: endpoint)
-      balancer.end(visit, .good, now: 0, &random)
+      let assignment = balancer.begin(at: endpoint)
+      balancer.end(assignment, .good, now: 0, &random)
     }
     return balancer
   }
@@ -26,8 +26,8 @@ import Testing
     var (most, total) = (0, 0)
     // No call ends. A purely random choice would spread the calls less evenly.
     for _ in 0..<8000 {
-      let visit = balancer.begin(at: balancer.pick(avoiding: [], &random))
-      most = max(most, balancer.endpoints[visit.endpoint].callsInFlight)
+      let assignment = balancer.begin(at: balancer.pick(avoiding: [], &random))
+      most = max(most, balancer.endpoints[assignment.endpoint].callsInFlight)
       total += 1
     }
     #expect(most <= 1000 + 10)
@@ -77,13 +77,15 @@ import Testing
   @Test func callsFromBeforeAnEjectionDoNotChangeTheCondition() {
     var balancer = ready(2)
     var random = SplitMix64(seed: 1)
-    let visits = (0..<64).map { _ in balancer.begin(at: 0) }
-    balancer.end(visits[0], .unreachable, now: 1, &random)
+    let assignments = (0..<64).map { _ in balancer.begin(at: 0) }
+    balancer.end(assignments[0], .unreachable, now: 1, &random)
     let condition = balancer.endpoints[0].condition
-    for visit in visits[1..<40] { balancer.end(visit, .unreachable, now: 1, &random) }
+    for assignment in assignments[1..<40] {
+      balancer.end(assignment, .unreachable, now: 1, &random)
+    }
     #expect(balancer.endpoints[0].condition == condition)
     // Calls that a draining server still finishes do not make its address ready.
-    for visit in visits[40...] { balancer.end(visit, .good, now: 1, &random) }
+    for assignment in assignments[40...] { balancer.end(assignment, .good, now: 1, &random) }
     #expect(!balancer.isReady(0))
     #expect(balancer.endpoints[0].callsInFlight == 0)
   }

@@ -36,8 +36,8 @@ struct PlanScript {
       waitsForReady: waitsForReady)
     if ready {
       for endpoint in 0..<endpoints {
-        let visit = core.balancer.begin(at: endpoint)
-        core.end(visit, nil, now: 0)
+        let assignment = core.balancer.begin(at: endpoint)
+        core.end(assignment, nil, now: 0)
       }
     }
     step(.begin)

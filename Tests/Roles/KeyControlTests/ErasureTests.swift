@@ -99,11 +99,17 @@ import Testing
     }
   }
 
-  @Test func erasingAnOwnerRevokesItAndDestroysOnlyItsKeys() throws {
-    try rules.admit(.imageOwner, "mo-10")
-    try rules.change { try $0.order(ErasureOrder(owner: "mo-1"), Decision(), at: $1) }
-    #expect(rules.contents.secrets.keys.compactMap(\.name.owner) == ["mo-10", "mo-10"])
-    #expect(errorOf { try rules.renew("mo-1") }?.reason == .revoked)
-    #expect(errorOf { try rules.admit(.imageOwner, "mo-1") }?.reason == .nameTaken)
+  @Test func erasingASiteRevokesAllItsOwnersAndDestroysOnlyItsKeys() throws {
+    for name in ["mo-2", "main2/mo-1"] { try rules.admit(.imageOwner, name) }
+    let order = ErasureOrder(site: "main", wholeSite: true)
+    try rules.change { try $0.order(order, Decision(), at: $1) }
+    #expect(rules.contents.secrets.keys.compactMap(\.name.site) == ["main2", "main2"])
+    #expect(rules.contents.currentKey(.index) != nil)
+    for name in ["mo-1", "mo-2"] { #expect(errorOf { try rules.renew(name) }?.reason == .revoked) }
+    for role in [Role.imageOwner, .imageUser] {
+      #expect(errorOf { try rules.admit(role, "new") }?.reason == .nameTaken)
+    }
+    try rules.admit(.imageOwner, "main2/mo-2")
+    #expect(rules.refusal { try $0.order(order, Decision(), at: $1) }?.reason == .noSuchMember)
   }
 }

@@ -32,7 +32,7 @@ import Testing
   }
 
   private func answer(_ accepts: Bool, as name: String) -> RPCError? {
-    let request = AnswerGrantRequest(collection: "north/mo:trial", accepts: accepts)
+    let request = AnswerGrantRequest(collection: "north:trial", accepts: accepts)
     return rules.refusal {
       try $0.answerGrant(request, by: Fixture.identity(.officer, name), at: $1)
     }
@@ -43,19 +43,37 @@ import Testing
     return rules.refusal { try $0.withdrawGrant(request, by: officer, at: $1) }
   }
 
-  @Test func noNodeGetsTheKeysOfAnotherOwnerOrSite() throws {
-    let north: Set = ["index/1", "image/1 of north/mo:default", "image/1 of north/mo:trial"]
+  @Test func noNodeGetsTheKeysOfAnotherSite() throws {
+    let north: Set = ["index/1", "image/1 of north:default", "image/1 of north:trial"]
     #expect(try keys("north/mu") == north)
     try rules.admit(.imageOwner, "north/mo-2")
-    #expect(try keys("north/mo") == north.union(["identity/1 of north/mo"]))
-    #expect(try keys("south/mu") == ["index/1", "image/1 of south/mo:default"])
+    #expect(try keys("north/mo") == north.union(["identity/1 of north"]))
+    #expect(try keys("south/mu") == ["index/1", "image/1 of south:default"])
     #expect(try keys("mcs") == ["threshold/1"])
     #expect(try keys("scs") == [])
   }
 
+  @Test func aSitesKeysOutliveEachOfItsOwners() throws {
+    let held = try rules.contents.keys(for: rules.identity("north/mo"))
+    try rules.admit(.imageOwner, "north/mo-2")
+    for name in ["north/mo", "north/mo-2"] {
+      #expect(try rules.contents.keys(for: rules.identity(name)) == held)
+      try rules.change { try $0.revoke(name, by: "north/ida", at: $1) }
+    }
+    try rules.admit(.imageOwner, "north/mo-3")
+    #expect(try rules.contents.keys(for: rules.identity("north/mo-3")) == held)
+  }
+
+  @Test func aSiteWithoutAnOwnerHasAKeyForItsListsButNoCollections() throws {
+    try rules.admit(.imageUser, "west/mu")
+    #expect(try keys("west/mu") == ["index/1", "image/1 of west:default"])
+    let wes = try Fixture.identity(.officer, "west/wes")
+    #expect(rules.refusal { try $0.addCollection("a", by: wes, at: $1) }?.reason == .noSuchMember)
+  }
+
   @Test(arguments: ["south", "south/mu"])
   func anAcceptedGrantOpensOneCollectionAndItsWithdrawalRotatesTheKey(receiver: String) throws {
-    let (before, trial) = (try keys("south/mu"), "image/1 of north/mo:trial")
+    let (before, trial) = (try keys("south/mu"), "image/1 of north:trial")
     #expect(grant("trial", to: receiver) == nil)
     #expect(answer(true, as: "north/ida")?.reason == .noSuchCollection)
     for accepts in [false, true, false, true] {
@@ -68,12 +86,12 @@ import Testing
     #expect(try !keys("south/mo").contains(trial))
     #expect(withdraw("trial", from: receiver) == nil)
     #expect(try keys("south/mu") == before)
-    #expect(try keys("north/mo").contains("image/2 of north/mo:trial"))
+    #expect(try keys("north/mo").contains("image/2 of north:trial"))
   }
 
   @Test func officersGrantOnlyNamedCollectionsOfTheirSite() {
-    #expect(grant("south/mo:default", to: "north")?.reason == .otherSite)
-    #expect(withdraw("south/mo:default", from: "north")?.reason == .otherSite)
+    #expect(grant("south:default", to: "north")?.reason == .otherSite)
+    #expect(withdraw("south:default", from: "north")?.reason == .otherSite)
     #expect(grant("default", to: "south")?.reason == .defaultCollection)
     #expect(grant("absent", to: "south")?.reason == .noSuchCollection)
     #expect(grant("trial", to: "south/mo")?.reason == .noSuchMember)
@@ -81,7 +99,7 @@ import Testing
 
   @Test func rotationsCannotBlockAWithdrawal() {
     #expect(grant("trial", to: "south") == nil)
-    let name = KeyName.image(CollectionName(owner: "north/mo", name: "trial"))
+    let name = KeyName.image(CollectionName(site: "north", name: "trial"))
     for _ in 0..<20 { _ = try? rules.contents.addKey(name, at: 0) }
     #expect(withdraw("trial", from: "south") == nil)
   }

@@ -117,7 +117,7 @@ import Testing
     let list = try await channel.unary(KeyControlMethods.listKeys, Empty(), options)
     #expect(
       list.keys.compactMap { $0.key?.id.description } == [
-        "image/1 of mo-1:default", "threshold/1", "threshold/2", "index/1", "identity/1 of mo-1",
+        "image/1 of main:default", "threshold/1", "threshold/2", "index/1", "identity/1 of main",
         "authority/1",
       ])
     #expect(list.keys.map(\.current) == [true, false, true, true, true, true])
@@ -150,7 +150,7 @@ import Testing
     #expect(error?.code == .failedPrecondition)
     #expect(error?.reason == .neverRotated)
     #expect(error?.message.contains("never rotated") == true)
-    let (after, name) = (try await fixture.fetch(.imageOwner, "mo-1"), KeyName.identity(of: "mo-1"))
+    let (after, name) = (try await fixture.fetch(.imageOwner, "mo-1"), KeyName.identity(of: "main"))
     #expect(after.versions(name) == [1])
     #expect(after.current(name)?.key == before.current(name)?.key)
     await fixture.stop()
@@ -162,7 +162,7 @@ import Testing
     for (role, node) in [(Role.imageOwner, "mo-1"), (.imageUser, "mu-1"), (.master, "mcs-1")] {
       let ring = try await fixture.fetch(role, node)
       #expect(ring.codeSpaces == ["radiology-1"])
-      for name in [KeyName.images, .threshold, .index, .identity(of: "mo-1")] {
+      for name in [KeyName.images, .threshold, .index, .identity(of: "main")] {
         #expect(ring.meets(.version(name, 1)), "\(role) \(name)")
         #expect(ring.meets(.version(name, 2)) == (name == .index), "\(role) \(name)")
       }

@@ -42,7 +42,9 @@ private struct GoldenEntropy: Entropy {
     let contents = try goldenContents()
     #expect(contents.state.cluster == "golden")
     #expect(contents.state.keys.names == "image/1 of mo-1:default, threshold/1, index/2")
-    #expect(contents.secrets[KeyID(.images, 1)] == SecretBytes([UInt8](repeating: 0xA1, count: 32)))
+    #expect(
+      contents.secrets[KeyID(.image(.init(site: "mo-1")), 1)]
+        == SecretBytes([UInt8](repeating: 0xA1, count: 32)))
     let written = try KeyStoreFormat.seal(
       goldenContents(), sealKey: sealKey, entropy: GoldenEntropy())
     #expect(written == bytes)

@@ -106,7 +106,7 @@ import Testing
       await failure { try await fixture.fetch(.master, "mcs-1", inventory: newer) }?.reason
         == .keyStoreBehind)
     await fixture.stop()
-    #expect(try GivenUpKeys(stateDirectory: directory).giveUp() == "image/2 of mo-1:default")
+    #expect(try GivenUpKeys(stateDirectory: directory).giveUp() == "image/2 of main:default")
     try await fixture.restart()
     _ = try await fixture.fetch(.master, "mcs-1", inventory: newer)
     try await rotate(.image)

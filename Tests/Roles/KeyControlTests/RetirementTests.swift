@@ -54,10 +54,10 @@ import Testing
     #expect(retire(backup: rules.contents.liveKeys) == nil)
   }
 
-  @Test func aBackupReturnsRetiredKeysButNotThoseOfAnErasedOwner() throws {
+  @Test func aBackupReturnsRetiredKeysButNotThoseOfAnErasedSite() throws {
     #expect(retire(backup: closed) == nil)
     var erased = rules.contents
-    _ = try erased.order(ErasureOrder(owner: "mo-1"), Decision(), at: rules.now)
+    _ = try erased.order(ErasureOrder(site: "main", wholeSite: true), Decision(), at: rules.now)
     #expect(erased.takeKeys(of: older, at: 0) == [])
     #expect(rules.contents.takeKeys(of: older, at: 0).map(\.state) == [.closed])
     #expect(rules.contents.secrets == older.secrets)

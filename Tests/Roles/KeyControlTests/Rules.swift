@@ -73,6 +73,6 @@ func errorOf(_ body: () throws -> Any) -> RPCError? {
 }
 
 extension KeyName {
-  /// The key of the default collection of mo-1.
-  static let images = KeyName.image(CollectionName(owner: "mo-1"))
+  /// The key of the default collection of main.
+  static let images = KeyName.image(CollectionName(site: "main"))
 }

@@ -53,7 +53,7 @@ import Testing
       await eva.refusal(TrustMethods.createToken, token("mu", "north/mu")),
       await eva.refusal(TrustMethods.revokeMember, MemberRequest(name: "mcs-1")),
       await eva.refusal(TrustMethods.revokeMember, MemberRequest(name: "max")),
-      await eva.refusal(TrustMethods.orderErasure, ErasureOrder(owner: "mo-1")),
+      await eva.refusal(TrustMethods.orderErasure, ErasureOrder(site: "main", wholeSite: true)),
     ]
     for roles in ["mcs", "witness", "operator", "reader,officer", "mo", "mu", "scs", "auditor"] {
       errors.append(await eva.refusal(TrustMethods.createToken, token(roles, "new")))

@@ -49,9 +49,9 @@ import Testing
   }
 
   final class SilentTransport: PeerTransport {
-    func send(_ messages: [Message], to node: NodeID, _ member: Member?) {}
+    func send(_ messages: [Message], to node: NodeID, _ voter: Voter?) {}
     func sendSnapshot(
-      _ path: String, base: LogBase, term: Term, to node: Member,
+      _ path: String, base: LogBase, term: Term, to node: Voter,
       done: @escaping @Sendable (Index?) -> Void
     ) { done(nil) }
     func close() {}
@@ -60,11 +60,11 @@ import Testing
   /// Records the messages that are sent.
   final class RecordingTransport: PeerTransport {
     let sent = Locked<[Message]>([])
-    func send(_ messages: [Message], to node: NodeID, _ member: Member?) {
+    func send(_ messages: [Message], to node: NodeID, _ voter: Voter?) {
       sent.withLock { $0 += messages }
     }
     func sendSnapshot(
-      _ path: String, base: LogBase, term: Term, to node: Member,
+      _ path: String, base: LogBase, term: Term, to node: Voter,
       done: @escaping @Sendable (Index?) -> Void
     ) { done(nil) }
     func close() {}
@@ -76,9 +76,9 @@ import Testing
     let driver: ReplicaDriver<Counter>
     let halts = Locked<[String]>([])
 
-    init(members: [String] = ["a"]) throws {
+    init(voters: [String] = ["a"]) throws {
       directory = try TemporaryDirectory("driver")
-      let membership = Membership(members.map { Member(id: NodeID($0), role: .data) })
+      let membership = Membership(voters.map { Voter(id: NodeID($0), role: .data) })
       let (journal, stored) = try Journal.create(
         directory: directory.path("raft"), disk: SystemDisk(), cluster: "test", node: "a",
         membership: membership)
@@ -138,7 +138,7 @@ import Testing
         == stopped)
     #expect(
       await failure { () throws(ConsensusFailure) in
-        try await voter.driver.change(.init(old: "b", new: Member(id: "c", role: .data)))
+        try await voter.driver.change(.init(old: "b", new: Voter(id: "c", role: .data)))
       } == stopped)
     #expect(await voter.driver.status().applied == 1)
     let path = voter.directory.path("arrived")
@@ -151,7 +151,7 @@ import Testing
   }
 
   @Test func aNodeWithoutAQuorumRefuses() async throws {
-    let voter = try SingleVoter(members: ["a", "b", "c"])
+    let voter = try SingleVoter(voters: ["a", "b", "c"])
     voter.driver.start(SilentTransport())
     #expect(
       await failure { () throws(ConsensusFailure) in try await voter.driver.propose([1]) }
@@ -167,7 +167,7 @@ import Testing
   /// A follower that lacks committed entries can only get them from a leader. Without one, the read
   /// fails.
   @Test func staleReadsDoNotWaitWithoutALeader() async throws {
-    let voter = try SingleVoter(members: ["a", "b", "c"])
+    let voter = try SingleVoter(voters: ["a", "b", "c"])
     let transport = RecordingTransport()
     voter.driver.start(transport)
     func receive(_ round: UInt64, answered: UInt64) {
@@ -198,12 +198,12 @@ import Testing
     await voter.driver.stop()
   }
 
-  /// After any message from a member, the journal can be read back.
-  @Test func noMessageFromAMemberBreaksTheJournal() async throws {
+  /// After any message from a voter, the journal can be read back.
+  @Test func noMessageFromAVoterBreaksTheJournal() async throws {
     var messages: [RaftMessage] = []
     let entries = RaftAppend(entries: EntryCodec.encode([Entry(term: 1, payload: .command([1]))]))
     let base = RaftBase(
-      membership: MembershipCodec.encode(Membership([Member(id: "b", role: .data)])))
+      membership: MembershipCodec.encode(Membership([Voter(id: "b", role: .data)])))
     for body: RaftMessage.Body in [
       .requestVote(RaftRequestVote()), .vote(RaftVote()), .append(entries),
       .appended(RaftAppended()), .heartbeat(RaftHeartbeat()),
@@ -213,7 +213,7 @@ import Testing
       messages += [message] + message.extremes()
     }
     while !messages.isEmpty {
-      let voter = try SingleVoter(members: ["a", "b", "c"])
+      let voter = try SingleVoter(voters: ["a", "b", "c"])
       voter.driver.start(SilentTransport())
       // A node may halt after a message. A new one continues with the rest.
       while let message = messages.popLast() {
@@ -235,7 +235,7 @@ import Testing
 
   /// The messages of other peers arrive even if one peer floods the node.
   @Test func aFloodingPeerDoesNotBlockOthers() async throws {
-    let voter = try SingleVoter(members: ["a", "b", "c"])
+    let voter = try SingleVoter(voters: ["a", "b", "c"])
     func heartbeat(_ from: NodeID, term: Term) -> Message {
       Message(
         from: from, to: "a", term: term,
@@ -255,7 +255,7 @@ import Testing
   /// After the answer the sender may overwrite the file, so the answer waits for the installation.
   @Test(arguments: [true, false])
   func aHaltDoesNotAnswerASnapshotThatIsBeingInstalled(succeeds: Bool) async throws {
-    let voter = try SingleVoter(members: ["a", "b", "c"])
+    let voter = try SingleVoter(voters: ["a", "b", "c"])
     voter.driver.start(SilentTransport())
     func receive(matched: Index) {
       let heartbeat = Message.Heartbeat(

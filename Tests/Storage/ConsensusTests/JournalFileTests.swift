@@ -8,7 +8,7 @@ import Testing
 @testable import Consensus
 
 let threeNodes = Membership([
-  Member(id: "a", role: .data), Member(id: "b", role: .data), Member(id: "w", role: .witness),
+  Voter(id: "a", role: .data), Voter(id: "b", role: .data), Voter(id: "w", role: .witness),
 ])
 
 private func configuration() -> SegmentStoreConfiguration {

@@ -7,7 +7,7 @@ import Testing
 
 /// A record with all parts, and others with one part each.
 private let membership = Membership([
-  Member(id: "a", role: .data, address: "10.0.0.1:7"), Member(id: "w", role: .witness),
+  Voter(id: "a", role: .data, address: "10.0.0.1:7"), Voter(id: "w", role: .witness),
 ])
 private let identity = JournalRecord.Identity(cluster: "c", node: "a")
 private let base = LogBase(position: Position(term: 3, index: 9), membership: membership)
@@ -36,7 +36,7 @@ private let records: [JournalRecord] = [
       Entry(term: 5, payload: .nothing), Entry(term: 7, payload: .command([1, 2, 3])),
       Entry(
         term: 7,
-        payload: .membership(Membership(membership.members, previous: membership.members))),
+        payload: .membership(Membership(membership.voters, previous: membership.voters))),
     ]
   },
 ]
@@ -114,7 +114,7 @@ private func bytes(_ golden: String) -> [UInt8] {
       entry + [2, 0, 0, 0, 12] + [UInt8](repeating: 0, count: 12), "a membership with extra bytes")
     expectDamage(entry + [2, 0, 0, 0, 2, 1, 3], "unknown role")
     expectDamage(
-      entry + [2, 0, 0, 0, 10, 2, 1, 1, 97, 0, 1, 1, 97, 0, 0], "a is a duplicate member")
+      entry + [2, 0, 0, 0, 10, 2, 1, 1, 97, 0, 1, 1, 97, 0, 0], "a is a duplicate voter")
   }
 
   @Test(arguments: records) func truncatedRecordsAreRefused(_ record: JournalRecord) {

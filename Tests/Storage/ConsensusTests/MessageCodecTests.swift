@@ -7,7 +7,7 @@ import Testing
 
 @Suite(.computes) struct MessageCodecTests {
   private static let membership = Membership([
-    Member(id: "a", role: .data, address: "h:1"), Member(id: "w", role: .witness),
+    Voter(id: "a", role: .data, address: "h:1"), Voter(id: "w", role: .witness),
   ])
   private static let bodies: [Message.Body] = [
     .requestVote(.init(last: Position(term: 3, index: 9), isPreVote: true)),

@@ -11,7 +11,7 @@ private struct TestReplica {
   private var persisted: UInt64 = 0
 
   init(
-    _ configuration: Replica.Configuration = .init(), id: NodeID = "a", role: Member.Role = .data
+    _ configuration: Replica.Configuration = .init(), id: NodeID = "a", role: Voter.Role = .data
   ) {
     var raft = RaftConfiguration()
     raft.readsUseLease = false
@@ -90,7 +90,7 @@ private func text(_ effects: [Replica.Effect]) -> [String] {
     case .commit: "commit"
     case .checkpoint: "checkpoint"
     case .writeSnapshot: "write snapshot"
-    case .sendSnapshot(let base, let member, _): "send \(base.position) to \(member.id)"
+    case .sendSnapshot(let base, let voter, _): "send \(base.position) to \(voter.id)"
     case .rewrite(let base, _): "rewrite after \(base.position.index)"
     case .deleteSnapshot: "delete snapshot"
     case .installSnapshot(let base): "install \(base.position)"

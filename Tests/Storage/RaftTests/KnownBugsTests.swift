@@ -16,7 +16,7 @@ import Testing
     return script.cluster
   }
 
-  private let members = "new a b w(witness)\nelect a\n"
+  private let voters = "new a b w(witness)\nelect a\n"
 
   /// Leaders committed entries of earlier terms by counting replicas: logcabin #44, canonical/raft
   /// #220, raftscope PR #15; figure 8 of the paper.
@@ -34,7 +34,7 @@ import Testing
   /// election: dragonboat #106, tikv/rfcs PR #31, braft PR #398.
   @Test func aWitnessAheadOfEveryDataNodeLeadsTemporarily() throws {
     let cluster = try run(
-      members + "isolate b\npropose a x\ndeliver\ncrash a\nheal\nrun 900\npropose b y\nrun 40")
+      voters + "isolate b\npropose a x\ndeliver\ncrash a\nheal\nrun 900\npropose b y\nrun 40")
     #expect(cluster.raft("b").role == .leader)
     #expect(cluster.nodes["b"]!.state.commands == [Array("x".utf8), Array("y".utf8)])
   }
@@ -44,7 +44,7 @@ import Testing
   @Test func aLeadingWitnessSendsNoSnapshot() throws {
     var script = Script()
     let commands =
-      "set step 1\n" + members
+      "set step 1\n" + voters
         + """
         propose a x
         run 100
@@ -100,12 +100,12 @@ import Testing
   /// keeps all entries that a data node lacks; a leader keeps them up to its limit.
   @Test func theWitnessKeepsWhatALaggingDataNodeNeeds() throws {
     let cluster = try run(
-      "set step 1\nset retainedBytes 1\n" + members
+      "set step 1\nset retainedBytes 1\n" + voters
         + "isolate b\npropose a x\npropose a y\nrun 200")
     #expect(cluster.raft("a").firstIndex == 4)
     #expect(cluster.raft("w").firstIndex == 2)
     let restarted = try run(
-      "set step 1\nset retainedBytes 1\n" + members
+      "set step 1\nset retainedBytes 1\n" + voters
         + "isolate b\npropose a x\npropose a y\nrun 200\nrestart w\nrun 300")
     #expect(restarted.raft("w").firstIndex == 2)
   }
@@ -113,7 +113,7 @@ import Testing
   /// A witness lost its state in a restart: dragonboat PR #92. Here it answers only after its vote
   /// and log are durable.
   @Test func aWitnessAnswersAfterItsWriteIsDurable() throws {
-    let cluster = try run(members + "hold w\ncrash b\npropose a x\nrun 100")
+    let cluster = try run(voters + "hold w\ncrash b\npropose a x\nrun 100")
     #expect(cluster.raft("a").commit == 1)
     #expect(cluster.raft("w").lastPosition.index == 2)
     #expect(cluster.nodes["w"]!.disk.lastIndex == 1)
@@ -125,15 +125,15 @@ import Testing
   @Test func aNewNodeCountsOnlyForWhatItHas() throws {
     var script = Script()
     let commands =
-      members
+      voters
       + "isolate b\npropose a x\ndeliver\nadd v(witness)\ncut a->w\ncut a->b\nreplace a w by "
       + "v(witness)\nrun 200"
     for line in commands.split(separator: "\n") { try script.perform(String(line)) }
-    // a and v have the entry: a majority of the new members, but not of the old ones.
+    // a and v have the entry: a majority of the new voters, but not of the old ones.
     #expect(script.cluster.raft("v").lastPosition.index == 3)
     #expect(script.cluster.raft("a").commit == 2)
     // v does not acknowledge entries that it lacks. b is behind and does not get v's vote.
-    var newNode = SingleNode("v", members: [])
+    var newNode = SingleNode("v", voters: [])
     #expect(
       newNode.append(term: 1, behind: position(1, 3), [1]).answers
         == [.mismatched(previous: 3, hint: .zero)])
@@ -146,7 +146,7 @@ import Testing
   @Test func aReturningNodeStallsNoWrites() throws {
     var script = Script()
     let commands =
-      "set appendBytes 1\nset flight 1\n" + members
+      "set appendBytes 1\nset flight 1\n" + voters
       + "isolate b\n"
       + (1...50).map { "propose a \($0)\n" }.joined()
       + "run 100\nheal\nhold b\nrun 60\npropose a new\nonce a->w"
@@ -160,12 +160,12 @@ import Testing
   /// PR 104042. A node that does not hear the leader disrupted the others, because voters did not
   /// ignore candidates while they heard a leader.
   @Test func partialPartitionsNeitherDisruptNorStall() throws {
-    let undisturbed = try run(members + "cut a-b\nrun 3000\npropose a x\nrun 40")
+    let undisturbed = try run(voters + "cut a-b\nrun 3000\npropose a x\nrun 40")
     #expect(undisturbed.raft("a").role == .leader)
     #expect(undisturbed.raft("a").hardState.term == 1)
     #expect(undisturbed.raft("a").applied == 2)
     // The others receive a's messages, but a receives none: it must step down.
-    let replaced = try run(members + "cut b->a\ncut w->a\nrun 1000\npropose b x\nrun 40")
+    let replaced = try run(voters + "cut b->a\ncut w->a\nrun 1000\npropose b x\nrun 40")
     #expect(replaced.raft("a").role != .leader)
     #expect(replaced.raft("b").applied == 3)
   }
@@ -185,12 +185,12 @@ import Testing
     #expect(node.actions == [.discardSnapshot])
   }
 
-  /// A leader changed the members before it knew whether the previous change had committed:
+  /// A leader changed the voters before it knew whether the previous change had committed:
   /// raft-dev, "bug in single-server membership changes", 2015.
   @Test func noReplacementBeforeTheFirstEntryCommits() {
     var node = SingleNode("a", terms: [1])
     node.lead()
-    let new = Member(id: "d", role: .data)
+    let new = Voter(id: "d", role: .data)
     node.step(.change(id: 1, .init(old: "b", new: new)))
     #expect(node.actions == [.refused(id: 1, .notReady)])
     node.receive(.appended(.matched(2)), from: "b", term: 2)

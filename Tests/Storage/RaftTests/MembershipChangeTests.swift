@@ -4,12 +4,12 @@ import Testing
 @testable import Raft
 
 @Suite(.computes) struct MembershipChangeTests {
-  private static let pair = [Member(id: "a", role: .data), Member(id: "w", role: .witness)]
+  private static let pair = [Voter(id: "a", role: .data), Voter(id: "w", role: .witness)]
 
   @Test(arguments: [
     MembershipChange(), .init(old: "x"), .init(old: "a"), .init(new: pair[0]),
-    .init(new: Member(id: "v", role: .witness)), .init(new: Member(id: "gone", role: .data)),
-    .init(old: "w", new: Member(id: "b", role: .data)),
+    .init(new: Voter(id: "v", role: .witness)), .init(new: Voter(id: "gone", role: .data)),
+    .init(old: "w", new: Voter(id: "b", role: .data)),
   ])
   func impossibleChangesAreRefused(_ change: MembershipChange) {
     #expect(Membership(Self.pair, removed: ["gone"]).joint(change) == nil)
@@ -38,7 +38,7 @@ import Testing
   /// The other voter has only the joint entry. It needs this node's vote, and cannot get it with a
   /// shorter log.
   @Test(arguments: [false, true]) func aNodeCampaignsUntilItsRemovalCommits(isCommitted: Bool) {
-    let before = Membership([Member(id: "a", role: .data), Member(id: "b", role: .data)])
+    let before = Membership([Voter(id: "a", role: .data), Voter(id: "b", role: .data)])
     let joint = before.joint(.init(old: "b"))!
     var node = Raft(
       id: "b", configuration: RaftConfiguration(), hardState: HardState(term: 1),

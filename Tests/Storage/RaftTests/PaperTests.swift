@@ -192,8 +192,8 @@ import Testing
   }
 
   @Test func candidates2_leadWithAMajority() {
-    let members = ["a", "b", "c", "d", "e"].map { Member(id: NodeID($0), role: .data) }
-    var node = SingleNode("a", members: members)
+    let voters = ["a", "b", "c", "d", "e"].map { Voter(id: NodeID($0), role: .data) }
+    var node = SingleNode("a", voters: voters)
     node.step(.tick)
     for voter in ["b", "c"] {
       node.receive(.vote(.init(isPreVote: true, isGranted: true)), from: NodeID(voter), term: 1)

@@ -52,10 +52,10 @@ struct RandomSchedule {
     configuration.compactionStep = random.chance(50) ? 1 : 5
     configuration.sparesWitness = random.chance(60)
     configuration.maximumWitnessLagBytes = random.chance(50) ? 100 : 1 << 20
-    let members = [
-      Member(id: "a", role: .data), Member(id: "b", role: .data), Member(id: "w", role: .witness),
+    let voters = [
+      Voter(id: "a", role: .data), Voter(id: "b", role: .data), Voter(id: "w", role: .witness),
     ]
-    for member in members { cluster.add(member, configuration, Membership(members)) }
+    for voter in voters { cluster.add(voter, configuration, Membership(voters)) }
     if random.chance(50) { cluster.nodes["a"]!.checkpointsAtOnce = false }
     // Within the clock drift that leases tolerate.
     for id in cluster.names {
@@ -78,7 +78,7 @@ struct RandomSchedule {
       deposeLeader()
       return
     }
-    if changesOften && random.chance(3) { return changeMembers() }
+    if changesOften && random.chance(3) { return changeVoters() }
     switch Int.random(in: 0..<1000, using: &random) {
     case ..<560: deliverOne()
     case ..<700: advance(UInt64.random(in: 1...30, using: &random), ticking: 95)
@@ -95,7 +95,7 @@ struct RandomSchedule {
     case ..<982: cluster.submit(.transfer(to: random.chance(50) ? anyNode() : nil), to: leader())
     case ..<986: cluster.submit(.unreachable(anyNode()), to: anyNode())
     case ..<988: partitionLeader()
-    case ..<990: changeMembers()
+    case ..<990: changeVoters()
     case ..<994: advance(UInt64.random(in: 100...700, using: &random), ticking: 40)
     default: advance(UInt64.random(in: 200...300, using: &random), ticking: 95)
     }
@@ -217,18 +217,18 @@ struct RandomSchedule {
   }
 
   /// Adds, removes or replaces a voter.
-  private mutating func changeMembers() {
+  private mutating func changeVoters() {
     let id = leader()
     guard cluster.isUp(id), cluster.raft(id).role == .leader,
       cluster.raft(id).membership.previous == nil, changes < 8
     else { return }
     changes += 1
-    let others = cluster.raft(id).membership.members.filter { $0.id != id }
+    let others = cluster.raft(id).membership.voters.filter { $0.id != id }
     let old = random.chance(75) ? others.randomElement(using: &random) : nil
     var change = MembershipChange(old: old?.id)
     if old == nil || random.chance(40) {
       let role = old?.role ?? (random.chance(50) ? .data : .witness)
-      let new = Member(id: NodeID("n\(changes)"), role: role)
+      let new = Voter(id: NodeID("n\(changes)"), role: role)
       cluster.add(new, configuration)
       change.new = new
     }
@@ -265,10 +265,10 @@ struct RandomSchedule {
     let answered = checker.readsAnswered
     cluster.run(400, step: 20)
     if checker.readsAnswered == answered - 1 { return "no node answers a read" }
-    for member in cluster.raft(leader).membership.members {
-      let raft = cluster.raft(member.id)
+    for voter in cluster.raft(leader).membership.voters {
+      let raft = cluster.raft(voter.id)
       if raft.applied < last.index || raft.lastPosition != last {
-        return "\(member.id) has applied \(raft.applied) of \(last)"
+        return "\(voter.id) has applied \(raft.applied) of \(last)"
       }
     }
     return nil

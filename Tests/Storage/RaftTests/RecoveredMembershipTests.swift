@@ -5,28 +5,28 @@ import Testing
 
 @Suite(.computes) struct RecoveredMembershipTests {
   private static let old = Membership([
-    Member(id: "a", role: .data), Member(id: "b", role: .data), Member(id: "w", role: .witness),
+    Voter(id: "a", role: .data), Voter(id: "b", role: .data), Voter(id: "w", role: .witness),
   ])
 
   @Test func lostVotersCountAsReplaced() {
-    let new = [Member(id: "a", role: .data), Member(id: "c", role: .data)]
+    let new = [Voter(id: "a", role: .data), Voter(id: "c", role: .data)]
     let recovered = Self.old.recovered(with: new, logIdentity: 7)
-    #expect(recovered.members == new)
+    #expect(recovered.voters == new)
     #expect(recovered.removed == ["b", "w"])
     #expect(!recovered.admits("b", configured: nil))
   }
 
   /// The new log has a new identity, so the empty voter has no votes that it could have forgotten.
   @Test func theNameOfALostVoterCanBeUsedAgain() throws {
-    let replaced = try #require(Self.old.joint(.init(old: "b", new: Member(id: "c", role: .data))))
+    let replaced = try #require(Self.old.joint(.init(old: "b", new: Voter(id: "c", role: .data))))
       .afterChange
     #expect(replaced.removed == ["b"])
-    let again = replaced.recovered(with: [Member(id: "c", role: .data)], logIdentity: 7)
+    let again = replaced.recovered(with: [Voter(id: "c", role: .data)], logIdentity: 7)
     #expect(again.removed == ["b", "a", "w"])
   }
 
   @Test func onlyVotersOfTheSameLogListenToEachOther() {
-    let new = Self.old.recovered(with: Self.old.members, logIdentity: 7)
+    let new = Self.old.recovered(with: Self.old.voters, logIdentity: 7)
     #expect(!Self.old.sharesLog(with: new.announcedLogIdentity))
     #expect(!new.sharesLog(with: Self.old.announcedLogIdentity))
     #expect(new.sharesLog(with: 7))
@@ -37,8 +37,8 @@ import Testing
   }
 
   @Test func aReplacementKeepsTheIdentity() throws {
-    let new = Self.old.recovered(with: Self.old.members, logIdentity: 7)
-    let joint = try #require(new.joint(.init(old: "b", new: Member(id: "c", role: .data))))
+    let new = Self.old.recovered(with: Self.old.voters, logIdentity: 7)
+    let joint = try #require(new.joint(.init(old: "b", new: Voter(id: "c", role: .data))))
     #expect(joint.logIdentity == 7)
     #expect(joint.afterChange.logIdentity == 7)
   }

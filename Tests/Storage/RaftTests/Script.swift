@@ -74,10 +74,10 @@ struct Script {
     return number
   }
 
-  private func member(_ word: String) -> Member {
+  private func voter(_ word: String) -> Voter {
     word.hasSuffix("(witness)")
-      ? Member(id: NodeID(String(word.dropLast(9))), role: .witness)
-      : Member(id: NodeID(word), role: .data)
+      ? Voter(id: NodeID(String(word.dropLast(9))), role: .witness)
+      : Voter(id: NodeID(word), role: .data)
   }
 
   private func links(_ words: [String]) throws -> [Link] {
@@ -95,9 +95,9 @@ struct Script {
     switch verb {
     case "set": try set(words[0], number(words, 1))
     case "new":
-      let members = words.map(member)
-      for member in members { cluster.add(member, configuration, Membership(members)) }
-    case "add": for word in words { cluster.add(member(word), configuration) }
+      let voters = words.map(voter)
+      for voter in voters { cluster.add(voter, configuration, Membership(voters)) }
+    case "add": for word in words { cluster.add(voter(word), configuration) }
     case "status": for id in cluster.names { cluster.trace!.add("  " + status(of: id)) }
     case "nocheckpoint": cluster.nodes[try node(words)]!.checkpointsAtOnce = false
     case "checkpoint": cluster.checkpoint(try node(words))
@@ -219,7 +219,7 @@ struct Script {
       }
       requests += 1
       cluster.submit(
-        .change(id: requests, .init(old: NodeID(words[1]), new: member(words[3]))), to: id)
+        .change(id: requests, .init(old: NodeID(words[1]), new: voter(words[3]))), to: id)
     case "crash": cluster.crash(id)
     case "start": cluster.start(id)
     case "restart":

@@ -3,7 +3,7 @@
 /// One node with a disk that completes each write at once. Records the messages that it sends.
 struct SingleNode {
   static let trio = [
-    Member(id: "a", role: .data), Member(id: "b", role: .data), Member(id: "w", role: .witness),
+    Voter(id: "a", role: .data), Voter(id: "b", role: .data), Voter(id: "w", role: .witness),
   ]
 
   var raft: Raft
@@ -19,12 +19,12 @@ struct SingleNode {
   init(
     _ id: NodeID, terms: [Term] = [], base: Position = .zero, term: Term? = nil,
     vote: NodeID? = nil,
-    members: [Member] = SingleNode.trio, configuration: RaftConfiguration = RaftConfiguration()
+    voters: [Voter] = SingleNode.trio, configuration: RaftConfiguration = RaftConfiguration()
   ) {
     hardState = HardState(term: term ?? terms.last ?? 0, vote: vote)
     raft = Raft(
       id: id, configuration: configuration, hardState: hardState,
-      base: LogBase(position: base, membership: Membership(members)),
+      base: LogBase(position: base, membership: Membership(voters)),
       entries: Self.entries(terms), applied: base.index, now: 0)
   }
 

@@ -33,8 +33,8 @@ import Testing
 
   /// The other three of five may have elected another leader.
   @Test func aLeaderAndOneFollowerMustBeAQuorum() {
-    let members = ["a", "b", "c", "d", "e"].map { Member(id: NodeID($0), role: .data) }
-    var node = SingleNode("b", members: members)
+    let voters = ["a", "b", "c", "d", "e"].map { Voter(id: NodeID($0), role: .data) }
+    var node = SingleNode("b", voters: voters)
     node.append(term: 1, [1], commit: 1)
     node.heartbeat(term: 1, commit: 1, matched: 1, round: 1)
     node.heartbeat(term: 1, commit: 1, matched: 1, round: 2, answered: 1)

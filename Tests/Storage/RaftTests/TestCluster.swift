@@ -121,16 +121,16 @@ struct TestCluster {
   /// Adds a node. A node that will replace another starts without a membership and learns it from
   /// the leader.
   mutating func add(
-    _ member: Member, _ configuration: RaftConfiguration,
+    _ voter: Voter, _ configuration: RaftConfiguration,
     _ membership: Membership = Membership([])
   ) {
     let base = LogBase(membership: membership)
     let state = State(base: base)
-    nodes[member.id] = Node(
-      isWitness: member.role == .witness, configuration: configuration, disk: Disk(base: base),
+    nodes[voter.id] = Node(
+      isWitness: voter.role == .witness, configuration: configuration, disk: Disk(base: base),
       state: state, checkpoint: state)
     names = nodes.keys.sorted()
-    start(member.id)
+    start(voter.id)
   }
 
   func clock(of id: NodeID) -> Tick { now * UInt64(100 + nodes[id]!.skewPercent) / 100 }

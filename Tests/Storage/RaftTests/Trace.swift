@@ -92,11 +92,11 @@ struct Trace {
   }
 
   func text(_ membership: Membership) -> String {
-    func set(_ members: [Member]) -> String {
-      members.map { $0.id.name + ($0.role == .witness ? "(witness)" : "") }
+    func set(_ voters: [Voter]) -> String {
+      voters.map { $0.id.name + ($0.role == .witness ? "(witness)" : "") }
         .joined(separator: " ")
     }
-    return "{\(set(membership.members))"
+    return "{\(set(membership.voters))"
       + (membership.previous.map { ", previously \(set($0))" } ?? "") + "}"
   }
 

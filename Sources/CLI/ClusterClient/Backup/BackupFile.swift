@@ -6,7 +6,7 @@ import Terminal
 enum BackupFormat {
   static let magic = Array("SFBK".utf8)
   static let version: UInt8 = 1
-  /// A block of text; in the file its tag follows it.
+  /// A block of text; in the file its MAC follows it.
   static let blockBytes = 1 << 20
   static let keyBytes = 32
   static let info = Array("sfmedir-backup-1".utf8)
@@ -94,7 +94,7 @@ package final class BackupReader {
     var found: SecretBytes?
     for _ in 0..<header[5] {
       let sealed = try file.next(
-        SealingKey.encapsulatedBytes + BackupFormat.keyBytes + AES256GCM.tagBytes)
+        SealingKey.encapsulatedBytes + BackupFormat.keyBytes + AES256GCM.macBytes)
       header += sealed
       guard found == nil, var opened = privateKey.open(sealed, info: BackupFormat.info) else {
         continue
@@ -149,7 +149,7 @@ package final class BackupReader {
   }
 
   private func open() throws -> [UInt8] {
-    let sealed = try file.next(BackupFormat.blockBytes + AES256GCM.tagBytes)
+    let sealed = try file.next(BackupFormat.blockBytes + AES256GCM.macBytes)
     guard !sealed.isEmpty else { throw damaged }
     remainingBytes -= min(remainingBytes, UInt64(sealed.count))
     var key = key.withBytes { Array($0) }

@@ -13,8 +13,8 @@ package struct AuditedDaemon: Sendable {
 }
 
 extension ClusterConnection {
-  /// The folder in which an auditor keeps the heads of the journals.
-  package var auditHeadsFolder: String { "\(configuration.stateDirectory)/audit-heads" }
+  /// The folder in which an auditor keeps the tips of the journals.
+  package var auditTipsFolder: String { "\(configuration.stateDirectory)/audit-tips" }
 
   /// Lists all daemons. The failures say which may be missing.
   package func auditedDaemons(
@@ -37,8 +37,8 @@ extension ClusterConnection {
     }
     let options = CallOptions(timeout: timeout)
     add(.keyControl, nil, configuration.keyControl)
-    add(.imageOwner, configuration.imageOwnerNode, configuration.imageOwner)
-    add(.imageUser, configuration.imageUserNode, configuration.imageUser)
+    for owner in configuration.imageOwners { add(.imageOwner, owner.node, owner.address) }
+    for user in configuration.imageUsers { add(.imageUser, user.node, user.address) }
     add(.gateway, configuration.gatewayNode, configuration.gateway)
     add(.web, configuration.webNode, configuration.web)
     add(.participant, configuration.participantNode, configuration.participant)
@@ -48,11 +48,11 @@ extension ClusterConnection {
     }
     let newest = views.compactMap { $0 }.max { $0.commitIndex < $1.commitIndex }
     if newest == nil { failures.append(CommandFailure(.unavailable, "no master lists the voters")) }
-    for voter in newest?.members ?? [] {
+    for voter in newest?.voters ?? [] {
       let known = configuration.masters.first { $0.node == voter.node }?.address
       add(voter.witness ? .witness : .master, voter.node, known ?? Address(voter.address))
     }
-    if newest?.members.isEmpty ?? true {
+    if newest?.voters.isEmpty ?? true {
       for master in configuration.masters { add(.master, master.node, master.address) }
     }
     do {
@@ -74,9 +74,9 @@ extension ClusterConnection {
       let own =
         nodes?.filter { $0.role == role.rawValue && Identity.site(of: $0.node) == person.site }
         ?? []
-      let configured = daemons.first { $0.role == role }
-      if configured != nil, own.count == 1 { continue }
-      for node in own where node.node != configured?.node {
+      let configured = daemons.filter { $0.role == role }.map(\.node)
+      if !configured.isEmpty, own.count == 1 { continue }
+      for node in own where !configured.contains(node.node) {
         add(role, node.node, Address(node.address))
       }
     }

@@ -13,14 +13,13 @@ package struct ClientConfiguration: Sendable {
   package var stateDirectory: String
   package var joinFile: String?
   package var keyControl: Address
-  package var imageOwner: Address?
-  package var imageUser: Address?
+  /// Both in order of preference.
+  package var imageOwners: [ServiceClient.Endpoint]
+  package var imageUsers: [ServiceClient.Endpoint]
   package var gateway: Address?
   package var web: Address?
   package var participant: Address?
   /// The names that these daemons' certificates must have; nil accepts any node with the role.
-  var imageOwnerNode: String?
-  var imageUserNode: String?
   var gatewayNode: String?
   var webNode: String?
   var participantNode: String?
@@ -88,8 +87,8 @@ package struct ClientConfiguration: Sendable {
     }
     var text = line("key_control", keyControl)
     if isOwnSite {
-      text += line("image_owner", imageOwner) + line("image_owner_node", imageOwnerNode)
-      text += line("image_user", imageUser) + line("image_user_node", imageUserNode)
+      let lines = Self.lines("image_owner", imageOwners) + Self.lines("image_user", imageUsers)
+      text += lines.map { $0 + "\n" }.joined()
       text += line("gateway", gateway) + line("gateway_node", gatewayNode)
       text += line("web", web) + line("web_node", webNode)
       text += line("participant", participant) + line("participant_node", participantNode)
@@ -110,10 +109,14 @@ package struct ClientConfiguration: Sendable {
       group: group, logger: logger)
   }
 
-  /// Adds this site's owner to the short name of a collection, if the file names it.
-  package func collection(_ name: String) -> String {
-    guard Identity.isName(name), let imageOwnerNode else { return name }
-    return "\(imageOwnerNode):\(name)"
+  /// The settings `KEY` and `KEY_node` for these daemons.
+  package static func lines(_ key: String, _ daemons: [ServiceClient.Endpoint]) -> [String] {
+    let settings = [
+      (key, daemons.map { "\($0.address)" }), (key + "_node", daemons.compactMap(\.node)),
+    ]
+    return settings.filter { !$1.isEmpty }.map { key, texts in
+      "\(key) = \((texts.count == 1 ? .string(texts[0]) : JSONValue(texts)).text)"
+    }
   }
 
   init(path: String) throws(ConfigurationError) {
@@ -123,10 +126,8 @@ package struct ClientConfiguration: Sendable {
     stateDirectory = try file.absolutePath("state_directory")
     joinFile = try file.optionalAbsolutePath("join_file")
     keyControl = try file.address("key_control")
-    imageOwner = try file.optionalAddress("image_owner")
-    imageUser = try file.optionalAddress("image_user")
-    imageOwnerNode = try file.optionalNodeName("image_owner_node")
-    imageUserNode = try file.optionalNodeName("image_user_node")
+    imageOwners = try file.daemons("image_owner")
+    imageUsers = try file.daemons("image_user")
     gateway = try file.optionalAddress("gateway")
     // It receives originals, so a gateway of another site must not be accepted.
     gatewayNode = gateway == nil ? nil : try file.nodeName("gateway_node")

@@ -11,15 +11,17 @@ package final class ClusterConnection: Sendable {
   package let configuration: ClientConfiguration
   package let enrollment: Enrollment
   package let timeouts: CallTimeouts
+  /// Names all changes that are made through this connection, so that one undo takes them back.
+  package let command = CommandID(marking: Runtime.entropy.bytes(CommandID.byteCount))
   private let certificates: CertificateKeeper
   private let group: EventLoopGroup
   private let tls: TLSContext
   private let workers: Workers
   private var logger: Logger { workers.logger }
   private let interceptors: [any ClientInterceptor]
-  private struct Key: Hashable {
-    let address: Address
-    let node: String?
+  private enum Key: Hashable {
+    case daemon(Address, node: String?)
+    case anyDaemon(Role)
   }
   private let channels = Locked<[Key: Channel]>([:])
   private let masterClient = Locked<ServiceClient?>(nil)
@@ -106,13 +108,11 @@ package final class ClusterConnection: Sendable {
   }
 
   package func imageOwner() throws -> Channel {
-    try channel(
-      configuration.imageOwner, "image_owner", .imageOwner, node: configuration.imageOwnerNode)
+    try channel(firstOf: configuration.imageOwners, "image_owner", .imageOwner)
   }
 
   package func imageUser() throws -> Channel {
-    try channel(
-      configuration.imageUser, "image_user", .imageUser, node: configuration.imageUserNode)
+    try channel(firstOf: configuration.imageUsers, "image_user", .imageUser)
   }
 
   package func gateway() throws -> Channel {
@@ -140,7 +140,7 @@ package final class ClusterConnection: Sendable {
   }
 
   /// Stores the masters among these voters for later commands.
-  package func remember(_ voters: [MemberHealth]) {
+  package func remember(_ voters: [VoterHealth]) {
     let masters = voters.filter { !$0.witness }.map {
       MasterEntry(node: $0.node, address: $0.address)
     }
@@ -150,6 +150,20 @@ package final class ClusterConnection: Sendable {
   }
 
   package func keyControl() -> Channel { channel(to: configuration.keyControl, role: .keyControl) }
+
+  private func channel(firstOf daemons: [ServiceClient.Endpoint], _ key: String, _ role: Role)
+    throws -> Channel
+  {
+    guard daemons.count > 1 else {
+      return try channel(daemons.first?.address, key, role, node: daemons.first?.node)
+    }
+    let each = daemons.map { channel(to: $0.address, role: role, node: $0.node) }
+    return channels.withLock { channels in
+      let channel = channels[.anyDaemon(role)] ?? Channel(firstOf: each)
+      channels[.anyDaemon(role)] = channel
+      return channel
+    }
+  }
 
   private func channel(
     _ address: Address?, _ key: String, _ role: Role, node: String?
@@ -167,7 +181,7 @@ package final class ClusterConnection: Sendable {
   /// - Parameter node: The node name that its certificate must have; nil accepts any node with the
   ///   role.
   package func channel(to address: Address, role: Role, node: String? = nil) -> Channel {
-    let key = Key(address: address, node: node)
+    let key = Key.daemon(address, node: node)
     return channels.withLock { channels in
       if let channel = channels[key] { return channel }
       let channel = Channel(

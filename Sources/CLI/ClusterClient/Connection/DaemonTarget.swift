@@ -74,7 +74,8 @@ package struct DaemonDirectory: Sendable {
     let configuration = cluster.configuration
     var named: [(Role, Address?)] = [(.keyControl, configuration.keyControl)]
     named += configuration.masters.map { (.master, $0.address) }
-    named += [(.imageOwner, configuration.imageOwner), (.imageUser, configuration.imageUser)]
+    named += configuration.imageOwners.map { (.imageOwner, $0.address) }
+    named += configuration.imageUsers.map { (.imageUser, $0.address) }
     named += [(.gateway, configuration.gateway), (.web, configuration.web)]
     return named.compactMap { role, address in
       address.map {

@@ -70,7 +70,7 @@ package struct Leader: Sendable {
     for answer in answers {
       switch answer {
       case .success(let found) where found.status.leader == found.status.node:
-        cluster.remember(found.status.members)
+        cluster.remember(found.status.voters)
         return found
       case .success: break
       case .failure(let error): problems.append(error.message)

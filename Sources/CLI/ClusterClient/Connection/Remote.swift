@@ -60,7 +60,7 @@ package struct Remote: Sendable {
   package func run<Value>(during action: String?, _ body: () async throws -> Value) async throws
     -> Value
   {
-    // The daemons of owners and users have no stand-in while they restart.
+    // The daemons of owners and users may have no stand-in while they restart.
     let patience = Duration.seconds(role == .imageOwner || role == .imageUser ? 10 : 0)
     let deadline = Instant.now + min(patience, timeouts.small)
     while true {

@@ -29,16 +29,8 @@ extension ClientCall {
   ///
   /// - Throws: `DiskError`, `RPCError`, or a `CommandFailure` if the size of the file changed.
   package func sendFile(
-    _ path: String, sizeBytes: UInt64, progress: @Sendable (Int) -> Void = { _ in }
+    _ path: String, sizeBytes: UInt64
   ) async throws {
-    try await sendContent(of: path, sizeBytes: sizeBytes, progress: progress)
-    try await finishSending()
-  }
-
-  /// The same without ending the request.
-  package func sendContent(of path: String, sizeBytes: UInt64, progress: @Sendable (Int) -> Void)
-    async throws
-  {
     let reader = try FileReader(path)
     var sent: UInt64 = 0
     while true {
@@ -48,7 +40,6 @@ extension ClientCall {
       sent += UInt64(piece.count)
       guard sent <= sizeBytes else { break }
       try await send(bulk: piece)
-      progress(piece.count)
     }
     guard sent == sizeBytes else {
       cancel()
@@ -57,6 +48,7 @@ extension ClientCall {
         advice: "run the command again",
         code: "FILE_CHANGED")
     }
+    try await finishSending()
   }
 
   /// Receives the message that comes before raw bytes.
@@ -85,17 +77,16 @@ extension ClientCall {
 
 /// Checks that the received bytes are those that the owner stored.
 func checkDigest(
-  _ digest: [UInt8], of tags: FileMetadata, fileID: [UInt8]
+  _ digest: [UInt8], of metadata: FileMetadata, fileID: [UInt8]
 ) throws(CommandFailure) {
-  // Tags that could not be decrypted have no digest. The image's own authentication tag was
-  // checked.
-  guard !tags.fileDigest.isEmpty else { return }
-  guard digest == tags.fileDigest else {
+  // Metadata that could not be decrypted have no digest. The file's own MAC was checked.
+  guard !metadata.fileDigest.isEmpty else { return }
+  guard digest == metadata.fileDigest else {
     throw CommandFailure(
       .inputOutput,
-      "image \(fileID.hex): the SHA-256 is \(digest.hex), but the owner stored "
-        + "\(tags.fileDigest.hex)",
-      advice: "the image was changed in transit; check the daemons' logs", code: "DIGEST_MISMATCH"
+      "file \(fileID.hex): the SHA-256 is \(digest.hex), but the owner stored "
+        + "\(metadata.fileDigest.hex)",
+      advice: "the file was changed in transit; check the daemons' logs", code: "DIGEST_MISMATCH"
     )
   }
 }

@@ -12,7 +12,7 @@ struct NodeAcceptStateCommand: ClusterCommand {
     discussion: """
       Masters that were restored from an older backup refuse all calls, and 'sfmedir status' \
       reports that. If a newer backup exists, restore that one instead. This command loses all \
-      images that were stored after the backup was made; upload them again.
+      files that were stored after the backup was made; upload them again.
 
       EXAMPLE
         sfmedir admin node accept-state --yes
@@ -29,7 +29,7 @@ struct NodeAcceptStateCommand: ClusterCommand {
   func validate() throws {
     guard yes else {
       throw ValidationError(
-        "This loses all images that were stored after the backup was made. Confirm with --yes.")
+        "This loses all files that were stored after the backup was made. Confirm with --yes.")
     }
   }
 

@@ -13,7 +13,7 @@ struct BackupCommand: ClusterCommand {
     commandName: "backup",
     abstract: "Save the masters' state and the key store, encrypted.",
     discussion: """
-      The cluster keeps running. Images stay on the slaves and are not part of the backup. The key \
+      The cluster keeps running. Files stay on the slaves and are not part of the backup. The key \
       store also needs the seal key of the key control entity: keep a copy of it in another place.
 
       With --folder the backup is named after its time. Older ones there are deleted, except all \
@@ -28,7 +28,7 @@ struct BackupCommand: ClusterCommand {
       JSON: one line {"type":"backup"} with path, images, applied_index, bytes, and with a bucket \
       url; with --make-key one line {"type":"key_pair"} with secret, public.
 
-      Exit codes: 0; 1 the backup is written, but keys of its images are missing; 69 no master \
+      Exit codes: 0; 1 the backup is written, but keys of its files are missing; 69 no master \
       leads, or the key control entity or the bucket fails; 74 the file exists.
       """)
 
@@ -79,7 +79,7 @@ struct BackupCommand: ClusterCommand {
     let header = try await Leader.perform(in: cluster, during: "copying the masters' state") {
       try await copyState(of: $0.remote, to: writer)
     }
-    // Copy the key store last, so that it has the keys of all images in the state.
+    // Copy the key store last, so that it has the keys of all files in the state.
     let store = try await cluster.copyKeyStore()
     try writer.begin("key-store", sizeBytes: UInt64(store.count))
     try writer.write(store)
@@ -93,12 +93,12 @@ struct BackupCommand: ClusterCommand {
       KeyControlMethods.recordBackup, BackupRecord(unneededKeys: header.unneededKeys),
       during: "recording the backup")
     var line: JSONObject = [
-      "type": "backup", "path": .string(out), "images": JSONValue(header.images),
+      "type": "backup", "path": .string(out), "images": JSONValue(header.files),
       "applied_index": JSONValue(header.appliedIndex), "bytes": JSONValue(header.sizeBytes),
     ]
     if let url { line["url"] = .string(url) }
     output.emit(line)
-    output.print("\(out): \(header.images) images, \(Units.bytes(header.sizeBytes))")
+    output.print("\(out): \(header.files) files, \(Units.bytes(header.sizeBytes))")
     if let url { output.print("copied to \(url)") }
     if header.missingKeys.isEmpty { try await blocking { try bucket?.prune(at: now) } }
     guard header.missingKeys.isEmpty else {

@@ -69,7 +69,7 @@ struct ClusterReport: Sendable {
   private var isSound: Bool {
     guard let state, daemons.allSatisfy({ $0.state == "ok" }) else { return false }
     return state.slaves.allSatisfy(Self.isWell) && state.missingKeys.isEmpty
-      && (state.repair ?? RepairStatus()).lostImages == 0
+      && (state.repair ?? RepairStatus()).lostFiles == 0
   }
 
   private var awaitsAudits: Bool {
@@ -92,18 +92,19 @@ struct ClusterReport: Sendable {
     async let keyControl = isOperator ? keyControl(cluster, timeout) : nil
     async let masters = isOperator ? masters(cluster, timeout) : []
     async let state = state(cluster, timeout)
-    async let owner = node(
-      cluster.configuration.imageOwner, .imageOwner, ImageOwnerMethods.ownerStatus, cluster, timeout
-    )
-    async let user = node(
-      cluster.configuration.imageUser, .imageUser, ImageUserMethods.userStatus, cluster, timeout)
+    async let owners = cluster.configuration.imageOwners.concurrentMap {
+      await node($0, .imageOwner, ImageOwnerMethods.ownerStatus, cluster, timeout)
+    }
+    async let users = cluster.configuration.imageUsers.concurrentMap {
+      await node($0, .imageUser, ImageUserMethods.userStatus, cluster, timeout)
+    }
     var report = ClusterReport(
       cluster: cluster.configuration.cluster,
       operatorExpiresMilliseconds: cluster.certificateExpiresMilliseconds)
     if let (daemon, keys) = await keyControl { (report.daemons, report.keys) = ([daemon], keys) }
     report.daemons += await masters
     report.state = await state
-    report.daemons += comparingModels(await owner, await user)
+    report.daemons += comparingModels(await owners + users)
     report.slaves = await (isOperator ? report.state?.slaves ?? [] : []).concurrentMap { slave in
       var daemon = Daemon(role: .slave, address: slave.address, node: slave.node)
       guard slave.reachable, let address = Address(slave.address) else { return daemon }
@@ -115,13 +116,15 @@ struct ClusterReport: Sendable {
     return report
   }
 
-  /// Reports a problem of the user if its models differ from the owner's.
-  private static func comparingModels(_ owner: Daemon?, _ user: Daemon?) -> [Daemon] {
-    var user = user
-    if let stored = owner?.status, let searched = user?.status, user?.problem == "" {
-      user?.problem = stored.differences(from: searched).joined(separator: "; ")
+  /// Reports a problem of each daemon whose models differ from those of the first that answers.
+  private static func comparingModels(_ daemons: [Daemon]) -> [Daemon] {
+    guard let first = daemons.compactMap(\.status).first else { return daemons }
+    return daemons.map { daemon in
+      guard let status = daemon.status, daemon.problem.isEmpty else { return daemon }
+      var daemon = daemon
+      daemon.problem = first.differences(from: status).joined(separator: "; ")
+      return daemon
     }
-    return [owner, user].compactMap { $0 }
   }
 
   private static func keyControl(
@@ -153,29 +156,29 @@ struct ClusterReport: Sendable {
       return await voter(.master, endpoint.address, endpoint.node ?? "", channel, timeout)
     }
     let newest = daemons.compactMap(\.consensus).max { $0.commitIndex < $1.commitIndex }
-    guard let members = newest?.members.filter({ !$0.leaving }), !members.isEmpty else {
+    guard let voters = newest?.voters.filter({ !$0.leaving }), !voters.isEmpty else {
       return daemons
     }
-    if newest?.problem == nil { cluster.remember(members) }
+    if newest?.problem == nil { cluster.remember(voters) }
     var strangers = daemons.filter { daemon in
-      daemon.isReachable && !members.contains { $0.node == daemon.node }
+      daemon.isReachable && !voters.contains { $0.node == daemon.node }
     }
     for index in strangers.indices {
       strangers[index].problem = "it is no voter of this cluster: stop it, or add it"
     }
-    let sorted = members.filter { !$0.witness } + members.filter(\.witness)
+    let sorted = voters.filter { !$0.witness } + voters.filter(\.witness)
     return await strangers
       + sorted.concurrentMap {
-        member -> Daemon in
-        if let asked = daemons.first(where: { $0.node == member.node }) { return asked }
-        let role = member.witness ? Role.witness : .master
-        guard let address = Address(member.address) else {
+        voter -> Daemon in
+        if let asked = daemons.first(where: { $0.node == voter.node }) { return asked }
+        let role = voter.witness ? Role.witness : .master
+        guard let address = Address(voter.address) else {
           return Daemon(
-            role: role, address: "-", node: member.node, problem: "its address is unknown",
+            role: role, address: "-", node: voter.node, problem: "its address is unknown",
             isReachable: false)
         }
-        let channel = cluster.channel(to: address, role: role, node: member.node)
-        return await voter(role, address, member.node, channel, timeout)
+        let channel = cluster.channel(to: address, role: role, node: voter.node)
+        return await Self.voter(role, address, voter.node, channel, timeout)
       }
   }
 
@@ -198,11 +201,11 @@ struct ClusterReport: Sendable {
   }
 
   private static func node(
-    _ address: Address?, _ role: Role, _ method: Method<Empty, NodeStatusReply>,
+    _ endpoint: ServiceClient.Endpoint, _ role: Role, _ method: Method<Empty, NodeStatusReply>,
     _ cluster: ClusterConnection, _ timeout: Duration
-  ) async -> Daemon? {
-    guard let address else { return nil }
-    var daemon = Daemon(role: role, address: "\(address)")
+  ) async -> Daemon {
+    let address = endpoint.address
+    var daemon = Daemon(role: role, address: "\(address)", node: endpoint.node ?? "")
     do {
       let status = try await cluster.channel(to: address, role: role).unary(
         method, Empty(), CallOptions(timeout: timeout))
@@ -303,7 +306,7 @@ struct ClusterReport: Sendable {
   /// The progress of a user's index.
   static func indexText(_ status: NodeStatusReply) -> String {
     let node = printable(status.node)
-    var text = "index of \(node): \(status.indexedImages) of \(status.storedImages) images"
+    var text = "index of \(node): \(status.indexedFiles) of \(status.storedFiles) files"
     if status.indexCompleteMilliseconds == 0 {
       text += ", initial fill in progress"
     }
@@ -355,14 +358,14 @@ struct ClusterReport: Sendable {
     } else if repair.pendingShadows > 0 {
       let what = repair.balancingShadows == repair.pendingShadows ? "balancing" : "repair"
       output.print("\(what): \(repair.text)")
-      if repair.pendingImages > repair.lostImages, repair.fewestLossesSurvived == 0 {
-        output.print(output.styled("some images will be lost if another slave fails", .yellow))
+      if repair.pendingFiles > repair.lostFiles, repair.fewestLossesSurvived == 0 {
+        output.print(output.styled("some files will be lost if another slave fails", .yellow))
       }
     } else if repair.waitingShadows > 0 {
       output.print(
         "repair: \(Units.count(repair.waitingShadows, "shadow")) wait for a "
           + "slave that has no shadow of"
-          + " their image; 'sfmedir admin endangered' lists them")
+          + " their object; 'sfmedir admin endangered' lists them")
     } else if repair.doneShadows > 0 {
       output.print(
         "repair: done, \(Units.count(repair.doneShadows, "shadow"))"
@@ -371,10 +374,10 @@ struct ClusterReport: Sendable {
     if !repair.lastProblem.isEmpty, repair.pendingShadows > 0 || repair.failedAttempts > 0 {
       output.print("last failure: \(printable(repair.lastProblem))")
     }
-    if repair.lostImages > 0 {
+    if repair.lostFiles > 0 {
       output.print(
         output.styled(
-          "\(Units.count(repair.lostImages, "image")) cannot be restored now;"
+          "\(Units.count(repair.lostFiles, "file")) cannot be restored now;"
             + " 'sfmedir admin endangered --lost' lists them", .red))
     }
   }
@@ -385,9 +388,11 @@ struct ClusterReport: Sendable {
       let (sum, overflow) = $0.addingReportingOverflow($1.storedBytes)
       return overflow ? .max : sum
     }
-    var text = "\(Units.count(state.images, "image"))"
-    text += ", \(Units.bytes(state.imageBytes)) encrypted, \(Units.bytes(stored)) on the slaves"
-    if state.removedImages > 0 { text += ", \(state.removedImages) removed and not yet erased" }
+    var text = SubjectCounts(
+      patients: state.patients, studies: state.studies, series: state.series, files: state.files
+    ).text
+    text += ", \(Units.bytes(state.fileBytes)) encrypted, \(Units.bytes(stored)) on the slaves"
+    if state.removedFiles > 0 { text += ", \(state.removedFiles) removed and not yet erased" }
     if state.pendingUploads > 0 { text += ", \(state.pendingUploads) uploads in progress" }
     if state.pendingDeletions > 0 { text += ", \(state.pendingDeletions) shadows to delete" }
     return text
@@ -401,7 +406,7 @@ struct ClusterReport: Sendable {
       output.emit(line)
     }
     for slave in state?.slaves ?? [] { output.emit(Self.line(of: slave)) }
-    var line = state.map { JSONObject("cluster", of: $0) } ?? ["type": "cluster"]
+    var line = state.map { JSONObject("cluster", of: $0).withImageKeys } ?? ["type": "cluster"]
     (line["cluster"], line["node"], line["slaves"]) = (.string(cluster), nil, nil)
     line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresMilliseconds)
     line["backup_at_milliseconds"] = JSONValue(keys?.backupAtMilliseconds ?? 0)
@@ -421,8 +426,8 @@ struct ClusterReport: Sendable {
       line["code_space"] = .string(status.codeSpace)
       if daemon.role.hasEncoder { status.addSearchFacts(to: &line) }
       if daemon.role == .imageUser {
-        line["indexed_images"] = JSONValue(status.indexedImages)
-        line["stored_images"] = JSONValue(status.storedImages)
+        line["indexed_images"] = JSONValue(status.indexedFiles)
+        line["stored_images"] = JSONValue(status.storedFiles)
         line["index_complete_milliseconds"] = JSONValue(status.indexCompleteMilliseconds)
         line["index_problem"] = .string(status.indexProblem)
       }

@@ -119,7 +119,7 @@ struct NodeRemoveCommand: ClusterCommand {
   private func findRole(_ cluster: ClusterConnection, _ master: Remote) async throws
     -> MemberRole
   {
-    let voters = try await Leader.find(in: cluster).status.members
+    let voters = try await Leader.find(in: cluster).status.voters
     var roles: [MemberRole] = voters.filter { $0.node == node }.map { $0.witness ? .witness : .mcs }
     if try await master.clusterStatus().slaves.contains(where: { $0.node == node }) {
       roles.append(.scs)

@@ -259,7 +259,7 @@ struct DrainOptions: ParsableArguments, Sendable {
   /// After this many repair passes without progress, give up.
   private static let maximumIdlePasses: UInt64 = 3
 
-  /// Waits until no image has a shadow there and the slave, if it is reachable, has deleted its
+  /// Waits until no object has a shadow there and the slave, if it is reachable, has deleted its
   /// data.
   private func waitUntilEmpty(
     _ slave: String, _ condition: SlaveCondition, _ master: Remote, _ output: Output
@@ -296,7 +296,7 @@ struct DrainOptions: ParsableArguments, Sendable {
           "\(Units.count(state.placedShadows, "shadow")) of \(slave) cannot be moved"
             + (repair.lastProblem.isEmpty ? "" : ": \(repair.lastProblem)"),
           advice:
-            "'sfmedir admin endangered' lists the images; 'sfmedir admin why ID' shows what "
+            "'sfmedir admin endangered' lists the files; 'sfmedir admin why ID' shows what "
             + "one waits for"
         )
       }

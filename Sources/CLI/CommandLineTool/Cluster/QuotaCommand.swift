@@ -28,7 +28,7 @@ struct ByteCountArgument: ExpressibleByArgument, Sendable {
 struct QuotaCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "quota",
-    abstract: "Show and set the owners' storage quotas.",
+    abstract: "Show and set the sites' storage quotas.",
     subcommands: [QuotaListCommand.self, QuotaSetCommand.self],
     defaultSubcommand: QuotaListCommand.self)
 }
@@ -36,12 +36,13 @@ struct QuotaCommand: AsyncParsableCommand {
 struct QuotaListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
-    abstract: "List the usage and quota of each owner.",
+    abstract: "List the usage and quota of each site.",
     discussion: """
       EXAMPLE
         sfmedir admin quota list
 
-      JSON: a line {"type":"owner"} for each owner with \(SiteUsage.keys) (0: unlimited).
+      JSON: a line {"type":"site"} for each site with site, images, bytes, pending_bytes, \
+      maximum_bytes, maximum_images, pending_images (0: unlimited).
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -49,30 +50,30 @@ struct QuotaListCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     let reply = try await master.call(
-      MasterCloudMethods.listSites, Empty(), during: "listing the owners")
+      MasterCloudMethods.listSites, Empty(), during: "listing the sites")
     var table = Table([
-      .init("owner"), .init("images", .right), .init("of", .right), .init("encrypted", .right),
+      .init("site"), .init("files", .right), .init("of", .right), .init("encrypted", .right),
       .init("of", .right), .init("used", .right),
     ])
-    for owner in reply.owners {
-      output.emit("owner", owner)
+    for site in reply.sites {
+      output.emit(JSONObject("site", of: site).withImageKeys)
       table.add([
-        owner.owner, "\(owner.images)",
-        owner.maximumImages > 0 ? "\(owner.maximumImages)" : "unlimited",
-        Units.bytes(owner.bytes),
-        owner.maximumBytes > 0 ? Units.bytes(owner.maximumBytes) : "unlimited",
-        Self.used(owner).map { Units.fixed(100 * $0, digits: 0) + "%" } ?? "-",
+        site.site, "\(site.files)",
+        site.maximumFiles > 0 ? "\(site.maximumFiles)" : "unlimited",
+        Units.bytes(site.bytes),
+        site.maximumBytes > 0 ? Units.bytes(site.maximumBytes) : "unlimited",
+        Self.used(site).map { Units.fixed(100 * $0, digits: 0) + "%" } ?? "-",
       ])
     }
-    output.print(reply.owners.isEmpty ? Table([.init("no owner has stored images")]) : table)
+    output.print(reply.sites.isEmpty ? Table([.init("no site has stored files")]) : table)
     return .success
   }
 
   /// The used share of the tighter limit; nil if there is none.
-  private static func used(_ owner: SiteUsage) -> Double? {
+  private static func used(_ site: SiteUsage) -> Double? {
     var shares: [Double] = []
-    if owner.maximumImages > 0 { shares.append(Double(owner.images) / Double(owner.maximumImages)) }
-    if owner.maximumBytes > 0 { shares.append(Double(owner.bytes) / Double(owner.maximumBytes)) }
+    if site.maximumFiles > 0 { shares.append(Double(site.files) / Double(site.maximumFiles)) }
+    if site.maximumBytes > 0 { shares.append(Double(site.bytes) / Double(site.maximumBytes)) }
     return shares.max()
   }
 }
@@ -80,65 +81,67 @@ struct QuotaListCommand: ClusterCommand {
 struct QuotaSetCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "set",
-    abstract: "Set how many encrypted bytes and images an owner may store; 0 means unlimited.",
+    abstract: "Set how many encrypted bytes and files a site may store; 0 means unlimited.",
     discussion: """
-      Images that are already stored are kept, even if they exceed the new quota.
+      Files that are already stored are kept, even if they exceed the new quota.
 
       EXAMPLE
-        sfmedir admin quota set mo-1 500GiB
-        sfmedir admin quota set mo-1 500GiB --images 2000000
+        sfmedir admin quota set main 500GiB
+        sfmedir admin quota set main 500GiB --files 2000000
 
-      JSON: one line {"type":"owner"} with owner, maximum_bytes, maximum_images, and remark if the \
-      owner stores nothing.
+      JSON: one line {"type":"site"} with site, maximum_bytes, maximum_images, and remark if the \
+      site stores nothing.
       """)
 
   @OptionGroup var connection: ConnectionOptions
 
-  @Argument(help: "The owner's node name.") var owner: String
+  @Argument(help: "The site's name.") var site: String
 
   @Argument(
     help: ArgumentHelp("Size in bytes, or with the unit KiB, MiB, GiB or TiB.", valueName: "size"))
   var size: ByteCountArgument
 
   @Option(
+    name: [.long, .customLong("images")],
     help: ArgumentHelp(
-      "Number of images; limits the masters' memory, which needs some kilobytes per image "
+      "Number of files; limits the masters' memory, which needs some kilobytes per file "
         + "(default: unchanged).",
       valueName: "count"))
-  var images: UInt64?
+  var files: UInt64?
 
   func validate() throws {
-    guard images ?? 0 <= UInt64(Int64.max) else { throw ValidationError("--images is too large") }
+    guard Identity.isName(site) else { throw ValidationError("'\(site)' is no name of a site") }
+    guard files ?? 0 <= UInt64(Int64.max) else { throw ValidationError("--files is too large") }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     let reply = try await master.call(
-      MasterCloudMethods.listSites, Empty(), during: "reading the quota of \(owner)")
-    let usage = reply.owners.first { $0.owner == owner }
-    let images = images ?? usage?.maximumImages ?? 0
-    let request = SetQuotaRequest(owner: owner, maximumBytes: size.bytes, maximumImages: images)
+      MasterCloudMethods.listSites, Empty(), during: "reading the quota of \(site)")
+    let usage = reply.sites.first { $0.site == site }
+    let files = files ?? usage?.maximumFiles ?? 0
+    let request = SetQuotaRequest(site: site, maximumBytes: size.bytes, maximumFiles: files)
     _ = try await master.call(
-      MasterCloudMethods.setQuota, request, during: "setting the quota of \(owner)")
+      MasterCloudMethods.setQuota, request, during: "setting the quota of \(site)")
     var line: JSONObject = [
-      "type": "owner", "owner": .string(owner), "maximum_bytes": JSONValue(size.bytes),
-      "maximum_images": JSONValue(images),
+      "type": "site", "site": .string(site), "maximum_bytes": JSONValue(size.bytes),
+      "maximum_images": JSONValue(files),
     ]
-    let remark = Self.remark(on: owner, usage)
+    let remark = Self.remark(on: site, usage)
     if let remark { line["remark"] = .string(remark) }
     output.emit(line)
     let bounds =
-      (images > 0 ? [Units.count(images, "image")] : [])
+      (files > 0 ? [Units.count(files, "file")] : [])
       + (size.bytes > 0 ? [Units.bytes(size.bytes)] : [])
     output.print(
-      "\(owner) may store \(bounds.isEmpty ? "any amount" : bounds.joined(separator: ", "))")
+      "\(site) may store \(bounds.isEmpty ? "any amount" : bounds.joined(separator: ", "))")
     if let remark { output.remark(remark) }
     return .success
   }
 
   /// Setting a quota before the first upload is allowed, so a misspelled name is not an error.
-  static func remark(on owner: String, _ usage: SiteUsage?) -> String? {
-    if let usage, max(usage.images, usage.pendingImages) > 0 { return nil }
-    return "\(owner) stores no images; 'sfmedir admin quota list' lists the owners that do"
+  static func remark(on site: String, _ usage: SiteUsage?) -> String? {
+    if let usage, max(usage.files, usage.pendingFiles) > 0 { return nil }
+    return "\(site) stores no files; 'sfmedir admin quota list' lists the sites that do"
   }
 }

@@ -17,7 +17,7 @@ struct SafetyReport {
     var warnings: [String] = []
     if !unknown.isEmpty {
       warnings.append(
-        "shadows that no image has: \(unknown.joined(separator: ", "));"
+        "shadows that no object has: \(unknown.joined(separator: ", "));"
           + " see the runbook unknown-shadows"
       )
     }

@@ -13,11 +13,11 @@ extension NodeStatusReply {
   var searchLines: [String] { recodingLines + encoderLines }
 
   private var recodingLines: [String] {
-    guard imagesToRecode > 0 else { return [] }
-    let images = Units.count(imagesToRecode, "image")
-    if role == Role.imageOwner.rawValue { return ["model of \(node): \(images) to re-code"] }
+    guard filesToRecode > 0 else { return [] }
+    let files = Units.count(filesToRecode, "file")
+    if role == Role.imageOwner.rawValue { return ["model of \(node): \(files) to re-code"] }
     return [
-      "model of \(node): searches may miss \(images) with the codes of another model;"
+      "model of \(node): searches may miss \(files) with the codes of another model;"
         + " an owner is still re-coding, or has another model file"
     ]
   }
@@ -30,8 +30,8 @@ extension NodeStatusReply {
       ]
     }
     let backlog =
-      imagesToEmbed == 0
-      ? "all images are embedded" : "\(Units.count(imagesToEmbed, "image")) to embed"
+      filesToEmbed == 0
+      ? "all files are embedded" : "\(Units.count(filesToEmbed, "file")) to embed"
     return ["encoder of \(node): \(encoderName) (\(encoderVersion.prefix(16))); \(backlog)"]
       + heads.map { "head \($0.key) of \(node): \($0.text)" }
   }
@@ -46,8 +46,8 @@ extension NodeStatusReply {
 
   func addSearchFacts(to line: inout JSONObject) {
     (line["encoder"], line["encoder_version"]) = (.string(encoderName), .string(encoderVersion))
-    line["images_to_recode"] = JSONValue(imagesToRecode)
-    line["images_to_embed"] = JSONValue(imagesToEmbed)
+    line["images_to_recode"] = JSONValue(filesToRecode)
+    line["images_to_embed"] = JSONValue(filesToEmbed)
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }
   }
 }

@@ -8,10 +8,10 @@ import Terminal
 struct StatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
-    abstract: "Show the state of daemons, images and keys.",
+    abstract: "Show the state of daemons, files and keys.",
     discussion: """
-      The cluster is healthy if all daemons work, and no key and no shadow of any image is known \
-      to be missing. The admin of a site sees its daemons, the slaves and the images.
+      The cluster is healthy if all daemons work, and no key and no shadow of any file is known \
+      to be missing. The admin of a site sees its daemons, the slaves and the files.
 
       EXAMPLE
         sfmedir status
@@ -25,9 +25,10 @@ struct StatusCommand: ClusterCommand {
       a line {"type":"alarm"} for each recent alarm with node, \(RecentAlarm.keys); \
       a line {"type":"slave"} for each slave with state (ok, full, bad shadows, \
       distrusted, read-only, draining, drained, unreachable, given up, lost), \
-      \(SlaveHealth.keys); one {"type":"cluster"} with cluster, images, removed_images, \
+      \(SlaveHealth.keys); one {"type":"cluster"} with cluster, patients, studies, series, \
+      images, removed_images, \
       image_bytes, shadows, pending_uploads, pending_deletions, applied_index, level, repair \
-      {\(RepairStatus.keys)}, missing_keys, backup_at_milliseconds, \
+      {\(RepairStatus.keys.withImageKeys)}, missing_keys, backup_at_milliseconds, \
       operator_certificate_expires_milliseconds, healthy. With --workers \
       only a line {"type":"worker"} for each job with node, \(WorkerStatus.keys).
 

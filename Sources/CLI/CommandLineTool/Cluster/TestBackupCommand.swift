@@ -13,19 +13,19 @@ import Terminal
 struct TestBackupCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "test-backup",
-    abstract: "Open a sample of images with a backup and the running slaves.",
+    abstract: "Open a sample of files with a backup and the running slaves.",
     discussion: """
       Needs no master, and changes nothing. It unseals the backup's key store, so run it on the \
-      machine of the key control entity. Images are decrypted in memory and compared with the \
-      digests of their originals. Images that officers have erased since are left out.
+      machine of the key control entity. Files are decrypted in memory and compared with the \
+      digests of their originals. Files that officers have erased since are left out.
 
       EXAMPLE
         sfmedir admin test-backup 2026-05-01.backup --key safe.key
 
-      JSON: a line {"type":"image"} with image_id, error for each image that does not open; then \
+      JSON: a line {"type":"image"} with image_id, error for each file that does not open; then \
       one {"type":"summary"} with images, tested, opened, erased, missing_keys.
 
-      Exit codes: 0 all tested images open; 1 some do not, or keys are missing; 65 the backup is \
+      Exit codes: 0 all tested files open; 1 some do not, or keys are missing; 65 the backup is \
       damaged; 77 the key or the seal key does not open it.
       """)
 
@@ -69,8 +69,8 @@ struct TestBackupCommand: ClusterCommand {
       cluster: cluster.configuration.cluster, dialer: cluster.dialer,
       logger: Logger(label: "backup") { _ in SwiftLogNoOpLogHandler() })
     let (total, sample) = try await trial.sample(images)
-    let ids = try await trial.images(sample, notErasedBy: erasureOrders(cluster, kce, folder))
-    let opened = await open(ids, trial, ImageOpener(keys: keys), output)
+    let ids = try await trial.files(sample, notErasedBy: erasureOrders(cluster, kce, folder))
+    let opened = await open(ids, trial, keys, output)
     let (missing, erased) = (try await trial.missingKeys(), sample.count - ids.count)
     output.emit([
       "type": "summary", "images": JSONValue(total), "tested": JSONValue(ids.count),
@@ -78,7 +78,7 @@ struct TestBackupCommand: ClusterCommand {
       "missing_keys": JSONValue(missing.count),
     ])
     output.print(
-      "\(opened) of \(ids.count) tested images open; the backup has \(total)"
+      "\(opened) of \(ids.count) tested files open; the backup has \(total)"
         + (erased > 0 ? ", and officers have erased \(erased) of the sample since" : ""))
     if !missing.isEmpty {
       output.print(output.styled(printable(missing.missingKeysText), .red))
@@ -86,7 +86,7 @@ struct TestBackupCommand: ClusterCommand {
       let slaves = printable(trial.silentSlaves.joined(separator: ", "))
       output.print("no answer from \(slaves); start them, and test again")
     } else if opened < ids.count {
-      output.print("images that were removed more than undo_days ago are gone from all backups")
+      output.print("files that were removed more than undo_days ago are gone from all backups")
     }
     return opened == ids.count && missing.isEmpty ? .success : .someFailed
   }
@@ -101,19 +101,24 @@ struct TestBackupCommand: ClusterCommand {
     } catch { return [] }
   }
 
-  /// Returns how many images are identical to their originals.
-  private func open(_ ids: [[UInt8]], _ trial: BackupTrial, _ opener: ImageOpener, _ output: Output)
+  /// Returns how many files are identical to their originals.
+  private func open(_ ids: [[UInt8]], _ trial: BackupTrial, _ keys: KeyRing, _ output: Output)
     async -> Int
   {
     let line = ProgressLine(output)
     defer { line.end() }
     var opened = 0
     for (number, id) in ids.enumerated() where !Task.isCancelled {
-      line.show("image \(number + 1) of \(ids.count)")
+      line.show("file \(number + 1) of \(ids.count)")
       do {
         let (record, source) = try await trial.fetch(id)
-        try await opener.file(of: opener.open(record), from: source, wholeFileBytes: 16 << 20)
-          .forEachPiece { _ in }
+        guard let file = record.files.first(where: { $0.fileID == id }) else {
+          throw RPCError(.notStored, "the backup has no record of \(id.hex)")
+        }
+        try await CaseView(record, keys: keys).open(file).content(
+          from: source, wholeFileBytes: 16 << 20
+        )
+        .forEachPiece { _ in }
         opened += 1
       } catch {
         let reason = RPCError(answering: error).message

@@ -58,7 +58,7 @@ enum VoterReport {
 
   /// Warns of an even number of voters, which survives no more failures than one voter less.
   static func printParity(of status: ConsensusStatusReply, to output: Output) {
-    let count = status.members.count { !$0.leaving }
+    let count = status.voters.count { !$0.leaving }
     guard count > 0, count.isMultiple(of: 2) else { return }
     output.print(
       output.styled(
@@ -71,18 +71,18 @@ enum VoterReport {
       .init("node"), .init("role"), .init("address"), .init("state"), .init("behind", .right),
       .init("last heard", .right),
     ])
-    for member in status.members {
-      let behind = status.lastIndex - min(member.match, status.lastIndex)
+    for voter in status.voters {
+      let behind = status.lastIndex - min(voter.match, status.lastIndex)
       output.emit([
-        "type": "voter", "node": .string(member.node),
-        "role": .string(member.witness ? "witness" : "mcs"), "address": .string(member.address),
-        "leads": .bool(member.leader), "leaving": .bool(member.leaving),
-        "durable_index": JSONValue(member.match), "behind": JSONValue(behind),
-        "silent_milliseconds": JSONValue(member.millisecondsSinceHeard),
+        "type": "voter", "node": .string(voter.node),
+        "role": .string(voter.witness ? "witness" : "mcs"), "address": .string(voter.address),
+        "leads": .bool(voter.leader), "leaving": .bool(voter.leaving),
+        "durable_index": JSONValue(voter.match), "behind": JSONValue(behind),
+        "silent_milliseconds": JSONValue(voter.millisecondsSinceHeard),
       ])
       table.add([
-        member.node, member.witness ? "witness" : "master", member.address, state(of: member),
-        "\(behind)", member.leader ? "-" : "\(member.millisecondsSinceHeard) ms ago",
+        voter.node, voter.witness ? "witness" : "master", voter.address, state(of: voter),
+        "\(behind)", voter.leader ? "-" : "\(voter.millisecondsSinceHeard) ms ago",
       ])
     }
     output.emit(line(of: status))
@@ -95,10 +95,10 @@ enum VoterReport {
   /// More than three heartbeats with the default settings.
   private static let silenceMilliseconds: UInt64 = 1000
 
-  private static func state(of member: MemberHealth) -> String {
-    if member.leaving { return "leaving" }
-    if member.leader { return "leads" }
-    return member.millisecondsSinceHeard < silenceMilliseconds ? "follows" : "silent"
+  private static func state(of voter: VoterHealth) -> String {
+    if voter.leaving { return "leaving" }
+    if voter.leader { return "leads" }
+    return voter.millisecondsSinceHeard < silenceMilliseconds ? "follows" : "silent"
   }
 
   static func line(of status: ConsensusStatusReply) -> JSONObject {

@@ -9,17 +9,20 @@ struct WhyCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "why",
     abstract:
-      "Show where an image's shadows are, their state, and the next repair step.",
+      "Show where the shadows of stored files are, their state, and the next repair step.",
     discussion: """
+      Files of a series are stored together in objects. If the id covers several objects, the \
+      command shows the one that is most at risk.
+
       EXAMPLE
-        sfmedir admin why 0f3a5c81d2e1 --verify
+        sfmedir admin why ef3a5c81d2e1 --verify
 
       JSON: a line {"type":"shadow"} for each shadow with \(ExplainedShadow.keys); then one \
-      {"type":"image"} with image_id, owner, files_in_pack, epoch, sealed_bytes, \
+      {"type":"image"} with id, object_id, site, files, objects, epoch, sealed_bytes, \
       stored_at_milliseconds, shadows, good, losses_survived, missing, most_on_a_host, \
       most_in_a_rack, most_in_a_zone, plan, last_problem, verified.
 
-      Exit codes: 0 all shadows are good; 1 some are not; 66 no such image.
+      Exit codes: 0 all shadows are good; 1 some are not; 66 no such id.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -31,24 +34,25 @@ struct WhyCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     let id = try await IDCompletion(master)(id)
-    let request = ExplainObjectRequest(fileID: id.bytes, verify: verify)
+    let request = ExplainObjectRequest(id: id, verify: verify)
     let reply = try await master.call(
-      MasterCloudMethods.explainObject, request, during: "explaining \(id.bytes.hex)",
+      MasterCloudMethods.explainObject, request, during: "explaining \(id.hex)",
       seconds: verify ? 120 : CallTimeouts.smallSeconds)
     for shadow in reply.shadows { output.emit("shadow", shadow) }
     output.emit(Self.line(of: reply, for: id))
-    output.print(Self.title(of: reply.record ?? ObjectRecord(), for: id))
+    output.print(Self.title(of: reply, for: id))
     print(reply, output)
     return reply.shadows.allSatisfy { $0.state == .good } ? .success : .someFailed
   }
 
-  /// It does not show the id of a slice's pack, because that id would remove all its slices.
-  static func title(of record: ObjectRecord, for id: FileID) -> String {
-    let files = Units.count(record.keptFiles, "slice")
-    guard record.isPack else { return "image \(id) of \(record.owner)" }
-    return record.fileID == id.bytes
-      ? "pack \(id) of \(record.owner) with \(files); 'sfmedir rm' with this id removes them all"
-      : "image \(id) of \(record.owner), in a pack of \(files) that share their shadows"
+  static func title(of reply: ExplainObjectReply, for id: [UInt8]) -> String {
+    let record = reply.record ?? ObjectRecord()
+    let object =
+      "object \(record.objectID.hex) of \(printable(record.site))"
+      + " with \(Units.count(record.fileCount, "file"))"
+    guard let subject = Subject(id) else { return object }
+    let place = reply.objects > 1 ? "\(reply.objects) objects; most at risk is " : ""
+    return "\(subject.level.name) \(id.hex) is in \(place)\(object)"
   }
 
   private func print(_ reply: ExplainObjectReply, _ output: Output) {
@@ -77,10 +81,10 @@ struct WhyCommand: ClusterCommand {
     if reply.missing > 0 {
       output.print(
         output.styled(
-          "\(good), \(reply.missing) too few: the image cannot be restored now", .red))
+          "\(good), \(reply.missing) too few: the object cannot be restored now", .red))
     } else {
       output.print(
-        "\(good); the image survives "
+        "\(good); the object survives "
           + "\(Units.count(reply.lossesSurvived, "more loss", "more losses"))"
       )
       for (what, most) in [
@@ -97,12 +101,15 @@ struct WhyCommand: ClusterCommand {
     }
   }
 
-  static func line(of reply: ExplainObjectReply, for id: FileID) -> JSONObject {
+  static func line(of reply: ExplainObjectReply, for id: [UInt8]) -> JSONObject {
     let record = reply.record ?? ObjectRecord()
     var line = JSONObject("image", of: reply)
-    (line["record"], line["shadows"]) = (nil, JSONValue(reply.shadows.count))
-    (line["image_id"], line["owner"]) = (.string(id.bytes.hex), .string(record.owner))
-    line["files_in_pack"] = JSONValue(record.isPack ? record.keptFiles : 0)
+    line["record"] = nil
+    line["shadows"] = JSONValue(reply.shadows.count)
+    line["id"] = .string(id.hex)
+    line["object_id"] = .string(record.objectID.hex)
+    line["site"] = .string(record.site)
+    line["files"] = JSONValue(record.fileCount)
     line["sealed_bytes"] = JSONValue(record.sealedBytes)
     line["stored_at_milliseconds"] = JSONValue(record.storedAtMilliseconds)
     return line
@@ -112,67 +119,69 @@ struct WhyCommand: ClusterCommand {
 struct EndangeredCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "endangered",
-    abstract: "List all images that miss shadows.",
+    abstract: "List all objects that miss shadows.",
     discussion: """
-      A pack with many slices of a series is one row. 'sfmedir ls ID' shows a row's series and \
-      patient.
+      An object has files of one series. 'sfmedir ls SERIES' shows the series and its patient.
 
       EXAMPLE
         sfmedir admin endangered --lost
 
-      JSON: a line {"type":"image"} for each image with \(EndangeredObject.keys); then one \
-      {"type":"summary"} with images and lost, which count each file of a pack.
+      JSON: a line {"type":"image"} for each object with \(EndangeredObject.keys); then one \
+      {"type":"summary"} with series, and with images and lost, which count files.
 
       Exit codes: 0 there are none; 1 there are some.
       """)
 
   @OptionGroup var connection: ConnectionOptions
 
-  @Flag(help: "List only images that cannot be restored now.") var lost = false
+  @Flag(help: "List only objects that cannot be restored now.") var lost = false
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     var request = ListEndangeredRequest(lostOnly: lost)
-    var images: [EndangeredObject] = []
+    var objects: [EndangeredObject] = []
     while true {
       let reply = try await master.call(
-        MasterCloudMethods.listEndangered, request, during: "listing endangered images")
-      images += reply.images
-      // Avoid an endless loop if a reply claims more images but makes no progress.
+        MasterCloudMethods.listEndangered, request, during: "listing endangered objects")
+      objects += reply.objects
+      // Avoid an endless loop if a reply claims more objects but makes no progress.
       guard reply.more, reply.scannedThrough != request.after else { break }
       request.after = reply.scannedThrough
       try Task.checkCancellation()
     }
-    images.sort { ($0.missing, $1.lossesSurvived) > ($1.missing, $0.lossesSurvived) }
+    objects.sort { ($0.missing, $1.lossesSurvived) > ($1.missing, $0.lossesSurvived) }
     var table = Table([
-      .init("image"), .init("owner"), .init("files", .right), .init("shadows", .right),
+      .init("object"), .init("series"), .init("site"), .init("files", .right),
+      .init("shadows", .right),
       .init("good", .right), .init("survives"),
     ])
-    for image in images {
-      output.emit("image", image)
+    for object in objects {
+      output.emit("image", object)
       table.add([
-        image.fileID.hex, image.owner, "\(image.files)", "\(image.shadows)", "\(image.good)",
-        !image.problem.isEmpty
-          ? image.problem
-          : image.missing > 0
-            ? "lost: \(image.missing) too few"
-            : Units.count(image.lossesSurvived, "loss", "losses"),
+        object.objectID.shortID, object.seriesID.shortID, object.site, "\(object.files)",
+        "\(object.shadows)", "\(object.good)",
+        !object.problem.isEmpty
+          ? object.problem
+          : object.missing > 0
+            ? "lost: \(object.missing) too few"
+            : Units.count(object.lossesSurvived, "loss", "losses"),
       ])
     }
-    let (count, lostCount) = (
-      images.reduce(0) { $0 + Int($1.files) },
-      images.reduce(0) { $0 + ($1.missing > 0 || !$1.problem.isEmpty ? Int($1.files) : 0) }
-    )
+    let count = objects.reduce(0) { $0 + Int($1.files) }
+    let lostObjects = objects.filter { $0.missing > 0 || !$0.problem.isEmpty }
+    let lostCount = lostObjects.reduce(0) { $0 + Int($1.files) }
+    let series = Set(objects.map(\.seriesID)).count
     output.emit([
       "type": "summary", "images": JSONValue(count), "lost": JSONValue(lostCount),
+      "series": JSONValue(series),
     ])
-    if images.isEmpty {
-      output.print(lost ? "no image is lost" : "every image has all of its shadows")
+    if objects.isEmpty {
+      output.print(lost ? "no file is lost" : "every file has all of its shadows")
       return .success
     }
     output.print(table)
-    output.print("\(Units.count(count, "image")), \(lostCount) lost")
-    output.remark("'sfmedir ls ID' shows the series and the patient of a row")
+    output.print("\(Units.count(count, "file")) of \(series) series, \(lostCount) lost")
+    output.remark("'sfmedir ls SERIES' shows the patient of a row")
     return .someFailed
   }
 }

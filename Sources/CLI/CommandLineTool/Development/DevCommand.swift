@@ -91,19 +91,19 @@ struct DevUpCommand: ToolCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Shadows needed to restore an image; requires --shadows (default: random per image).",
+      "Shadows needed to restore an object; requires --shadows (default: random per object).",
       valueName: "r"))
   var threshold: Int?
 
-  @Option(help: ArgumentHelp("Shadows of each image; requires --threshold.", valueName: "s"))
+  @Option(help: ArgumentHelp("Shadows of each object; requires --threshold.", valueName: "s"))
   var shadows: Int?
 
   @Option(
     help: .count(
-      "Slaves kept free of each image's shadows for repair (default: 1; 0 with few slaves)."))
+      "Slaves kept free of each object's shadows for repair (default: 1; 0 with few slaves)."))
   var spareSlaves: Int?
 
-  @Option(help: .count("Lost slaves that every image must survive (default: 1)."))
+  @Option(help: .count("Lost slaves that every object must survive (default: 1)."))
   var tolerance: Int?
 
   @Option(

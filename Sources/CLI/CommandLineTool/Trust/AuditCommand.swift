@@ -53,8 +53,12 @@ struct AuditShowCommand: ClusterCommand {
 
   @OptionGroup var connection: ConnectionOptions
 
-  @Option(help: ArgumentHelp("Only entries about this image.", valueName: "id"))
-  var image: String?
+  @Option(
+    name: [.long, .customLong("image")],
+    help: ArgumentHelp(
+      "Only entries about this file. A patient, study or series needs the role uploader too.",
+      valueName: "id"))
+  var id: IDPrefix?
   @Option(help: ArgumentHelp("Only entries of this person: NAME or SITE/NAME.", valueName: "name"))
   var person: String?
   @Option(
@@ -71,11 +75,8 @@ struct AuditShowCommand: ClusterCommand {
 
   private func filter() throws -> AuditFilter {
     var filter = AuditFilter(person: person ?? "", onlyAlarms: alarms)
-    if let image {
-      guard IDPrefix(image) != nil, let bytes = [UInt8](hex: image) else {
-        throw ValidationError("--image must have an even number of 12 to 32 hexadecimal digits")
-      }
-      filter.fileID = bytes
+    guard id?.digits.count.isMultiple(of: 2) != false else {
+      throw ValidationError("--id must have an even number of digits")
     }
     if let since {
       let (text, style) = (
@@ -89,12 +90,35 @@ struct AuditShowCommand: ClusterCommand {
     return filter
   }
 
+  /// Journals name files, so an owner must resolve the id of a wider level.
+  private func fileIDs(_ cluster: ClusterConnection) async throws -> [[UInt8]] {
+    guard let id else { return [] }
+    guard let level = Subject(id.first)?.level, level != .file else {
+      return [Array(id.first.prefix(id.digits.count / 2))]
+    }
+    guard cluster.person.roles.contains(.uploader) else {
+      throw CommandFailure(
+        .notPermitted, "finding the files of a \(level.name) needs the role uploader",
+        advice: "give the id of a file; 'sfmedir ls --files \(id.digits)' shows them to a reader")
+    }
+    let subject = try await IDCompletion(cluster.remote(.imageOwner))(id)
+    let files = try await cluster.fileIDs(of: id)
+    guard files.count < AuditFilter.maximumFiles else {
+      throw CommandFailure(
+        .usage, "the \(level.name) has \(files.count) files, which is too many for one search",
+        advice: "search for its parts; 'sfmedir ls \(id.digits)' shows them")
+    }
+    return [subject] + files
+  }
+
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
     try cluster.require(.auditor)
+    var filter = try filter()
+    filter.fileIDs = try await fileIDs(cluster)
     await AuditCommand.remarkOnGaps(cluster, output)
     let (daemons, unlisted) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
-    let answers = await daemons.concurrentMap { await search($0, cluster) }
+    let answers = await daemons.concurrentMap { [filter] in await search($0, filter, cluster) }
     let entries = answers.flatMap(\.entries).sorted {
       ($0.timeMilliseconds, $0.node, $0.sequence) < ($1.timeMilliseconds, $1.node, $1.sequence)
     }
@@ -113,7 +137,7 @@ struct AuditShowCommand: ClusterCommand {
   }
 
   private func search(
-    _ daemon: AuditedDaemon, _ cluster: ClusterConnection
+    _ daemon: AuditedDaemon, _ filter: AuditFilter, _ cluster: ClusterConnection
   ) async -> (entries: [AuditEntry], failure: CommandFailure?) {
     var (entries, bytes) = ([AuditEntry](), 0)
     var failure: CommandFailure?
@@ -122,7 +146,7 @@ struct AuditShowCommand: ClusterCommand {
     }
     do {
       let call = try await AuditCommand.open(
-        AuditJournalMethods.searchAudit, filter(), at: daemon, cluster, connection)
+        AuditJournalMethods.searchAudit, filter, at: daemon, cluster, connection)
       defer { call.cancel() }
       while let reply = try await call.receiveMessage() {
         // A daemon must not be able to speak for another one.
@@ -136,9 +160,9 @@ struct AuditShowCommand: ClusterCommand {
         }
         if reply.damaged { addProblem("the journal is damaged") }
         entries += accepted
-        bytes += reply.encoded().count + accepted.reduce(0) { $0 + 300 + 64 * $1.images.count }
+        bytes += reply.encoded().count + accepted.reduce(0) { $0 + 300 + 64 * $1.files.count }
         guard bytes < Self.maximumAnswerBytes else {
-          addProblem("too many entries; older ones are missing", advice: "use --image or --person")
+          addProblem("too many entries; older ones are missing", advice: "use --id or --person")
           break
         }
       }
@@ -152,7 +176,8 @@ struct AuditShowCommand: ClusterCommand {
     var line = JSONObject("entry", of: entry)
     line["method"] = .string(entry.action)
     line["action"] = .string(entry.refused ? "refused" : entry.verb)
-    (line["image_ids"], line["images"]) = (line["images"], nil)
+    line["image_ids"] = line["files"]
+    line["files"] = nil
     (line["trace"], line["trace_id"]) = (line["trace_id"], nil)
     return line
   }
@@ -160,16 +185,16 @@ struct AuditShowCommand: ClusterCommand {
   static func table(_ entries: [AuditEntry]) -> Table {
     func name(_ uri: String) -> String { Identity(uri: uri)?.node ?? (uri.isEmpty ? "-" : uri) }
     var table = Table([
-      .init("time"), .init("who"), .init("action"), .init("images"), .init("outcome"),
+      .init("time"), .init("who"), .init("action"), .init("files"), .init("outcome"),
       .init("recorded by"), .init("purpose"), .init("detail", isCut: true),
     ])
     for entry in entries {
-      let images = entry.images
+      let files = entry.files
       let cells = [
         Units.time(milliseconds: entry.timeMilliseconds),
         name(entry.person.isEmpty ? entry.caller : entry.person),
         (entry.alarm ? "ALARM: " : "") + (entry.refused ? "refused: " : "") + entry.verb,
-        images.count > 1 ? "\(images.count) images" : images.first?.hex ?? "-",
+        files.count > 1 ? "\(files.count) files" : files.first?.hex ?? "-",
         entry.outcome.lowercased().split(separator: "_").joined(separator: " "), name(entry.node),
         entry.purpose,
       ]

@@ -17,7 +17,7 @@ struct AuditVerifyCommand: ClusterCommand {
 
       JSON: a line {"type":"finding"} for each change with node, file, entry, offset, problem; a \
       line {"type":"journal"} for each journal with node, entries, since_milliseconds, \
-      head_sequence, head_hash, intact; a line {"type":"problem"} with error, advice, code for \
+      tip_sequence, tip_hash, intact; a line {"type":"problem"} with error, advice, code for \
       each journal that could not be checked.
 
       Exit codes: 0 all are intact; 1 some are not, or were not checked.
@@ -45,7 +45,7 @@ struct AuditVerifyCommand: ClusterCommand {
       daemons.removeAll { !$0.role.servesOneSite }
       output.remark("auditors of the site 'main' verify the journals that cover all sites")
     }
-    try Runtime.disk.createDirectories(cluster.auditHeadsFolder)
+    try Runtime.disk.createDirectories(cluster.auditTipsFolder)
     var areIntact = true
     for daemon in daemons {
       do {
@@ -63,8 +63,8 @@ struct AuditVerifyCommand: ClusterCommand {
   ) async throws -> Bool {
     let name = "\(daemon.role).\(daemon.node ?? "\(daemon.address)")".utf8
       .map { $0 == UInt8(ascii: "/") ? UInt8(ascii: ".") : $0 }
-    let path = "\(cluster.auditHeadsFolder)/\(printable(String(decoding: name, as: UTF8.self)))"
-    var verifier = ChainVerifier(remembered: try Self.head(at: path))
+    let path = "\(cluster.auditTipsFolder)/\(printable(String(decoding: name, as: UTF8.self)))"
+    var verifier = ChainVerifier(remembered: try Self.tip(at: path))
     let call = try await AuditCommand.open(
       AuditJournalMethods.copyAudit, Empty(), at: daemon, cluster, connection)
     defer { call.cancel() }
@@ -73,7 +73,7 @@ struct AuditVerifyCommand: ClusterCommand {
         count: header.sizeBytes, maximum: AuditSegment.maximumBytes)
       verifier.add(AuditSegment(number: header.number, bytes: bytes))
     }
-    // After a finding the old head stays, because it is the evidence.
+    // After a finding the old tip stays, because it is the evidence.
     guard Self.report(verifier, of: daemon.name, to: output) else {
       if Runtime.disk.exists(path) {
         output.print("if \(daemon.name) has got a new disk, delete \(path)")
@@ -81,17 +81,17 @@ struct AuditVerifyCommand: ClusterCommand {
       return false
     }
     try Runtime.disk.write(
-      Array("\(verifier.head.sequence) \(verifier.head.hash.hex)\n".utf8), to: path)
+      Array("\(verifier.tip.sequence) \(verifier.tip.hash.hex)\n".utf8), to: path)
     return true
   }
 
-  private static func head(at path: String) throws -> ChainHead? {
+  private static func tip(at path: String) throws -> ChainTip? {
     guard try Runtime.disk.contains(path) else { return nil }
     let words = try Runtime.disk.read(path, maximumBytes: 100).split { $0 <= 0x20 }
     guard words.count == 2, let sequence = UInt64(String(decoding: words[0], as: UTF8.self)),
       let hash = [UInt8](hex: words[1])
     else { throw CommandFailure(.badInput, "\(path) is damaged", advice: "restore or delete it") }
-    return ChainHead(sequence: sequence, hash: hash)
+    return ChainTip(sequence: sequence, hash: hash)
   }
 
   /// Returns whether the journal is intact.
@@ -112,8 +112,8 @@ struct AuditVerifyCommand: ClusterCommand {
     output.emit([
       "type": "journal", "node": .string(node), "entries": JSONValue(verifier.entries),
       "since_milliseconds": JSONValue(verifier.sinceMilliseconds),
-      "head_sequence": JSONValue(verifier.head.sequence),
-      "head_hash": .string(verifier.head.hash.hex), "intact": JSONValue(findings.isEmpty),
+      "tip_sequence": JSONValue(verifier.tip.sequence),
+      "tip_hash": .string(verifier.tip.hash.hex), "intact": JSONValue(findings.isEmpty),
     ])
     output.print(
       "\(node): \(findings.isEmpty ? "intact" : output.styled("CHANGED", .red)), "

@@ -31,9 +31,9 @@ extension Erasure {
     func list(_ texts: [String]) -> JSONValue { JSONValue(texts) }
     return [
       "type": "erasure", "number": JSONValue(order.number), "site": .string(order.site),
-      "owner": .string(order.owner), "image_ids": list(order.fileIDs.map(\.hex)),
+      "whole_site": .bool(order.wholeSite), "image_ids": list(order.fileIDs.map(\.hex)),
       "signed_by": list(decision?.signatures.map(\.officer) ?? []), "state": .string(state),
-      "erased": JSONValue(outcome.erasedImages),
+      "erased": JSONValue(outcome.erasedFiles),
       "unknown_ids": list(outcome.unknownIDs.map(\.hex)), "awaited": list(awaited),
       "receipt": .string(receipt?.text ?? ""),
     ]
@@ -112,8 +112,8 @@ struct ErasureListCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin erasure list
 
-      JSON: for each a line {"type":"erasure"} with number, site, owner, image_ids, signed_by, \
-      state (deleting, purging, finished), erased, unknown_ids, awaited, receipt.
+      JSON: for each a line {"type":"erasure"} with number, site, whole_site, image_ids, \
+      signed_by, state (deleting, purging, finished), erased, unknown_ids, awaited, receipt.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -130,13 +130,11 @@ struct ErasureListCommand: ClusterCommand {
       let order = erasure.order ?? ErasureOrder()
       output.emit(erasure.line)
       let unknown = erasure.outcome?.unknownIDs.count ?? 0
-      // The id of a pack stands for all its files.
-      let count = max(
-        order.fileIDs.count, Int(UInt32(clamping: erasure.outcome?.erasedImages ?? 0)) + unknown)
-      let images = (unknown > 0 ? "\(count - unknown) of " : "") + Units.count(count, "image")
+      let count = order.fileIDs.count
+      let files = (unknown > 0 ? "\(count - unknown) of " : "") + Units.count(count, "file")
       table.add([
         "\(order.number)", Units.time(milliseconds: order.orderedAtMilliseconds), order.site,
-        order.unknownShadows ? "unknown shadows" : order.owner.isEmpty ? images : order.owner,
+        order.unknownShadows ? "unknown shadows" : order.wholeSite ? "the whole site" : files,
         erasure.decision?.signers ?? "", erasure.state, erasure.awaited.joined(separator: ", "),
       ])
     }

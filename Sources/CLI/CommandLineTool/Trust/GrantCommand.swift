@@ -17,7 +17,7 @@ struct GrantCommand: AsyncParsableCommand {
       EXAMPLE
         sfmedir admin collection add research
         sfmedir admin grant add research north
-        sfmedir admin grant accept mo-1:research
+        sfmedir admin grant accept main:research
       """,
     subcommands: [
       GrantListCommand.self, GrantAddCommand.self, GrantWithdrawCommand.self,
@@ -76,20 +76,20 @@ struct GrantAddCommand: ClusterCommand {
     discussion: """
       EXAMPLE
         sfmedir admin grant add research north
-        sfmedir admin grant add mo-1:research north/mu-2
+        sfmedir admin grant add main:research north/mu-2
 
       JSON: one line {"type":"grant"} with \(Grant.keys).
       """)
 
   @OptionGroup var connection: ConnectionOptions
 
-  @Argument(help: "The collection: NAME or OWNER:NAME.") var collection: String
+  @Argument(help: "The collection: NAME or SITE:NAME.") var collection: String
   @Argument(help: "A site, or one user's daemon as SITE/NAME.") var receiver: String
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
     let request = GrantRequest(
-      collection: calls.cluster.configuration.collection(collection), receiver: receiver)
+      collection: collection, receiver: receiver)
     let grant = try await calls.call(
       KeyControlMethods.addGrant, request, during: "granting \(printable(collection))")
     try await calls.waitForDaemons()
@@ -109,7 +109,7 @@ struct GrantWithdrawCommand: ClusterCommand {
     commandName: "withdraw",
     abstract: "End a grant and rotate the collection's key.",
     discussion: """
-      The masters refuse the other site at once, and it never gets the key of new images. Files \
+      The masters refuse the other site at once, and it never gets the key of new files. Files \
       that it has fetched stay with it.
 
       EXAMPLE
@@ -120,13 +120,13 @@ struct GrantWithdrawCommand: ClusterCommand {
 
   @OptionGroup var connection: ConnectionOptions
 
-  @Argument(help: "The collection: NAME or OWNER:NAME.") var collection: String
+  @Argument(help: "The collection: NAME or SITE:NAME.") var collection: String
   @Argument(help: "A site, or one user's daemon as SITE/NAME.") var receiver: String
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
     let request = GrantRequest(
-      collection: calls.cluster.configuration.collection(collection), receiver: receiver)
+      collection: collection, receiver: receiver)
     let grant = try await calls.call(
       KeyControlMethods.withdrawGrant, request, during: "withdrawing \(printable(collection))")
     try await calls.waitForDaemons()
@@ -146,13 +146,13 @@ struct GrantAcceptCommand: ClusterCommand {
       Its files then appear in your results, and your daemons decode them.
 
       EXAMPLE
-        sfmedir admin grant accept mo-1:research
+        sfmedir admin grant accept main:research
 
       JSON: one line {"type":"grant"} with \(Grant.keys).
       """)
 
   @OptionGroup var connection: ConnectionOptions
-  @Argument(help: "The collection: OWNER:NAME.") var collection: String
+  @Argument(help: "The collection: SITE:NAME.") var collection: String
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try await Self.answer(collection, accepts: true, connection, output)
@@ -180,13 +180,13 @@ struct GrantDeclineCommand: ClusterCommand {
       Its files leave your results at once. You can accept it again while it is offered.
 
       EXAMPLE
-        sfmedir admin grant decline mo-1:research
+        sfmedir admin grant decline main:research
 
       JSON: one line {"type":"grant"} with \(Grant.keys).
       """)
 
   @OptionGroup var connection: ConnectionOptions
-  @Argument(help: "The collection: OWNER:NAME.") var collection: String
+  @Argument(help: "The collection: SITE:NAME.") var collection: String
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try await GrantAcceptCommand.answer(collection, accepts: false, connection, output)

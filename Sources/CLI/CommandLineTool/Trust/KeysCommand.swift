@@ -32,7 +32,7 @@ struct CollectionOption: ParsableArguments, Sendable {
     help: ArgumentHelp("Only this collection (default: all of your site).", valueName: "name"))
   var collection: String?
 
-  func request(_ kind: KeyKindArgument?, _ calls: TrustCalls, version: UInt32 = 0) throws
+  func request(_ kind: KeyKindArgument?, version: UInt32 = 0) throws
     -> KeysRequest
   {
     guard collection == nil || kind == nil || kind == .image else {
@@ -40,7 +40,7 @@ struct CollectionOption: ParsableArguments, Sendable {
     }
     return KeysRequest(
       kind: kind?.kind ?? .unspecified,
-      collection: collection.map(calls.cluster.configuration.collection) ?? "", version: version)
+      collection: collection ?? "", version: version)
   }
 }
 
@@ -49,8 +49,8 @@ struct KeysCommand: AsyncParsableCommand {
     commandName: "keys",
     abstract: "List, rotate and retire keys.",
     discussion: """
-      Each collection has an image key (K_QIE), which wraps the keys of its images. Each owner \
-      has an identity key, which names its images and patients. The index key (K_IDX) masks hash \
+      Each collection has an image key (K_QIE), which seals the keys of its files. Each site \
+      has an identity key, which names its files and patients. The index key (K_IDX) masks hash \
       codes, the threshold key (K_rEK) encrypts thresholds, and the authority signs \
       certificates.
 
@@ -90,7 +90,7 @@ struct KeysListCommand: ClusterCommand {
       let other =
         key.state == .retired
         ? "destroyed"
-        : key.state == .closed ? "closed" : key.kind == .authority ? "trusted" : "for older images"
+        : key.state == .closed ? "closed" : key.kind == .authority ? "trusted" : "for older files"
       table.add([
         key.kind.name, key.scope.isEmpty ? "the cluster" : key.scope, "\(key.version)",
         key.fingerprint.hex, Units.time(milliseconds: key.createdAtMilliseconds),
@@ -110,7 +110,7 @@ struct KeysRotateCommand: ClusterCommand {
     commandName: "rotate",
     abstract: "Add a new version of a key.",
     discussion: """
-      New images use it at once. Older ones keep their version until 'sfmedir admin keys rewrap'. \
+      New files use it at once. Older ones keep their version until 'sfmedir admin keys rewrap'. \
       A new authority takes several officers; it is trusted at once and used after a day.
 
       EXAMPLE
@@ -127,7 +127,7 @@ struct KeysRotateCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
     let reply = try await calls.call(
-      KeyControlMethods.rotateKeys, scope.request(kind, calls),
+      KeyControlMethods.rotateKeys, scope.request(kind),
       during: "rotating the key '\(kind.rawValue)'")
     for key in reply.keys {
       output.emit("key", key)
@@ -147,7 +147,7 @@ struct KeysRewrapCommand: ClusterCommand {
     abstract: "Move all records to the current keys.",
     discussion: """
       Closes the older versions. Owners and the leading master then reseal their records in the \
-      background; no image is read or written. The command can be repeated at any time.
+      background; no file is read or written. The command can be repeated at any time.
 
       EXAMPLE
         sfmedir admin keys rewrap --wait
@@ -170,7 +170,7 @@ struct KeysRewrapCommand: ClusterCommand {
     let calls = try await connection.trustCalls(output)
     let began = Instant.now
     let keys = try await calls.call(
-      KeyControlMethods.rewrapKeys, scope.request(kind, calls), during: "closing older keys"
+      KeyControlMethods.rewrapKeys, scope.request(kind), during: "closing older keys"
     ).keys
     for key in keys { output.emit("key", key) }
     output.print(
@@ -180,7 +180,7 @@ struct KeysRewrapCommand: ClusterCommand {
     guard wait else { return .success }
     let ids = Set(keys.map(\.id))
     try await calls.wait(
-      advice: "the work continues; check that the owner's daemon runs, and read its log"
+      advice: "the work continues; check that an owner's daemon of the site runs, and read its log"
     ) {
       let usage = try await calls.progress().usage.filter {
         $0.key.map { ids.contains($0.id) } ?? false
@@ -189,7 +189,8 @@ struct KeysRewrapCommand: ClusterCommand {
       let left = usage.filter { $0.records > 0 }
       let count = left.reduce(UInt64(0)) { $0.addingClamped($1.records) }
       return left.isEmpty
-        ? nil : "\(count) wraps left, of \(Set(left.map(\.owner)).sorted().joined(separator: ", "))"
+        ? nil
+        : "\(count) records left, of \(Set(left.map(\.site)).sorted().joined(separator: ", "))"
     }
     output.emit(["type": "summary", "seconds": JSONValue(began.secondsAgo)])
     if !keys.isEmpty {
@@ -211,6 +212,9 @@ struct KeysRetireCommand: ClusterCommand {
       daemons have purged everything under this version from their files. Backups that exist \
       already still have the version.
 
+      Retiring an image key ends the undo of all changes whose former values are sealed under it. \
+      Unless the key is stolen, wait for undo_days after the rewrap.
+
       EXAMPLE
         sfmedir admin keys retire image 1
 
@@ -230,12 +234,13 @@ struct KeysRetireCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
     let reply = try await calls.call(
-      KeyControlMethods.retireKeys, scope.request(kind, calls, version: version),
+      KeyControlMethods.retireKeys, scope.request(kind, version: version),
       during: "retiring \(kind.rawValue)/\(version)")
     for key in reply.keys {
       output.emit("key", key)
       output.print(printable("\(key.id) is destroyed"))
     }
+    if kind == .image { output.print("changes under this version can no longer be undone") }
     try await calls.wait(
       advice: "the key is destroyed; these nodes purge their files when they can"
     ) {

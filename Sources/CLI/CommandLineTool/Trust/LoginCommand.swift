@@ -226,7 +226,7 @@ struct EmergencyCommand: ClusterCommand {
     let end = try calls.cluster.enrollment.keep(reply)
     output.emit(["type": "emergency", "expires_at_milliseconds": JSONValue(end)])
     output.print(
-      "you may search and open images until \(Units.time(milliseconds: end)); every "
+      "you may search and open files until \(Units.time(milliseconds: end)); every "
         + "daemon records an alarm"
     )
     return .success

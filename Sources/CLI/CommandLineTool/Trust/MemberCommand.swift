@@ -142,7 +142,7 @@ struct MemberAddCommand: ClusterCommand {
       A person uses the file with 'sfmedir login'; a daemon's configuration names it as \
       join_file. To change a person's roles, revoke the person and add them again.
 
-      Roles of people: reader (searches and opens images), uploader (stores, lists and removes \
+      Roles of people: reader (searches and opens files), uploader (stores, lists and removes \
       them), operator (maintains slaves and masters), officer (decides about keys, members and \
       erasure), auditor (reads the audit). Roles of nodes: mo, mu, mcs, witness, scs.
 
@@ -258,6 +258,9 @@ struct MemberRevokeCommand: ClusterCommand {
       output.print(
         printable(
           "check the grants, and the members that \(name) added: \(added.joined(separator: ", "))"))
+    }
+    if member.roles == Role.imageOwner.rawValue {
+      output.print("files and keys belong to the site; any other owner of the site serves them")
     }
     let kinds = (Role(rawValue: member.roles)?.profile.keys ?? []).filter { $0 != .identity }.map(
       \.name)

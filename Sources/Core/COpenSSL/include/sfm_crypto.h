@@ -29,15 +29,15 @@ void sfm_hmac_free(sfm_hmac *_Nullable context);
 int sfm_hkdf_expand(const void *_Nullable key, size_t key_count, const void *_Nullable info,
                     size_t info_count, uint8_t *_Nullable output, size_t count);
 
-/// Encrypts with AES-256-GCM, a 12-byte nonce and a 16-byte tag. `input` and `output` may be the
+/// Encrypts with AES-256-GCM, a 12-byte nonce and a 16-byte MAC. `input` and `output` may be the
 /// same buffer.
 int sfm_aes256gcm_seal(const uint8_t *_Nonnull key32, const uint8_t *_Nonnull nonce12,
                        const void *_Nullable aad, size_t aad_count, const void *_Nullable input,
-                       size_t count, void *_Nullable output, uint8_t *_Nonnull tag16);
-/// Returns 0 and fills `output` with zeros if the tag is wrong.
+                       size_t count, void *_Nullable output, uint8_t *_Nonnull mac16);
+/// Returns 0 and fills `output` with zeros if the MAC is wrong.
 int sfm_aes256gcm_open(const uint8_t *_Nonnull key32, const uint8_t *_Nonnull nonce12,
                        const void *_Nullable aad, size_t aad_count, const void *_Nullable input,
-                       size_t count, void *_Nullable output, const uint8_t *_Nonnull tag16);
+                       size_t count, void *_Nullable output, const uint8_t *_Nonnull mac16);
 /// AES-256-GCM decryption of many messages with one key, which is expanded only once. Not
 /// thread-safe.
 typedef struct sfm_gcm sfm_gcm;
@@ -46,14 +46,14 @@ sfm_gcm *_Nullable sfm_gcm_new(const uint8_t *_Nonnull key32);
 /// See `sfm_aes256gcm_open`.
 int sfm_gcm_open(sfm_gcm *_Nonnull context, const uint8_t *_Nonnull nonce12,
                  const void *_Nullable aad, size_t aad_count, const void *_Nullable input,
-                 size_t count, void *_Nullable output, const uint8_t *_Nonnull tag16);
+                 size_t count, void *_Nullable output, const uint8_t *_Nonnull mac16);
 void sfm_gcm_free(sfm_gcm *_Nullable context);
 /// Incremental GMAC, which is AES-256-GCM without plain text. `sfm_gmac_final` also frees the
 /// context.
 typedef struct sfm_gmac sfm_gmac;
 sfm_gmac *_Nullable sfm_gmac_new(const uint8_t *_Nonnull key32, const uint8_t *_Nonnull nonce12);
 int sfm_gmac_update(sfm_gmac *_Nonnull context, const void *_Nullable bytes, size_t count);
-int sfm_gmac_final(sfm_gmac *_Nonnull context, uint8_t *_Nonnull tag16);
+int sfm_gmac_final(sfm_gmac *_Nonnull context, uint8_t *_Nonnull mac16);
 void sfm_gmac_free(sfm_gmac *_Nullable context);
 /// Encrypts or decrypts with AES-256-CTR; the key stream starts at `counter16`.
 int sfm_aes256ctr(const uint8_t *_Nonnull key32, const uint8_t *_Nonnull counter16,

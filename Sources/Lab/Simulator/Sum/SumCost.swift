@@ -5,7 +5,7 @@ import Glibc
 /// The cost of one session with real cryptography. It includes the serialization of each state
 /// that must be saved, but no disk and no network.
 public struct SumCost: Sendable {
-  public struct Member: Sendable {
+  public struct Participant: Sendable {
     public var seconds = 0.0
     public var sentBytes = 0
     /// Without the common model.
@@ -13,16 +13,18 @@ public struct SumCost: Sendable {
   }
 
   public private(set) var coordinatorSeconds = 0.0
-  public private(set) var members: [Member]
+  public private(set) var participants: [Participant]
 
-  public init(members count: Int, parameters: Int, isMedian: Bool) throws {
-    members = Array(repeating: Member(), count: count)
+  public init(participants count: Int, parameters: Int, isMedian: Bool) throws {
+    participants = Array(repeating: Participant(), count: count)
     let sites = try SumSites(
       count: count, aggregation: isMedian ? .median : .secure, entropy: SystemEntropy(),
       cryptography: StandardCryptography())
     var round = try sites.round(sites.order(parameters: parameters))
-    var states = Array(repeating: SumMember(), count: count)
-    func step(_ site: Int, _ event: SumMember.Event, _ cost: inout Member) throws -> [UInt8]? {
+    var states = Array(repeating: SumParticipant(), count: count)
+    func step(_ site: Int, _ event: SumParticipant.Event, _ cost: inout Participant) throws
+      -> [UInt8]?
+    {
       try Self.measure(&cost.seconds) {
         let actions = try states[site].step(event, sites.contexts[site])
         if actions.contains(.save) {
@@ -35,16 +37,16 @@ public struct SumCost: Sendable {
     var random = SplitMix64(seed: 1)
     for site in 0..<count {
       let update = (0..<parameters).map { _ in Float(random.uniform(-0.01...0.01)) }
-      let riders = SumSites.riders(of: site).words
-      _ = try step(site, .order(round.order), &members[site])
-      _ = try step(site, .trained(update: update, riders: riders), &members[site])
+      let statistics = SumSites.statistics(of: site).words
+      _ = try step(site, .order(round.order), &participants[site])
+      _ = try step(site, .trained(update: update, statistics: statistics), &participants[site])
     }
     let names = sites.contexts.map(\.name)
     while let name = round.awaited.first, let site = names.firstIndex(of: name) {
       let request = Self.measure(&coordinatorSeconds) { round.request(for: name) ?? [] }
-      let answer = try step(site, .request(request), &members[site]) ?? []
-      members[site].receivedBytes += request.count
-      members[site].sentBytes += answer.count
+      let answer = try step(site, .request(request), &participants[site]) ?? []
+      participants[site].receivedBytes += request.count
+      participants[site].sentBytes += answer.count
       try Self.measure(&coordinatorSeconds) {
         if try round.step(.message(from: name, answer)).contains(.save) { _ = SavedRound(round) }
       }

@@ -44,11 +44,11 @@ extension SumSimulation {
       case addedOnce = "C2"
       case noLateUpload = "C3"
       case quorum = "C4"
-      /// A round failed although enough members worked.
+      /// A round failed although enough participants worked.
       case progress
       /// A rollback happened with too few objections, or not with enough.
       case veto
-      /// An honest member was named for a fault.
+      /// An honest participant was named for a fault.
       case blame
       case simulator
     }

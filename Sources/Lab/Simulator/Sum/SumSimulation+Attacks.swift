@@ -1,16 +1,16 @@
 import Federation
 
-/// A hostile coordinator. It runs several sessions with the same updates, invites a member that it
-/// made up, proposes different counted sets, and replays and alters its requests.
+/// A hostile coordinator. It runs several sessions with the same updates, invites a participant
+/// that it made up, proposes different counted sets, and replays and alters its requests.
 extension SumSimulation {
-  /// The site that the members have not accepted.
+  /// The site that the participants have not accepted.
   var stranger: Int? { isHostile ? sites.count - 1 : nil }
 
   func attack() throws {
     tally("hostile_rounds")
     for site in sites.indices {
       if let stranger, mutant != .acceptsStrangers {
-        federation.contexts[site].consent.members[SumSites.name(stranger)] = nil
+        federation.contexts[site].consent.participants[SumSites.name(stranger)] = nil
       }
       while sites[site].memory.stage == .ordered { try train(site) }
     }
@@ -20,7 +20,7 @@ extension SumSimulation {
       guard chosen.count >= 3 else { continue }
       var puppet = try federation.round(round.order, inviting: chosen)
       puppet.session = session
-      // Stopping early leaves members with the state of an abandoned session.
+      // Stopping early leaves participants with the state of an abandoned session.
       for _ in 0..<(chance(4) ? 2 : 5) {
         for site in chosen where puppet.phase != .agreeing {
           guard let request = puppet.request(for: SumSites.name(site)) else { continue }
@@ -39,7 +39,7 @@ extension SumSimulation {
 
   private func proposeSets(to chosen: [Int], session: Int) throws {
     let order = round.order
-    let sets = (0..<2).map { _ in MemberSet((1...chosen.count).filter { _ in !chance(6) }) }
+    let sets = (0..<2).map { _ in ParticipantSet((1...chosen.count).filter { _ in !chance(6) }) }
     var signatures: [[Int: [UInt8]]] = [[:], [:]]
     for (index, site) in chosen.enumerated() {
       for set in chance(4) ? [1, 0] : [0, 1] {

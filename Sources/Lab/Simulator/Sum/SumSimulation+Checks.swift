@@ -17,7 +17,7 @@ extension SumSimulation {
     let request = try SumMessage(requestBytes, order: round.order)
     let answer = try SumMessage(bytes, order: round.order)
     if chance(4) {
-      var restarted = try SumMember(bytes: sites[site].disk.bytes)
+      var restarted = try SumParticipant(bytes: sites[site].disk.bytes)
       let actions = try? restarted.step(.request(requestBytes), federation.contexts[site])
       try check(
         actions?.count == 1 && actions?.message == bytes, .savedFirst,
@@ -41,7 +41,7 @@ extension SumSimulation {
       let (counted, size) = (set.nonzeroBitCount, sites[site].roster?.count ?? 0)
       try check(
         counted >= max(3, twoThirds(of: size)), .acceptedOnly,
-        "\(name) signed a set of \(counted) of \(size) members")
+        "\(name) signed a set of \(counted) of \(size) participants")
       guard answer.kind == .open else { return }
       let digest = sites[site].roster?.digest
       let agreeing = sites.count { $0.signedSet == set && $0.roster?.digest == digest }
@@ -49,7 +49,8 @@ extension SumSimulation {
       try check(
         agreeing >= twoThirds(of: size) && answer.body.count == SumLength.seed * needed,
         .neededShares,
-        "\(name) gave \(answer.body.count) bytes for \(needed) seeds; \(agreeing) members agree")
+        "\(name) gave \(answer.body.count) bytes for \(needed) seeds; \(agreeing) agree"
+      )
     }
   }
 
@@ -68,8 +69,8 @@ extension SumSimulation {
   func checkOutcome() throws {
     if round.session > 1 { tally("further_sessions") }
     for fault in round.faults {
-      tally("named_members")
-      let site = sites.indices.first { SumSites.name($0) == fault.member }
+      tally("named_participants")
+      let site = sites.indices.first { SumSites.name($0) == fault.participant }
       try check(site.map { sites[$0].conduct } == .givesWrongShares, .blame, "\(fault)")
     }
     func isVeto(_ objections: Int) -> Bool { objections >= 2 && 3 * objections >= sites.count }
@@ -84,7 +85,8 @@ extension SumSimulation {
     case .failed(let error):
       tally("failed")
       try check(
-        [.tooFewMembers, .tooFewAgree, .tooFewShares].contains(error.reason), .exactSum, "\(error)")
+        [.tooFewParticipants, .tooFewAgree, .tooFewShares].contains(error.reason), .exactSum,
+        "\(error)")
       try check(honest.count < max(3, twoThirds(of: sites.count)), .progress, "\(error)")
     case .done(let aggregate):
       tally("done")
@@ -96,13 +98,13 @@ extension SumSimulation {
     let counted = sites.indices.filter { aggregate.counted.contains(SumSites.name($0)) }
     try check(
       counted.count >= max(3, twoThirds(of: sessionSize)), .quorum,
-      "\(counted.count) of \(sessionSize) members are counted")
-    // A restart loses plain updates, and a member that has gone does not send its own again.
+      "\(counted.count) of \(sessionSize) participants are counted")
+    // A restart loses plain updates, and a participant that has gone does not send its own again.
     let isSecure = federation.aggregation == .secure
-    let weights = counted.map { Double(SumSites.riders(of: $0).weight) }
+    let weights = counted.map { Double(SumSites.statistics(of: $0).weight) }
     let weight = weights.reduce(0, +)
     try check(
-      (!isSecure || acknowledged == Set(counted)) && aggregate.riders.weight == Int(weight),
+      (!isSecure || acknowledged == Set(counted)) && aggregate.statistics.weight == Int(weight),
       .exactSum, "\(counted) are counted, \(acknowledged.sorted()) were acknowledged")
     let updates = counted.map { site -> [Double] in
       let update = sites[site].update.map { Double($0) }

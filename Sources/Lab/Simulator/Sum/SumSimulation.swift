@@ -5,34 +5,34 @@ import Federation
 /// messages. In a quarter of the seeds the coordinator is hostile.
 public final class SumSimulation {
   enum Event {
-    /// The member calls the coordinator for its request.
+    /// The participant calls the coordinator for its request.
     case follow(site: Int, round: Int)
     case request(site: Int, [UInt8])
     case message(site: Int, [UInt8])
     case expired(Round.Timer, epoch: Int)
   }
 
-  /// How a member behaves in one round.
+  /// How a participant behaves in one round.
   enum Conduct: Equatable {
     case honest
-    case dies(at: SumMember.Stage)
-    case withdraws(at: SumMember.Stage)
+    case dies(at: SumParticipant.Stage)
+    case withdraws(at: SumParticipant.Stage)
     case uploadsLate
     case givesWrongShares
   }
 
   struct Site {
-    var memory = SumMember()
-    var disk = SumMember()
+    var memory = SumParticipant()
+    var disk = SumParticipant()
     var conduct = Conduct.honest
     var objects = false
     var update: [Float] = []
-    /// What has left the member in this round.
+    /// What has left the participant in this round.
     var upload: [UInt8]?
     var signedSet: UInt64?
     var roster: Roster?
     /// The states to which mutants return.
-    var earlier: [SumMember.Stage: SumMember] = [:]
+    var earlier: [SumParticipant.Stage: SumParticipant] = [:]
   }
 
   static let parameters = 4
@@ -50,7 +50,7 @@ public final class SumSimulation {
   var savedRound: Round
   /// The sites whose uploads the coordinator has acknowledged in this round.
   var acknowledged: Set<Int> = []
-  /// The number of members when the upload began.
+  /// The number of participants when the upload began.
   var sessionSize = 0
   var counts: [String: Int] = [:]
   private var crashesLeft = 0
@@ -116,17 +116,17 @@ public final class SumSimulation {
     let isDisputed = chance(6)
     let rarity: UInt64 = chance(3) ? 2 : 6
     for site in sites.indices {
-      let stages: [SumMember.Stage] = [.ordered, .joined, .shared, .uploaded, .agreed]
-      // A member in plain mode reaches only the first two.
+      let stages: [SumParticipant.Stage] = [.ordered, .joined, .shared, .uploaded, .agreed]
+      // A participant in plain mode reaches only the first two.
       let stage = stages[Int(random.next() % (order.mode == .secure ? 5 : 2))]
       let faults: [Conduct] = [
         .dies(at: stage), .withdraws(at: stage), .uploadsLate, .givesWrongShares,
       ]
-      var member = sites[site].memory
-      _ = try member.step(.order(order), federation.contexts[site])
+      var participant = sites[site].memory
+      _ = try participant.step(.order(order), federation.contexts[site])
       let size: Double = chance(4) ? 100 : 1
       sites[site] = Site(
-        memory: member, disk: member,
+        memory: participant, disk: participant,
         conduct: chance(rarity) ? faults[Int(random.next() % 4)] : .honest,
         objects: isDisputed && chance(3),
         update: (0..<Self.parameters).map { _ in Float(size * random.normal()) })
@@ -194,8 +194,8 @@ public final class SumSimulation {
   }
 
   func train(_ site: Int) throws {
-    let riders = SumSites.riders(of: site).words
-    _ = try ask(site, .trained(update: sites[site].update, riders: riders))
+    let statistics = SumSites.statistics(of: site).words
+    _ = try ask(site, .trained(update: sites[site].update, statistics: statistics))
   }
 
   private func crashes() -> Bool {
@@ -231,35 +231,35 @@ public final class SumSimulation {
     return actions
   }
 
-  /// Steps a member as its daemon does, and returns the message that leaves it.
-  func ask(_ site: Int, _ event: SumMember.Event) throws -> [UInt8]? {
+  /// Steps a participant as its daemon does, and returns the message that leaves it.
+  func ask(_ site: Int, _ event: SumParticipant.Event) throws -> [UInt8]? {
     guard let actions = step(site, event) else { return nil }
-    let member = sites[site].memory
-    log?("\(now) ms: \(SumSites.name(site)) is \(member.stage.rawValue)")
+    let participant = sites[site].memory
+    log?("\(now) ms: \(SumSites.name(site)) is \(participant.stage.rawValue)")
     var sent: [UInt8]?
     for action in actions {
       if crashes() {
-        sites[site].memory = try SumMember(bytes: sites[site].disk.bytes)
+        sites[site].memory = try SumParticipant(bytes: sites[site].disk.bytes)
         return nil
       }
       if action != .save {
         sent = [action].message
-      } else if mutant != .uploadsBeforeSaving || member.stage != .uploaded {
-        sites[site].disk = member
+      } else if mutant != .uploadsBeforeSaving || participant.stage != .uploaded {
+        sites[site].disk = participant
       }
     }
-    if mutant != nil { sites[site].earlier[member.stage] = member }
+    if mutant != nil { sites[site].earlier[participant.stage] = participant }
     if let sent, case .request(let request) = event { try checkSent(sent, by: site, for: request) }
     return sent
   }
 
-  private func step(_ site: Int, _ event: SumMember.Event) -> [SumMember.Action]? {
+  private func step(_ site: Int, _ event: SumParticipant.Event) -> [SumParticipant.Action]? {
     do {
       return try sites[site].memory.step(event, federation.contexts[site])
     } catch {
       log?("\(now) ms: \(SumSites.name(site)) refuses: \(error)")
       if isHostile { tally("refused_attacks") }
-      let stage: SumMember.Stage? =
+      let stage: SumParticipant.Stage? =
         switch (mutant, error.reason) {
         case (.reusesUpdate, .updateSpent): .trained
         case (.signsTwoSets, .otherSet): .uploaded

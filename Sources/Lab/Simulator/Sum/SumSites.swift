@@ -6,7 +6,7 @@ package struct SumSites {
   package static let weightCap = 2000
 
   /// In order of names.
-  package var contexts: [SumMember.Context] = []
+  package var contexts: [SumParticipant.Context] = []
   package let aggregation: Round.Aggregation
   private let consent: Consent
 
@@ -20,8 +20,8 @@ package struct SumSites {
     let keys = try secrets.map { try cryptography.nodeKey(of: $0) }
     consent = Consent(
       campaign: Array(0..<16), termsDigest: Array(0..<32), mode: aggregation.mode,
-      minimumMembers: 3, weightCap: Self.weightCap,
-      members: Dictionary(uniqueKeysWithValues: zip(names, keys)))
+      minimumParticipants: 3, weightCap: Self.weightCap,
+      participants: Dictionary(uniqueKeysWithValues: zip(names, keys)))
     for (name, secret) in zip(names, secrets) {
       contexts.append(
         .init(
@@ -32,16 +32,17 @@ package struct SumSites {
 
   package static func name(_ site: Int) -> String { site < 10 ? "mo-0\(site)" : "mo-\(site)" }
 
-  package static func riders(of site: Int) -> Riders {
-    Riders(
+  package static func statistics(of site: Int) -> RoundStatistics {
+    RoundStatistics(
       weight: 700 + 13 * site, steps: 93, loss: Double(site) - 4, clean: .init(queries: 10, sum: 9),
       attacked: .init(queries: 4, sum: 1), pictures: [300, 400])
   }
 
   package func order(round: Int = 1, parameters: Int, model: UInt8 = 0) throws -> Order {
     try Order(
-      mode: consent.mode, minimumMembers: 3, invited: contexts.count, campaign: consent.campaign,
-      round: round, parameters: parameters, riders: Riders.count(classes: 2),
+      mode: consent.mode, minimumParticipants: 3, invited: contexts.count,
+      campaign: consent.campaign,
+      round: round, parameters: parameters, statistics: RoundStatistics.count(classes: 2),
       weightCap: Self.weightCap, normBound: 32, modelDigest: sha256([model]),
       termsDigest: consent.termsDigest)
   }
@@ -51,14 +52,14 @@ package struct SumSites {
   ) throws -> Round {
     let names = sites?.map(Self.name)
     var round = try Round(
-      order: order, invited: consent.members.filter { names?.contains($0.key) ?? true },
+      order: order, invited: consent.participants.filter { names?.contains($0.key) ?? true },
       aggregation: aggregation, mayRollBack: mayRollBack)
     round.cryptography = contexts[0].cryptography
     return round
   }
 }
 
-extension [SumMember.Action] {
+extension [SumParticipant.Action] {
   /// The message that these actions send.
   package var message: [UInt8]? {
     switch last {

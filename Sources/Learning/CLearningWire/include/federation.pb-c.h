@@ -18,7 +18,7 @@ typedef struct Sfmedir__V1__ListCampaignsReply Sfmedir__V1__ListCampaignsReply;
 typedef struct Sfmedir__V1__CampaignName Sfmedir__V1__CampaignName;
 typedef struct Sfmedir__V1__CampaignParticipant Sfmedir__V1__CampaignParticipant;
 typedef struct Sfmedir__V1__CampaignDescription Sfmedir__V1__CampaignDescription;
-typedef struct Sfmedir__V1__AcceptedMember Sfmedir__V1__AcceptedMember;
+typedef struct Sfmedir__V1__AcceptedParticipant Sfmedir__V1__AcceptedParticipant;
 typedef struct Sfmedir__V1__ConsentRequest Sfmedir__V1__ConsentRequest;
 typedef struct Sfmedir__V1__LeaveRequest Sfmedir__V1__LeaveRequest;
 typedef struct Sfmedir__V1__FollowRequest Sfmedir__V1__FollowRequest;
@@ -51,11 +51,11 @@ typedef struct Sfmedir__V1__StoredCommit Sfmedir__V1__StoredCommit;
 typedef enum _Sfmedir__V1__CampaignState {
   SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_UNSPECIFIED = 0,
   /*
-   * Waits for the members that the terms name. If they name none, it waits for an officer.
+   * Waits for the participants that the terms name. If they name none, it waits for an officer.
    */
   SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_REGISTERED = 1,
   /*
-   * Has a round, or waits for enough members.
+   * Has a round, or waits for enough participants.
    */
   SFMEDIR__V1__CAMPAIGN_STATE__CAMPAIGN_STATE_RUNNING = 2,
   /*
@@ -81,7 +81,7 @@ typedef enum _Sfmedir__V1__RoundResult {
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_APPLIED = 1,
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_FAILED = 2,
   /*
-   * It was applied, and then members objected to the model.
+   * It was applied, and then participants objected to the model.
    */
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_ROLLED_BACK = 3,
   /*
@@ -89,7 +89,7 @@ typedef enum _Sfmedir__V1__RoundResult {
    */
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_CANCELLED = 4,
   /*
-   * A closing order: the members accepted the result of the stage.
+   * A closing order: the participants accepted the result of the stage.
    */
   SFMEDIR__V1__ROUND_RESULT__ROUND_RESULT_CHECKED = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ROUND_RESULT)
@@ -98,7 +98,7 @@ typedef enum _Sfmedir__V1__RoundResult {
 /* --- messages --- */
 
 /*
- * mAP@100 on the members' held-out pictures.
+ * mAP@100 on the participants' held-out pictures.
  */
 struct  Sfmedir__V1__HeldOutPrecision
 {
@@ -132,7 +132,7 @@ struct  Sfmedir__V1__RoundRecord
    */
   char *reason;
   /*
-   * The members in the sum.
+   * The participants in the sum.
    */
   size_t n_counted;
   char **counted;
@@ -146,23 +146,23 @@ struct  Sfmedir__V1__RoundRecord
    */
   uint64_t session_milliseconds;
   /*
-   * The members that objected to the resulting model.
+   * The participants that objected to the resulting model.
    */
   size_t n_objectors;
   char **objectors;
   /*
-   * Sums over the counted members.
+   * Sums over the counted participants.
    */
   uint64_t weight;
   uint64_t steps;
   uint32_t clipped;
   /*
-   * Means over the counted members, as the bits of a float64.
+   * Means over the counted participants, as the bits of a float64.
    */
   uint64_t norm;
   uint64_t loss;
   /*
-   * Of the model with which the round began. Absent if no member has measured it.
+   * Of the model with which the round began. Absent if no participant has measured it.
    * For a head they are the precision with it and without it.
    */
   Sfmedir__V1__HeldOutPrecision *clean;
@@ -177,7 +177,7 @@ struct  Sfmedir__V1__CampaignSummary
 {
   ProtobufCMessage base;
   /*
-   * 16 random bytes. Orders and the calls of members name the campaign by them.
+   * 16 random bytes. Orders and the calls of participants name the campaign by them.
    */
   ProtobufCBinaryData id;
   char *name;
@@ -251,7 +251,7 @@ struct  Sfmedir__V1__CampaignParticipant
    */
   protobuf_c_boolean is_invited;
   /*
-   * The members that have not accepted it with this key; at most 16.
+   * The participants that have not accepted it with this key; at most 16.
    */
   size_t n_waits_for;
   char **waits_for;
@@ -302,7 +302,7 @@ struct  Sfmedir__V1__CampaignDescription
     , NULL, {0,NULL}, 0,NULL, 0,NULL, 0,NULL, 0 }
 
 
-struct  Sfmedir__V1__AcceptedMember
+struct  Sfmedir__V1__AcceptedParticipant
 {
   ProtobufCMessage base;
   char *name;
@@ -311,8 +311,8 @@ struct  Sfmedir__V1__AcceptedMember
    */
   ProtobufCBinaryData node_key;
 };
-#define SFMEDIR__V1__ACCEPTED_MEMBER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__accepted_member__descriptor) \
+#define SFMEDIR__V1__ACCEPTED_PARTICIPANT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__accepted_participant__descriptor) \
     , (char *)protobuf_c_empty_string, {0,NULL} }
 
 
@@ -326,10 +326,10 @@ struct  Sfmedir__V1__ConsentRequest
   /*
    * With the caller itself; at most 64, in the order of the names' bytes.
    */
-  size_t n_members;
-  Sfmedir__V1__AcceptedMember **members;
+  size_t n_participants;
+  Sfmedir__V1__AcceptedParticipant **participants;
   /*
-   * By the node key, r ‖ s, over H(terms) and the members (`Consent.text`).
+   * By the node key, r ‖ s, over H(terms) and the participants (`Consent.text`).
    */
   ProtobufCBinaryData signature;
 };
@@ -363,7 +363,7 @@ struct  Sfmedir__V1__FollowRequest
 
 
 /*
- * The present round, as one member sees it.
+ * The present round, as one participant sees it.
  */
 struct  Sfmedir__V1__CampaignOrder
 {
@@ -381,16 +381,16 @@ struct  Sfmedir__V1__CampaignOrder
    */
   uint32_t position;
   /*
-   * The stage has all its rounds. The model is its result, and the order has P = 0: the member
+   * The stage has all its rounds. The model is its result, and the order has P = 0: the participant
    * judges the model, does not train, and adds only its figures to the sum.
    */
   protobuf_c_boolean is_closing;
   /*
-   * The coordinator has the member's verdict.
+   * The coordinator has the participant's verdict.
    */
   protobuf_c_boolean has_judged;
   /*
-   * What the round asks of the member, encoded by the module Federation. Empty: nothing.
+   * What the round asks of the participant, encoded by the module Federation. Empty: nothing.
    */
   ProtobufCBinaryData prompt;
 };
@@ -456,8 +456,8 @@ struct  Sfmedir__V1__ParametersHeader
 
 
 /*
- * A member's verdict on the common model of an order. It comes before the training, for every
- * order, and the member does not wait for the verdicts of others. The first verdict counts.
+ * A participant's verdict on the common model of an order. It comes before the training, for every
+ * order, and the participant does not wait for the verdicts of others. The first verdict counts.
  */
 struct  Sfmedir__V1__JudgeRequest
 {
@@ -472,7 +472,7 @@ struct  Sfmedir__V1__JudgeRequest
 
 
 /*
- * The member takes no further part in this round, so the round does not wait for it.
+ * The participant takes no further part in this round, so the round does not wait for it.
  */
 struct  Sfmedir__V1__DeclineRequest
 {
@@ -495,7 +495,7 @@ struct  Sfmedir__V1__AnswerRequest
   ProtobufCBinaryData campaign;
   uint32_t round;
   /*
-   * Any message of a member to the round but its upload, encoded by the module Federation; at most
+   * Any message of a participant to the round but its upload, encoded by the module Federation; at most
    * 320 KiB.
    */
   ProtobufCBinaryData answer;
@@ -540,7 +540,7 @@ struct  Sfmedir__V1__ExportCampaignRequest
   char *name;
   /*
    * The place of a stage in the terms. For the stage in which a campaign is or was stopped, the
-   * reply is the moving average up to the last model that the members have judged.
+   * reply is the moving average up to the last model that the participants have judged.
    */
   uint32_t stage;
 };
@@ -566,7 +566,7 @@ struct  Sfmedir__V1__StoredConsents
   size_t n_consents;
   Sfmedir__V1__StoredConsent **consents;
   /*
-   * The members of the last order.
+   * The participants of the last order.
    */
   size_t n_invited;
   char **invited;
@@ -624,7 +624,7 @@ struct  Sfmedir__V1__StoredOrder
   size_t n_judged;
   char **judged;
   /*
-   * Members that declined, left or were revoked.
+   * Participants that declined, left or were revoked.
    */
   size_t n_gone;
   char **gone;
@@ -659,7 +659,7 @@ struct  Sfmedir__V1__StoredCampaign
 
 
 /*
- * What an invited member has done in a round.
+ * What an invited participant has done in a round.
  */
 struct  Sfmedir__V1__StoredTurn
 {
@@ -688,7 +688,7 @@ struct  Sfmedir__V1__StoredTurn
 struct  Sfmedir__V1__StoredFault
 {
   ProtobufCMessage base;
-  char *member;
+  char *participant;
   char *reason;
   char *reporter;
 };
@@ -788,9 +788,9 @@ void   sfmedir__v1__campaign_participant__init
 /* Sfmedir__V1__CampaignDescription methods */
 void   sfmedir__v1__campaign_description__init
                      (Sfmedir__V1__CampaignDescription         *message);
-/* Sfmedir__V1__AcceptedMember methods */
-void   sfmedir__v1__accepted_member__init
-                     (Sfmedir__V1__AcceptedMember         *message);
+/* Sfmedir__V1__AcceptedParticipant methods */
+void   sfmedir__v1__accepted_participant__init
+                     (Sfmedir__V1__AcceptedParticipant         *message);
 /* Sfmedir__V1__ConsentRequest methods */
 void   sfmedir__v1__consent_request__init
                      (Sfmedir__V1__ConsentRequest         *message);
@@ -877,7 +877,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__list_campaigns_reply__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__campaign_name__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__campaign_participant__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__campaign_description__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__accepted_member__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__accepted_participant__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__consent_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__leave_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__follow_request__descriptor;

@@ -48,10 +48,10 @@ struct SearchDatabase: Sendable {
     {
       var id = [UInt8](repeating: 0, count: 8)
       id.append(bigEndian: UInt64(rows.count))
-      guard let image = FileID(id) else { preconditionFailure("16 bytes are not an image id") }
+      guard let image = ObjectID(id) else { preconditionFailure("16 bytes are not an image id") }
       table.insert(
         .init(
-          image: image, frame: UInt32(rows.count), descriptor: picture.query.descriptor,
+          object: image, frame: UInt32(rows.count), descriptor: picture.query.descriptor,
           patient: row.patient,
           place: SeriesPlace(series: UInt32(row.set)), embedding: picture.embedding))
       rows.append(row)

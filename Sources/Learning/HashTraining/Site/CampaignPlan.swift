@@ -8,7 +8,7 @@ public struct CampaignPlan: Sendable {
   public let terms: Terms
   public let configuration: NetworkConfiguration
   public let parameterCount: Int
-  /// One for each stage, without the member's seed.
+  /// One for each stage, without the participant's seed.
   public let recipes: [TrainingRecipe]
   public let layerScale: Float
 
@@ -65,7 +65,7 @@ public struct CampaignPlan: Sendable {
     return settings
   }
 
-  /// The number of steps in a round of a member that has this many training pictures.
+  /// The number of steps in a round of a participant that has this many training pictures.
   func steps(stage: Int, pictures: Int) -> Int {
     switch terms.stages[stage].work {
     case .epochs(let count): count * (pictures / recipes[stage].batchSize)
@@ -73,14 +73,14 @@ public struct CampaignPlan: Sendable {
     }
   }
 
-  /// How strictly a member judges the model at a position.
+  /// How strictly a participant judges the model at a position.
   ///
   /// A stage that starts from a trained model raises the learning rate again, so the figure falls
   /// at first. That lasts a tenth of the stage, or twice the warm-up, and at least two rounds.
   package func strictness(stage: Int, position: Int, pictures: Int) -> Veto.Strictness {
     let (rounds, steps) = (terms.stages[stage].rounds, steps(stage: stage, pictures: pictures))
     // A closing order has the moving average. It is worse than the best model if the first half of
-    // the stage still has weight in it, estimated here for three members.
+    // the stage still has weight in it, estimated here for three participants.
     let lags = pow(terms.stages[stage].averageDecay, 1.5 * Double(rounds * steps)) > 0.1
     let settled: Veto.Strictness = position == rounds && lags ? .lenient : .strict
     if stage == 0, case .seed = terms.beginsWith { return settled }

@@ -58,7 +58,7 @@ struct SiteFolder {
       case .folder: label = entry.label
       case .attribute: label = found.attribute
       case .csv:
-        // `sfmedir admin study get` names files after their image ids.
+        // `sfmedir get` names files after their ids.
         let stem = String(entry.path.pathParts.last?.prefix { $0 != "." } ?? "")
         let id = [UInt8](hex: stem)?.count == FileID.byteCount ? [stem] : []
         label = ([entry.path] + id + found.uids).compactMap { list[$0] }.first
@@ -177,7 +177,10 @@ struct SiteFolder {
       guard row.fields.count == columns.count else {
         throw .badList(name: file, line: row.line, reason: "a row needs \(columns.count) fields")
       }
-      let (key, label) = (row.fields[0], row.fields[column])
+      let key = row.fields[0]
+      let label = row.fields[column]
+      // Another row of the same file may have the label.
+      if label.isEmpty { continue }
       labels[key] = labels[key, default: label] == label ? label : ""
     }
     return labels

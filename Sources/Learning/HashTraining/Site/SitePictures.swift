@@ -40,7 +40,7 @@ struct SitePictures {
     for (number, file) in files.enumerated() {
       if failed.contains(number) {
         unreadable.append(number)
-      } else if HoldOut.contains(file.patient, share: HoldOut.memberShare) {
+      } else if HoldOut.contains(file.patient, share: HoldOut.participantShare) {
         heldOut.append(number)
       } else {
         training.append(number)

@@ -3,7 +3,7 @@ import Campaigns
 import Messages
 import TrainingSteps
 
-/// A member's work on one order.
+/// A participant's work on one order.
 ///
 /// The file `moments-N` has the optimizer after order N. The one before it is kept, so that order N
 /// can be trained again with the same result. The finished update is never written here.
@@ -21,7 +21,7 @@ struct SiteRound {
   private struct Finished: Codable {
     var stage: Int
     var position: Int
-    /// Changes the member's random numbers: the last order that repeated a position, or 0.
+    /// Changes the participant's random numbers: the last order that repeated a position, or 0.
     var salt: Int
     var optimizerSteps: Int
   }
@@ -76,10 +76,10 @@ struct SiteRound {
     return (result, update)
   }
 
-  /// - Parameter previous: the file of the last order that this member finished.
+  /// - Parameter previous: the file of the last order that this participant finished.
   private func makeTrainer(after previous: String?) throws -> (HashTrainer, salt: Int) {
     let last = previous.flatMap { state.read($0, as: Finished.self) }
-    // If a member gave the same update to two sums, their difference could reveal another one.
+    // If a participant gave the same update to two sums, their difference could reveal another one.
     var salt = previous == nil ? 0 : order.number
     if let last = last?.header, (last.stage, last.position) < (order.stage, order.position) {
       salt = last.salt
@@ -97,7 +97,7 @@ struct SiteRound {
     return (trainer, salt)
   }
 
-  /// Trains this round's part of the member's endless sequence of epochs.
+  /// Trains this round's part of the participant's endless sequence of epochs.
   private func run(_ trainer: HashTrainer, _ progress: inout Progress) throws {
     let (clock, batches, steps) = (Runtime.clock, trainer.batchesPerEpoch, steps)
     let epochs = Double(plan.terms.stages[order.stage].rounds * steps) / Double(batches)

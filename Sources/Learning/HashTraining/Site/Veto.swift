@@ -1,8 +1,8 @@
-/// Decides whether a member objects to a common model, from the earlier models of the stage.
+/// Decides whether a participant objects to a common model, from the earlier models of the stage.
 ///
 /// A loss counts if it exceeds the terms' limit by three standard errors. The error has two
 /// parts: the sampling of patients, and the fluctuation of healthy training from round to round.
-/// All members see the same fluctuation, so requiring several objections does not remove it.
+/// All participants see the same fluctuation, so requiring several objections does not remove it.
 package struct Veto: Codable, Sendable {
   package enum Strictness: Sendable {
     case strict

@@ -260,7 +260,7 @@ public struct CampaignDescription: WireMessage, Equatable {
   }
 }
 
-public struct AcceptedMember: WireMessage, Equatable {
+public struct AcceptedParticipant: WireMessage, Equatable {
   public var name: String = ""
   public var nodeKey: [UInt8] = []
 
@@ -272,8 +272,8 @@ public struct AcceptedMember: WireMessage, Equatable {
     self.nodeKey = nodeKey
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AcceptedMember>) { sfmedir__v1__accepted_member__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__AcceptedMember, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AcceptedParticipant>) { sfmedir__v1__accepted_participant__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AcceptedParticipant, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&name, &c.name)
     try a.copy(&nodeKey, &c.node_key)
   }
@@ -281,22 +281,22 @@ public struct AcceptedMember: WireMessage, Equatable {
 
 public struct ConsentRequest: WireMessage, Equatable {
   public var campaign: [UInt8] = []
-  public var members: [AcceptedMember] = []
+  public var participants: [AcceptedParticipant] = []
   public var signature: [UInt8] = []
 
   public init() {}
   public init(
-    campaign: [UInt8] = [], members: [AcceptedMember] = [], signature: [UInt8] = []
+    campaign: [UInt8] = [], participants: [AcceptedParticipant] = [], signature: [UInt8] = []
   ) {
     self.campaign = campaign
-    self.members = members
+    self.participants = participants
     self.signature = signature
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ConsentRequest>) { sfmedir__v1__consent_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ConsentRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&campaign, &c.campaign)
-    try a.copy(&members, &c.members, &c.n_members)
+    try a.copy(&participants, &c.participants, &c.n_participants)
     try a.copy(&signature, &c.signature)
   }
 }
@@ -773,22 +773,22 @@ public struct StoredTurn: WireMessage, Equatable {
 }
 
 public struct StoredFault: WireMessage, Equatable {
-  public var member: String = ""
+  public var participant: String = ""
   public var reason: String = ""
   public var reporter: String = ""
 
   public init() {}
   public init(
-    member: String = "", reason: String = "", reporter: String = ""
+    participant: String = "", reason: String = "", reporter: String = ""
   ) {
-    self.member = member
+    self.participant = participant
     self.reason = reason
     self.reporter = reporter
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredFault>) { sfmedir__v1__stored_fault__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__StoredFault, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&member, &c.member)
+    try a.copy(&participant, &c.participant)
     try a.copy(&reason, &c.reason)
     try a.copy(&reporter, &c.reporter)
   }

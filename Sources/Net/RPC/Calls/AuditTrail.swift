@@ -10,17 +10,17 @@ public struct AuditEvent: Sendable, Equatable {
   public var action: String
   /// The URI of the responsible person; empty if there is none.
   public var person: String
-  public var images: [[UInt8]]
+  public var files: [[UInt8]]
   public var detail: String
   public var isAlarm: Bool
 
   public init(
-    action: String, person: String = "", images: [[UInt8]] = [], detail: String = "",
+    action: String, person: String = "", files: [[UInt8]] = [], detail: String = "",
     isAlarm: Bool = false
   ) {
     self.action = action
     self.person = person
-    self.images = images
+    self.files = files
     self.detail = detail
     self.isAlarm = isAlarm
   }

@@ -8,7 +8,7 @@ import Base
 /// connects to it. If a call fails after that, the address is out for longer.
 struct Balancer {
   /// One attempt at an address.
-  struct Visit: Equatable, Sendable {
+  struct Assignment: Equatable, Sendable {
     let endpoint: Int
     /// An attempt that began before the address went out does not change its condition afterwards.
     let generation: Int
@@ -101,15 +101,17 @@ struct Balancer {
     return endpoints[right].callsInFlight < endpoints[left].callsInFlight ? right : left
   }
 
-  mutating func begin(at endpoint: Int) -> Visit {
+  mutating func begin(at endpoint: Int) -> Assignment {
     endpoints[endpoint].callsInFlight += 1
-    return Visit(endpoint: endpoint, generation: endpoints[endpoint].generation)
+    return Assignment(endpoint: endpoint, generation: endpoints[endpoint].generation)
   }
 
-  mutating func end(_ visit: Visit, _ verdict: Verdict, now: UInt64, _ random: inout SplitMix64) {
-    let endpoint = visit.endpoint
+  mutating func end(
+    _ assignment: Assignment, _ verdict: Verdict, now: UInt64, _ random: inout SplitMix64
+  ) {
+    let endpoint = assignment.endpoint
     endpoints[endpoint].callsInFlight -= 1
-    guard visit.generation == endpoints[endpoint].generation else { return }
+    guard assignment.generation == endpoints[endpoint].generation else { return }
     switch verdict {
     case .none: break
     case .good:

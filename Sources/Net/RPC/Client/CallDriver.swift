@@ -3,7 +3,7 @@ import Base
 extension ServiceClient {
   /// Performs the plan's actions in order until the call has its answer.
   ///
-  /// - Parameter isStream: the visit lasts until the stream ends, not only until it has begun.
+  /// - Parameter isStream: the assignment lasts until the stream ends, not only until it has begun.
   func run<Value: Sendable>(
     _ initial: CallPlan, isStream: Bool,
     _ body: @Sendable (CallPlan.Attempt) async -> Result<Value, RPCError>
@@ -39,20 +39,21 @@ extension ServiceClient {
   }
 }
 
-/// A stream's visit to its address. It is counted there until the stream has ended or was released.
-final class StreamVisit: Sendable {
+/// A stream's assignment to its address. It is counted there until the stream has ended or was
+/// released.
+final class StreamAssignment: Sendable {
   private let client: ServiceClient
-  private let visit: Balancer.Visit
+  private let assignment: Balancer.Assignment
   private let isCounted = Locked(false)
 
-  init(_ client: ServiceClient, _ visit: Balancer.Visit) {
+  init(_ client: ServiceClient, _ assignment: Balancer.Assignment) {
     self.client = client
-    self.visit = visit
+    self.assignment = assignment
   }
 
   deinit { ended(RPCError(.cancelled, "the caller dropped the call")) }
 
-  /// From now on this object reports how the visit ends, instead of the plan that opened the
+  /// From now on this object reports how the assignment ends, instead of the plan that opened the
   /// stream.
   func begin() { isCounted.withLock { $0 = true } }
 
@@ -64,6 +65,6 @@ final class StreamVisit: Sendable {
       defer { isCounted = false }
       return isCounted
     }
-    if counts { client.ended(visit, error) }
+    if counts { client.ended(assignment, error) }
   }
 }

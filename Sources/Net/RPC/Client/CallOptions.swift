@@ -9,7 +9,7 @@ public struct CallOptions: Sendable {
   public var waitsForReady = false
   public var metadata: [MetadataEntry] = []
   /// Learns how a stream ended.
-  var observer: StreamVisit?
+  var observer: StreamAssignment?
   /// Whether a channel makes a call again on its next connection if a leaving server has not begun
   /// it.
   var movesWithinChannel = true

@@ -5,16 +5,16 @@ import Messages
 /// A value without clock or sockets. Its driver performs the actions and reports their results.
 struct CallPlan {
   struct Attempt: Equatable, Sendable {
-    let visit: Balancer.Visit
+    let assignment: Balancer.Assignment
     let timeoutNanoseconds: UInt64
 
-    var endpoint: Int { visit.endpoint }
+    var endpoint: Int { assignment.endpoint }
   }
 
   enum Event: Sendable {
     case begin
     case succeeded
-    /// A stream has begun. Its ``StreamVisit`` reports how the visit ends.
+    /// A stream has begun. Its ``StreamAssignment`` reports how the assignment ends.
     case streamBegan
     /// - Parameter hinted: the address of the leader that the error names, if the client may use
     ///   it.
@@ -73,14 +73,14 @@ struct CallPlan {
       return start(now, &core)
     case (.succeeded, .attempting(let attempt)):
       state = .finished
-      core.end(attempt.visit, nil, now: now)
+      core.end(attempt.assignment, nil, now: now)
       core.budget.succeeded()
       return []
     case (.streamBegan, .attempting):
       state = .finished
       return []
     case (.failed(let error, let hinted), .attempting(let attempt)):
-      core.end(attempt.visit, error, now: now)
+      core.end(attempt.assignment, error, now: now)
       defer { lastError = error }
       return failed(attempt, error, hinted, now, &core)
     case (.waited, .waiting): return start(now, &core)
@@ -97,12 +97,12 @@ struct CallPlan {
     guard now < deadline else {
       return fail(RPCError(.deadlineExceeded, "no time is left for \(method)"))
     }
-    let visit = core.begin(avoiding: tried, at: target)
-    tried.removeAll { $0 == visit.endpoint }
-    tried.append(visit.endpoint)
-    let attempt = Attempt(visit: visit, timeoutNanoseconds: deadline - now)
+    let assignment = core.begin(avoiding: tried, at: target)
+    tried.removeAll { $0 == assignment.endpoint }
+    tried.append(assignment.endpoint)
+    let attempt = Attempt(assignment: assignment, timeoutNanoseconds: deadline - now)
     state = .attempting(attempt)
-    let probes = core.balancer.dueProbes(besides: visit.endpoint, now: now)
+    let probes = core.balancer.dueProbes(besides: assignment.endpoint, now: now)
     return probes.map { .probe($0) } + [.attempt(attempt)]
   }
 

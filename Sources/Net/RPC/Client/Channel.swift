@@ -3,7 +3,7 @@ import Logging
 import Messages
 
 /// Calls to one server over one connection. The first call makes the connection, and the first call
-/// after its loss makes another one.
+/// after its loss makes another one. ``init(firstOf:)`` adds servers that can stand in.
 public final class Channel: @unchecked Sendable {
   typealias Acquired = (Result<Connection, RPCError>) -> Void
 
@@ -12,6 +12,11 @@ public final class Channel: @unchecked Sendable {
     let waitsForReady: Bool
     let done: Acquired
     var timer: TimerID?
+  }
+
+  private struct Destination {
+    let connector: any Connector
+    let expectation: PeerExpectation
   }
 
   private enum State {
@@ -24,8 +29,8 @@ public final class Channel: @unchecked Sendable {
   }
 
   public let address: Address
-  private let connector: any Connector
-  private let expectation: PeerExpectation
+  /// In order of preference. Invariant: not empty.
+  private var destinations: [Destination]
   private let limits: ConnectionLimits
   private let interceptors: [any ClientInterceptor]
   let loop: EventLoop
@@ -39,6 +44,10 @@ public final class Channel: @unchecked Sendable {
   private var waiters: [Waiter] = []
   private var lastWaiter: UInt64 = 0
   private var failures = 0
+  /// Why the destinations before the present one have failed in this attempt.
+  private var skipped: [RPCError] = []
+  private var connector: any Connector { destinations[skipped.count].connector }
+  private var hasStandIn: Bool { skipped.count + 1 < destinations.count }
   /// Why the last attempt failed; nil once one succeeds.
   private var lastFailure: RPCError?
   /// The connection of ``State/connecting``. An earlier one may close much later.
@@ -46,6 +55,8 @@ public final class Channel: @unchecked Sendable {
 
   /// How often a call moves to the next connection because a leaving server has not begun it.
   private static let maximumMoves = 3
+  /// How long a silent server may delay the connection to its stand-in.
+  private static let standInMilliseconds: UInt64 = 3000
 
   public convenience init(
     address: Address, tls: TLSContext, expecting expectation: PeerExpectation,
@@ -65,12 +76,22 @@ public final class Channel: @unchecked Sendable {
   ) {
     self.group = group
     self.address = address
-    self.connector = connector
-    self.expectation = expectation
+    destinations = [Destination(connector: connector, expectation: expectation)]
     self.limits = limits
     self.logger = logger
     self.interceptors = interceptors
     self.loop = loop
+  }
+
+  /// Connects to the first of these channels' servers that answers, and stays there until the
+  /// connection is lost. The address and all settings are those of the first channel.
+  public convenience init(firstOf channels: [Channel]) {
+    guard let first = channels.first else { preconditionFailure("no channel") }
+    self.init(
+      address: first.address, connector: first.destinations[0].connector,
+      expecting: first.destinations[0].expectation, loop: first.loop, logger: first.logger,
+      limits: first.limits, interceptors: first.interceptors, group: first.group)
+    destinations = channels.flatMap(\.destinations)
   }
 
   /// A connection must not outlive its channel, even if ``close()`` was not called.
@@ -377,9 +398,14 @@ public final class Channel: @unchecked Sendable {
       tryNext(remaining, RPCError(error))
       return
     }
+    var limits = limits
+    if hasStandIn {
+      limits.handshakeMilliseconds = min(limits.handshakeMilliseconds, Self.standInMilliseconds)
+    }
+    let expectation = destinations[skipped.count].expectation
     let connection = Connection(
       loop: loop, side: .client, transport: transport, limits: limits, logger: logger)
-    connection.admit = { [expectation] in expectation.refusal(of: $0) }
+    connection.admit = { expectation.refusal(of: $0) }
     connection.onReady = { [weak self, unowned connection] _ in
       if let self { connected(connection) } else { connection.drain() }
     }
@@ -407,6 +433,12 @@ public final class Channel: @unchecked Sendable {
       connection.drain()
       return
     }
+    if let failure = skipped.first {
+      logger.info(
+        "connected to a stand-in",
+        metadata: ["to": "\(connector.name)", "reason": "\(failure.message)"])
+    }
+    skipped = []
     failures = 0
     lastFailure = nil
     state = .ready(connection)
@@ -419,7 +451,14 @@ public final class Channel: @unchecked Sendable {
 
   private func connectionFailed(_ failure: RPCError) {
     guard case .connecting = state else { return }
-    let error = failure.asUnsent
+    if hasStandIn {
+      skipped.append(failure)
+      return connect()
+    }
+    // A server that is down may return, so callers should retry even if another one refuses them.
+    var error = (skipped.first { $0.code == .unavailable } ?? failure).asUnsent
+    error.message = (skipped + [failure]).map(\.message).joined(separator: "; ")
+    skipped = []
     failures += 1
     lastFailure = error
     state = .backingOff(error)

@@ -4,9 +4,9 @@ import Messages
 public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   private let stream: Stream
   private let method: String
-  private let observer: StreamVisit?
+  private let observer: StreamAssignment?
 
-  init(stream: Stream, method: String, observer: StreamVisit?) {
+  init(stream: Stream, method: String, observer: StreamAssignment?) {
     self.stream = stream
     self.method = method
     self.observer = observer

@@ -24,17 +24,17 @@ struct ClientCore {
 
   /// Starts an attempt at `target`, else at the leader if one is followed and known, else at the
   /// address that the balancer chooses.
-  mutating func begin(avoiding tried: [Int], at target: Int?) -> Balancer.Visit {
+  mutating func begin(avoiding tried: [Int], at target: Int?) -> Balancer.Assignment {
     let chosen =
       target ?? (followsLeader ? leadership.endpoint : nil)
       ?? balancer.pick(avoiding: tried, &random)
     return balancer.begin(at: chosen)
   }
 
-  mutating func end(_ visit: Balancer.Visit, _ error: RPCError?, now: UInt64) {
+  mutating func end(_ assignment: Balancer.Assignment, _ error: RPCError?, now: UInt64) {
     let verdict = error.map(Self.verdict) ?? .good
-    balancer.end(visit, verdict, now: now, &random)
-    if verdict == .lost || verdict == .unreachable { leadership.unreachable(visit.endpoint) }
+    balancer.end(assignment, verdict, now: now, &random)
+    if verdict == .lost || verdict == .unreachable { leadership.unreachable(assignment.endpoint) }
   }
 
   /// What the error of a call means for the health of its address.

@@ -136,12 +136,12 @@ public final class ServiceClient: Sendable {
   ) async throws(RPCError) -> ClientCall<Request, Reply> {
     let plan = plan(method.name, .unknown, options)
     return try await run(plan, isStream: true) { attempt in
-      let visit = StreamVisit(self, attempt.visit)
+      let assignment = StreamAssignment(self, attempt.assignment)
       var options = Self.options(options, for: attempt)
-      options.observer = visit
+      options.observer = assignment
       do throws(RPCError) {
         let call = try await self.channel(attempt.endpoint).open(method, options)
-        visit.begin()
+        assignment.begin()
         return .success(call)
       } catch {
         return .failure(error)
@@ -183,18 +183,18 @@ public final class ServiceClient: Sendable {
   }
 
   /// Notes that a call of `open` has ended.
-  func ended(_ visit: Balancer.Visit, _ error: RPCError?) {
+  func ended(_ assignment: Balancer.Assignment, _ error: RPCError?) {
     // A stream begins before its server can refuse it as a follower.
     if let error, configuration.followsLeader, error.wasNotStarted,
       let notLeader = error.notLeader
     {
       let hinted = leader(namedIn: error)
       state.withLock {
-        _ = $0.core.leadership.denied(by: visit.endpoint, hinted: hinted, term: notLeader.term)
+        _ = $0.core.leadership.denied(by: assignment.endpoint, hinted: hinted, term: notLeader.term)
       }
     }
     state.withLock { state in
-      state.core.end(visit, error, now: Runtime.clock.monotonicNanoseconds())
+      state.core.end(assignment, error, now: Runtime.clock.monotonicNanoseconds())
       if error == nil { state.core.budget.succeeded() }
     }
   }

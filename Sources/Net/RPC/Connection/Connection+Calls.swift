@@ -86,8 +86,8 @@ extension Connection {
     let now = loop.nowNanoseconds()
     let timeout = deadlineNanoseconds > now ? max(1, (deadlineNanoseconds - now) / 1000) : 1
     if metadata.isEmpty {
-      let count = RequestHead.encodedCount(method.utf8, timeout)
-      RequestHead.encode(method.utf8, timeout, into: room(.header, 0, stream.id, count))
+      let count = PlainRequestHeader.encodedCount(method.utf8, timeout)
+      PlainRequestHeader.encode(method.utf8, timeout, into: room(.header, 0, stream.id, count))
     } else {
       let header = RequestHeader(method: method, timeoutMicroseconds: timeout, metadata: metadata)
       header.encode { room(.header, 0, stream.id, $0) }
@@ -106,7 +106,7 @@ extension Connection {
       throw ProtocolViolation("stream \(id) after stream \(highestStream)")
     }
     try payload.withBytes { (bytes) throws(ProtocolViolation) in
-      if let head = RequestHead(bytes) {
+      if let head = PlainRequestHeader(bytes) {
         let start = RequestStart(
           method: head.method, timeoutMicroseconds: head.timeoutMicroseconds)
         try begin(id, start, ends: header.ends)

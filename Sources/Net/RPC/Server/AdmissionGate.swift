@@ -83,7 +83,7 @@ public final class AdmissionGate: Sendable {
   private let state = Locked(State())
 
   /// - Parameters:
-  ///   - name: what the gate bounds, for error messages, like "images in work".
+  ///   - name: what the gate bounds, for error messages, like "files in work".
   ///   - places: the most jobs at once.
   ///   - bytes: the most bytes at once. A job that needs more than three quarters of them is
   ///     counted with three quarters.

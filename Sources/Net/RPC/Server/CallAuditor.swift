@@ -6,16 +6,16 @@ public protocol CallAuditor: Sendable {
   func admit(_ context: CallContext) async throws(RPCError)
   /// Records a call whose handler has run. If it throws, the error replaces a successful answer.
   func record(
-    _ context: CallContext, images: [[UInt8]], detail: String, error: RPCError?
+    _ context: CallContext, files: [[UInt8]], detail: String, error: RPCError?
   ) async throws(RPCError)
   /// Records a call whose handler has not run.
   func recordRefusal(_ context: CallContext, _ error: RPCError) async
 }
 
 extension CallContext {
-  /// Adds image ids and a detail to the call's audit entry.
-  public func audit(images: [[UInt8]] = [], detail: String = "") {
-    callAudit?.add(images, detail)
+  /// Adds file ids and a detail to the call's audit entry.
+  public func audit(files: [[UInt8]] = [], detail: String = "") {
+    callAudit?.add(files, detail)
   }
 
   /// Writes what was added to the call's audit entry so far. Sending a part of a reply does so too.
@@ -29,11 +29,11 @@ extension CallContext {
 /// The audit of one call.
 final class CallAudit: Sendable {
   private struct State {
-    var images: [[UInt8]] = []
+    var files: [[UInt8]] = []
     var details: [String] = []
     /// Advances only after the write, so that a concurrent commit cannot return too early. Nil
     /// before the first entry.
-    var written: (images: Int, details: Int)?
+    var written: (files: Int, details: Int)?
   }
 
   private let auditor: any CallAuditor
@@ -41,9 +41,9 @@ final class CallAudit: Sendable {
 
   init(_ auditor: any CallAuditor) { self.auditor = auditor }
 
-  func add(_ images: [[UInt8]], _ detail: String) {
+  func add(_ files: [[UInt8]], _ detail: String) {
     state.withLock { state in
-      state.images += images
+      state.files += files
       if !detail.isEmpty { state.details.append(detail) }
     }
   }
@@ -60,7 +60,7 @@ final class CallAudit: Sendable {
     do { reply = try await handler() } catch {
       let all = state.withLock { $0 }
       try? await auditor.record(
-        context, images: all.images, detail: all.details.joined(separator: "; "),
+        context, files: all.files, detail: all.details.joined(separator: "; "),
         error: RPCError(answering: error))
       throw error
     }
@@ -70,11 +70,11 @@ final class CallAudit: Sendable {
 
   func commit(_ context: CallContext) async throws(RPCError) {
     let seen = state.withLock { $0 }
-    let end = (images: seen.images.count, details: seen.details.count)
+    let end = (files: seen.files.count, details: seen.details.count)
     if let written = seen.written, written == end { return }
-    let start = seen.written ?? (images: 0, details: 0)
+    let start = seen.written ?? (files: 0, details: 0)
     try await auditor.record(
-      context, images: Array(seen.images[start.images...]),
+      context, files: Array(seen.files[start.files...]),
       detail: seen.details[start.details...].joined(separator: "; "), error: nil)
     state.withLock { state in
       if state.written.map({ $0 < end }) ?? true { state.written = end }

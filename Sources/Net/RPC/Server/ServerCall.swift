@@ -179,7 +179,7 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   /// Returns when the bytes have been written, which a slow reader delays.
   ///
   /// A large array is queued in pieces. Queued bytes count as load of the caller and of the server,
-  /// which refuse new calls above a limit, so a few whole images would lock everybody out.
+  /// which refuse new calls above a limit, so a few whole files would lock everybody out.
   public func send(bulk bytes: [UInt8]) async throws(RPCError) {
     if bytes.isEmpty { return }
     if let audit = context.callAudit { try await audit.commit(context) }

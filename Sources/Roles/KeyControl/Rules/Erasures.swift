@@ -15,7 +15,7 @@ extension KeyStoreContents {
     state.erasures.filter { $0.order?.site == site }
   }
 
-  /// Takes an order. An owner is revoked and its keys are destroyed at once.
+  /// Takes an order. A whole site loses its keys and its owners at once.
   mutating func order(_ request: ErasureOrder, _ decision: Decision, at now: UInt64) throws
     -> ErasureOrder
   {
@@ -28,15 +28,15 @@ extension KeyStoreContents {
     order.number = max(now, (state.erasures.last?.order?.number ?? 0) + 1)
     (order.orderedAtMilliseconds, order.signers) = (now, decision.signers)
     order.signature = try authority(at: now).key.signature(for: order.signedBytes)
-    if !order.owner.isEmpty {
-      let keys = liveKeys.filter { $0.name.owner == order.owner }
+    if order.wholeSite {
+      let keys = liveKeys.filter { $0.name.site == order.site }
       guard !keys.isEmpty else {
-        throw RPCError(.noSuchMember, "there is no owner '\(order.owner)'")
+        throw RPCError(.noSuchMember, "the site '\(order.site)' has no keys, and so no files")
       }
       advance(keys, to: .retired)
-      state.grants.removeAll { CollectionName($0.collection)?.owner == order.owner }
-      if member(named: order.owner)?.roleSet == [.imageOwner] {
-        try revoke(order.owner, by: decision.signers, at: now)
+      state.grants.removeAll { CollectionName($0.collection)?.site == order.site }
+      for owner in members(.imageOwner, of: order.site) {
+        try revoke(owner.name, by: decision.signers, at: now)
       }
     }
     state.erasures.append(Erasure(order: order, decision: decision))
@@ -101,11 +101,11 @@ extension KeyStoreContents {
   private static func shadowsLeft(_ order: ErasureOrder, _ outcome: ErasureOutcome) -> [String] {
     let kept = "which the slaves keep for their undo_days"
     return [
-      (!order.owner.isEmpty, "shadows of images that the owner had removed earlier, \(kept)"),
+      (order.wholeSite, "shadows of files that the site had removed earlier, \(kept)"),
       (outcome.keptShadows > 0, "\(outcome.keptShadows) deleted shadows, \(kept)"),
       (
         outcome.unknownShadows > 0,
-        "\(outcome.unknownShadows) shadows that no image has; 'sfmedir rm --erase"
+        "\(outcome.unknownShadows) shadows that no object has; 'sfmedir rm --erase"
           + " --unknown-shadows' deletes them"
       ),
     ].filter(\.0).map(\.1)
@@ -125,18 +125,13 @@ extension KeyStoreContents {
       if !items.isEmpty { lines += ["", title] + items.map { "  " + $0 } }
     }
     let unknown = Set(outcome.unknownIDs)
-    var erased = order.fileIDs.filter { !unknown.contains($0) }.map(\.hex)
-    if outcome.erasedImages > erased.count, !erased.isEmpty {
-      erased.append(
-        "(\(outcome.erasedImages) images, because the id of a pack names all its files)")
-    }
+    let erased = order.fileIDs.filter { !unknown.contains($0) }.map(ErasureOrder.text(of:))
     add(
-      "Erased records, wrapped keys, descriptors and shadows of:",
-      order.owner.isEmpty
-        ? erased
-        : ["all \(outcome.erasedImages) images of \(order.owner), and all its keys"])
-    if order.unknownShadows { add("Deleted:", ["all shadows that no image has"]) }
-    add("No image of this site, or erased earlier:", outcome.unknownIDs.map(\.hex))
+      "Erased records, keys, descriptors and shadows of:",
+      order.wholeSite
+        ? ["all \(outcome.erasedFiles) files of the site \(order.site), and all its keys"] : erased)
+    if order.unknownShadows { add("Deleted:", ["all shadows that no object has"]) }
+    add("No file of this site, or erased earlier:", outcome.unknownIDs.map(\.hex))
     // A slave that was lost at that time may have purged before its deletions arrived.
     let purged = reports.purgingNodes(self).filter {
       erasure.slaves.contains($0) || member(named: $0)?.roleSet != [.slave]
@@ -150,10 +145,10 @@ extension KeyStoreContents {
       "Not reached:",
       [
         "backups and snapshots made before \(timeText(milliseconds: now))",
-        "copies that people have fetched; 'sfmedir admin audit --image ID' names them",
+        "copies that people have fetched; 'sfmedir admin audit --id ID' names them",
         "thumbnails in summary pictures that a PACS has received",
         "free blocks of the nodes' file systems",
-        "the ids of the images, which stay in audit journals and in the masters' history",
+        "the ids of the files, which stay in audit journals and in the masters' history",
       ]
         + Self.shadowsLeft(order, outcome)
         + disks.suffix(500).map {
@@ -165,5 +160,12 @@ extension KeyStoreContents {
         + purged.flatMap { node in reports.remarks(of: node).map { "\(node) says: \($0)" } }.prefix(
           500))
     return lines.joined(separator: "\n") + "\n"
+  }
+}
+
+extension ErasureOrder {
+  /// An id for officers, who must see if it stands for more than one file.
+  static func text(of id: [UInt8]) -> String {
+    id.hex + ((id.first ?? 0) >> 4 == IdentifierKinds.Object.digit ? " (a whole object)" : "")
   }
 }

@@ -4,7 +4,7 @@ import Keys
 import Messages
 import RPC
 
-/// Collections and grants. Only the officers of an owner's site decide about them, and
+/// Collections and grants. Only the officers of their site decide about them, and
 /// those of the receiving site accept a grant: shared files are its input.
 extension KeyStoreContents {
   private static let maximumCollectionsOfSite = 64
@@ -17,25 +17,16 @@ extension KeyStoreContents {
 
   var acceptedGrants: [Grant] { state.grants.filter { !$0.acceptedBy.isEmpty } }
 
-  /// Reads OWNER:NAME, or NAME if the caller's site has one owner. The collection need not exist.
+  /// Reads SITE:NAME, or a NAME at the caller's site. The collection need not exist.
   func collection(_ text: String, of caller: Identity) throws(RPCError) -> CollectionName {
-    let owners = Set(collections.filter { $0.site == caller.site }.map(\.owner)).sorted()
-    if Identity.isName(text), owners.count == 1 {
-      return CollectionName(owner: owners[0], name: text)
-    }
+    if Identity.isName(text) { return CollectionName(site: caller.site, name: text) }
     guard let collection = CollectionName(text) else {
       throw RPCError(
-        .invalidArgument,
-        "name the collection as OWNER:NAME with a-z, 0-9 and hyphens; "
-          + "your site's owners: \(owners.joined(separator: ", "))"
-      )
+        .invalidArgument, "name the collection as NAME or SITE:NAME with a-z, 0-9 and hyphens")
     }
     guard collection.site == caller.site else {
       throw RPCError(
         .otherSite, "only officers of the site '\(collection.site)' decide about \(collection)")
-    }
-    guard owners.contains(collection.owner) else {
-      throw RPCError(.noSuchMember, "there is no owner '\(collection.owner)'")
     }
     return collection
   }
@@ -45,6 +36,10 @@ extension KeyStoreContents {
   {
     let collection = try collection(text, of: caller)
     if let key = currentKey(.image(collection)) { return key }
+    guard currentKey(.identity(of: caller.site)) != nil else {
+      throw RPCError(
+        .noSuchMember, "the site '\(caller.site)' has no owner's daemon; add one first")
+    }
     guard collections.count(where: { $0.site == caller.site }) < Self.maximumCollectionsOfSite
     else {
       throw RPCError(
@@ -64,7 +59,7 @@ extension KeyStoreContents {
     guard collection.name != CollectionName.defaultName else {
       throw RPCError(
         .defaultCollection,
-        "new and withheld images go to \(collection), so no other site may open it")
+        "new and withheld series go to \(collection), so no other site may open it")
     }
     var grant = try receiver(request.receiver)
     guard grant.site != collection.site else {
@@ -106,7 +101,7 @@ extension KeyStoreContents {
     return Grant(site: user.site, node: user.name)
   }
 
-  /// Accepts a collection for the caller's site, or ends that. The owner's offer stays.
+  /// Accepts a collection for the caller's site, or ends that. The offer stays.
   mutating func answerGrant(_ request: AnswerGrantRequest, by caller: Identity, at now: UInt64)
     throws -> Grant
   {
@@ -117,14 +112,14 @@ extension KeyStoreContents {
       throw RPCError(
         .noSuchCollection,
         "no collection '\(request.collection.shortened(toBytes: 127))' is offered to your site;"
-          + " its name has the form OWNER:COLLECTION")
+          + " its name has the form SITE:COLLECTION")
     }
     for place in places { state.grants[place].acceptedBy = request.accepts ? caller.node : "" }
     state.changedAtMilliseconds = now
     return state.grants[first]
   }
 
-  /// Ends a grant and rotates the key, so that new images stay closed. Naming a site also ends the
+  /// Ends a grant and rotates the key, so that new files stay closed. Naming a site also ends the
   /// grants to its single nodes.
   mutating func withdrawGrant(_ request: GrantRequest, by caller: Identity, at now: UInt64) throws
     -> Grant

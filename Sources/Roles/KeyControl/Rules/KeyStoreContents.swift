@@ -15,7 +15,7 @@ struct KeyStoreContents: Equatable, Sendable {
 }
 
 extension KeyStoreContents {
-  /// A new cluster: an authority and the keys that belong to no owner.
+  /// A new cluster: an authority and the keys that belong to no site.
   init(cluster: String, at now: UInt64) throws {
     state = KeyStoreState(cluster: cluster)
     try addAuthority(usedFrom: 0, at: now)

@@ -45,7 +45,7 @@ extension KeyStoreContents {
       guard kinds.contains(id.name.kind) else { return false }
       if id.name.scope.isEmpty { return true }
       return node.role == .imageUser
-        ? id.name.collection.map(access.opens) == true : id.name.owner == node.node
+        ? id.name.collection.map(access.opens) == true : id.name.site == node.site
     }
   }
 
@@ -84,10 +84,9 @@ extension KeyStoreContents {
     guard inventory.encoded().count < Self.maximumInventoryBytes * (isUrgent ? 4 : 3) / 4 else {
       throw RPCError(.tooManyKeys, "the key store is full: it lists \(state.keys.count) keys")
     }
-    let site = name.owner.map(Identity.site(of:))
     guard
       isUrgent
-        || liveKeys.count(where: { $0.name.owner.map(Identity.site(of:)) == site })
+        || liveKeys.count(where: { $0.name.site == name.site })
           < Self.maximumLiveKeysOfSite
     else {
       throw RPCError(
@@ -110,7 +109,7 @@ extension KeyStoreContents {
     guard request.kind != .identity else {
       throw RPCError(
         .neverRotated,
-        "an id secret is never rotated: stored images, patients and studies are named with it")
+        "an id secret is never rotated: stored patients, studies and files are named with it")
     }
     var keys = liveKeys.filter {
       $0.kind != .identity && [.unspecified, $0.kind].contains(request.kind)
@@ -205,12 +204,13 @@ extension KeyStoreContents {
   }
 
   /// Takes the versions that another copy has and this store lacks or has retired, except those of
-  /// owners whom officers have erased. Retired ones come back closed.
+  /// sites that officers have erased. Retired ones come back closed.
   mutating func takeKeys(of copy: KeyStoreContents, at now: UInt64) -> [KnownKey] {
     let orders = state.erasures.compactMap(\.order)
     return copy.liveKeys.compactMap { key in
       if orders.contains(where: {
-        $0.owner == key.name.owner && key.createdAtMilliseconds <= $0.orderedAtMilliseconds
+        $0.wholeSite && $0.site == key.name.site
+          && key.createdAtMilliseconds <= $0.orderedAtMilliseconds
       }) {
         return nil
       }
@@ -230,6 +230,13 @@ extension KeyStoreContents {
     }
   }
 
+  /// Whether a daemon would write under a new version of this key.
+  private func hasHolder(_ name: KeyName) -> Bool {
+    guard let site = name.site else { return true }
+    return !members(.imageOwner, of: site).isEmpty
+      || name == .image(CollectionName(site: site)) && !members(.imageUser, of: site).isEmpty
+  }
+
   /// Lists lost versions as destroyed, so that no new key gets their numbers and the masters report
   /// their records.
   mutating func giveUp(_ keys: [KnownKey], at now: UInt64) throws {
@@ -238,8 +245,7 @@ extension KeyStoreContents {
       state.keys.append(key)
     }
     for name in Set(keys.map(\.name))
-    where currentKey(name)?.state != .open && name.owner.map({ member(named: $0) != nil }) != false
-    {
+    where currentKey(name)?.state != .open && hasHolder(name) {
       try addKey(name, isUrgent: true, at: now)
     }
   }

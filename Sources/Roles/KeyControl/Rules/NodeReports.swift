@@ -72,7 +72,7 @@ struct NodeReports: Sendable {
 
   func remarks(of node: String) -> [String] { entries[node]?.purge.remarks ?? [] }
 
-  /// The members that store parts of images: voters, slaves in use, owners, users and gateways.
+  /// The members that store parts of files: voters, slaves in use, owners, users and gateways.
   func purgingNodes(_ contents: KeyStoreContents) -> [String] {
     let inUse = Set(contents.state.voters + (leader?.voters ?? []) + (leader?.slaves ?? []))
     return contents.state.members.filter {

@@ -12,6 +12,15 @@ extension MemberRecord {
   func answers(to other: String) -> Bool { isActive && name == other }
 }
 
+extension Identity {
+  /// The keys that a site must have for this member. A user's daemon seals lists and settings.
+  var siteKeys: [KeyName] {
+    [.identity(of: site), .image(CollectionName(site: site))].filter {
+      role.profile.keys.contains($0.kind)
+    }
+  }
+}
+
 extension Revocation {
   fileprivate var signedBytes: [UInt8] {
     Array("sfmedir-revocation-1\n\(keyDigest.hex)\n\(untilMilliseconds)".utf8)
@@ -28,6 +37,10 @@ extension KeyStoreContents {
   private static let revocationMargin = 30 * TrustPolicy.day
 
   func member(named name: String) -> MemberRecord? { state.members.first { $0.answers(to: name) } }
+
+  func members(_ role: Role, of site: String) -> [MemberRecord] {
+    state.members.filter { $0.isActive && $0.site == site && $0.roleSet == [role] }
+  }
 
   /// - Parameter known: an earlier result. It saves reading the certificates again.
   func participantKeys(reusing known: [ParticipantKey]) -> [ParticipantKey] {
@@ -61,22 +74,27 @@ extension KeyStoreContents {
       throw RPCError(
         .nameTaken, "the name '\(name)' has a valid key; revoke it first, or choose another name")
     }
-    guard !state.erasures.contains(where: { $0.order?.owner == name && $0.outcome == nil }) else {
-      throw RPCError(.nameTaken, "the images of '\(name)' are being erased")
+  }
+
+  func checkMayJoin(_ identity: Identity) throws(RPCError) {
+    try checkIsFree(identity.node)
+    // The masters would erase what a new daemon stores under new keys.
+    let running = state.erasures.filter { $0.outcome == nil }.compactMap(\.order)
+    guard
+      identity.siteKeys.isEmpty
+        || !running.contains(where: { $0.wholeSite && $0.site == identity.site })
+    else {
+      throw RPCError(.nameTaken, "the files of the site '\(identity.site)' are being erased")
     }
   }
 
-  /// Registers a key and issues its first certificate. A new owner gets its keys.
+  /// Registers a key and issues its first certificate. The first daemons of a site get its keys.
   mutating func admit(
     _ identity: Identity, _ key: PublicKey, addedBy: String, _ policy: TrustPolicy, at now: UInt64
   ) throws -> Certificate {
     try register(identity, key, addedBy: addedBy, at: now)
-    if identity.role == .imageOwner {
-      for name in [
-        KeyName.identity(of: identity.node), .image(CollectionName(owner: identity.node)),
-      ] where currentKey(name)?.state != .open {
-        try addKey(name, at: now)
-      }
+    for name in identity.siteKeys where currentKey(name)?.state != .open {
+      try addKey(name, at: now)
     }
     return try issue(identity, key, to: state.members.count - 1, policy, at: now)
   }
@@ -84,7 +102,7 @@ extension KeyStoreContents {
   private mutating func register(
     _ identity: Identity, _ key: PublicKey, addedBy: String, at now: UInt64
   ) throws {
-    try checkIsFree(identity.node)
+    try checkMayJoin(identity)
     let digest = key.digest
     guard !state.members.contains(where: { $0.keyDigest == digest }), !isRevoked(digest) else {
       throw RPCError(.keyUsed, "this key was registered before; make a new one")

@@ -116,8 +116,10 @@ extension KeyControlService {
     guard let leader = reports.leader else {
       throw RPCError(.unavailable, "no leading master has reported which keys its records need")
     }
+    let consequence =
+      request.kind == .image ? "; changes under these keys can no longer be undone" : ""
     let proposal = Proposal(
-      statement: "destroy " + keys.map { "\($0.id)" }.joined(separator: ", "),
+      statement: "destroy " + keys.map { "\($0.id)" }.joined(separator: ", ") + consequence,
       site: context.identity.site)
     return try await decide(proposal, context) { contents, _, now in
       ChangedKeys(keys: try contents.retire(keys, leader: leader, at: now))

@@ -75,7 +75,7 @@ extension KeyControlService {
       let identity = token.identity
       let key = try CertificateRequest(der: request.certificateRequest, allowing: identity)
         .publicKey
-      if identity.role == .imageOwner { try checkNoKeyIsLost() }
+      if !identity.siteKeys.isEmpty { try checkNoKeyIsLost() }
       return try await change(context) { [self] contents, now in
         var addedBy = ""
         switch token.origin {
@@ -129,7 +129,7 @@ extension KeyControlService {
       needsSignatures: Proposal.needsSignatures(
         for: Set(identity.roles), at: identity.site, by: caller))
     let officer = try await decide(proposal, context) { contents, _, _ in
-      try contents.checkIsFree(identity.node)
+      try contents.checkMayJoin(identity)
       return try contents.officer(caller)
     }
     return try await blocking { [self] in

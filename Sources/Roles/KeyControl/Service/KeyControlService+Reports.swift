@@ -94,7 +94,7 @@ extension KeyControlService {
       let digest = sha256(Array((erasure.receipt?.text ?? "").utf8))
       try await audit.record(
         AuditEvent(
-          action: "signed a receipt", images: erasure.order?.fileIDs ?? [],
+          action: "signed a receipt", files: erasure.order?.fileIDs ?? [],
           detail: "erasure \(erasure.order?.number ?? 0), SHA-256 \(digest.hex)"))
     }
   }
@@ -103,33 +103,36 @@ extension KeyControlService {
     -> ErasureOrder
   {
     let ids = Set(request.fileIDs).sorted { $0.lexicographicallyPrecedes($1) }
-    let kinds = [!ids.isEmpty, !request.owner.isEmpty, request.unknownShadows]
+    let kinds = [!ids.isEmpty, request.wholeSite, request.unknownShadows]
     guard kinds.count(where: { $0 }) == 1,
-      request.owner.isEmpty || Identity.isNodeName(request.owner),
+      !request.wholeSite || Identity.isName(request.site),
       ids.count <= KeyStoreContents.maximumErasedIDs, ids.allSatisfy({ FileID($0) != nil })
     else {
       throw RPCError(
         .invalidArgument,
-        "an erasure names an owner, unknown shadows,"
-          + " or 1 to \(KeyStoreContents.maximumErasedIDs) image ids"
+        "an erasure names a site, unknown shadows,"
+          + " or 1 to \(KeyStoreContents.maximumErasedIDs) file ids"
       )
     }
-    // Without an owner and without ids this is the site that runs the cluster.
-    let site = ids.isEmpty ? Identity.site(of: request.owner) : context.identity.site
+    // A site that has left may have no officers, so those of other sites can name it.
+    let site =
+      request.wholeSite
+      ? request.site : request.unknownShadows ? Identity.mainSite : context.identity.site
     let order = ErasureOrder(
-      site: site, fileIDs: ids, owner: request.owner, unknownShadows: request.unknownShadows)
+      site: site, fileIDs: ids, wholeSite: request.wholeSite, unknownShadows: request.unknownShadows
+    )
     let statement =
       order.unknownShadows
-      ? "delete all shadows that no image has, also those that only another backup knows"
+      ? "delete all shadows that no object has, also those that only another backup knows"
       : ids.isEmpty
-        ? "erase the owner \(order.owner) with ALL its images and keys"
-        : "erase \(ids.count) of the images of site \(site): "
-          + ids.map(\.hex).joined(separator: " ")
-    context.audit(images: ids)
+        ? "erase the site \(site) with ALL its files and keys, and revoke its owners"
+        : "erase \(ids.count) of the files of site \(site): "
+          + ids.map(ErasureOrder.text(of:)).joined(separator: " ")
+    context.audit(files: ids)
     // The command was interrupted, and continues to wait.
     let running = store.contents.state.erasures.filter { $0.receipt == nil }.compactMap(\.order)
     if let same = running.first(where: {
-      ($0.site, $0.fileIDs, $0.owner) == (site, ids, order.owner)
+      ($0.site, $0.fileIDs, $0.wholeSite) == (site, ids, order.wholeSite)
     }) {
       return same
     }

@@ -8,7 +8,7 @@ import RPC
 /// Keys that the key store has lost because an older copy of it was restored.
 ///
 /// A signed inventory proves which keys existed. While keys are missing, none are delivered or
-/// made: a new key with the version of a lost one would make images unreadable. Nodes that still
+/// made: a new key with the version of a lost one would make files unreadable. Nodes that still
 /// hold the keys return them.
 struct LostKeys: Sendable {
   let recipient: KeyDelivery.Recipient

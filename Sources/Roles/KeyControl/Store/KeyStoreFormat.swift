@@ -54,8 +54,8 @@ enum KeyStoreFormat {
       throw .truncated(path: path)
     }
     let sealedBytes = bytes.count - headerBytes
-    guard Int(length) + AES256GCM.tagBytes <= sealedBytes else { throw .truncated(path: path) }
-    guard Int(length) + AES256GCM.tagBytes == sealedBytes else { throw .altered(path: path) }
+    guard Int(length) + AES256GCM.macBytes <= sealedBytes else { throw .truncated(path: path) }
+    guard Int(length) + AES256GCM.macBytes == sealedBytes else { throw .altered(path: path) }
     var key = key(sealKey, Array(bytes[saltStart..<nonceStart]))
     defer { zero(&key) }
     var text: [UInt8]

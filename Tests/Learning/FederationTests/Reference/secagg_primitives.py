@@ -12,13 +12,13 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 DOMAIN = b"SFMedIR/federation/1 "
-MAXIMUM_MEMBERS = 64
-RIDERS = 6  # before the riders of the classes
+MAXIMUM_PARTICIPANTS = 64
+STATISTICS = 6  # before the statistics of the classes
 SUITE = hpke.Suite(hpke.KEM.MLKEM768_X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_256_GCM)
 
 
 class Refusal(Exception):
-    """An error of a member or of the coordinator. `name` is the error's name in the design."""
+    """An error of a participant or of the coordinator. `name` is the error's name in the design."""
 
     def __init__(self, name, text=""):
         super().__init__(f"{name}: {text}" if text else name)
@@ -87,13 +87,13 @@ def join(shares):
     return bytes(secret)
 
 
-def threshold(members):
-    """The number of members needed to unmask a sum: two thirds, rounded up."""
-    return (2 * members + 2) // 3
+def threshold(participants):
+    """The number of participants needed to unmask a sum: two thirds, rounded up."""
+    return (2 * participants + 2) // 3
 
 
 def encode(update, weight, order):
-    """Encodes an update as integers mod 2^32, without riders. -> values, norm before clipping,
+    """Encodes an update as integers mod 2^32, without statistics. -> values, norm before clipping,
     whether it was clipped."""
     update = update.astype(np.float64)
     norm = math.sqrt(float(np.dot(update, update)))
@@ -103,27 +103,27 @@ def encode(update, weight, order):
     return np.rint(update * scale).astype(np.int64).astype(np.uint32), norm, factor < 1
 
 
-def decode(total, order, members):
-    """Decodes an unmasked sum. -> weighted mean of the updates, sums of the riders."""
+def decode(total, order, participants):
+    """Decodes an unmasked sum. -> weighted mean of the updates, sums of the statistics."""
     count = order["parameters"]
-    riders = [int(v) for v in total[count:]]
-    demand(riders[0] > 0, "EmptySum")
+    statistics = [int(v) for v in total[count:]]
+    demand(statistics[0] > 0, "EmptySum")
     signed = total[:count].astype(np.int32).astype(np.float64)
-    scale = order["weight_cap"] / (2.0 ** order["fraction_bits"] * riders[0])
-    limit = order["norm_bound"] * (1 + 1e-6) + math.sqrt(count) * members * scale / 2
-    demand(members <= riders[0] <= members * order["weight_cap"], "SumOutOfBounds")
+    scale = order["weight_cap"] / (2.0 ** order["fraction_bits"] * statistics[0])
+    limit = order["norm_bound"] * (1 + 1e-6) + math.sqrt(count) * participants * scale / 2
+    demand(participants <= statistics[0] <= participants * order["weight_cap"], "SumOutOfBounds")
     demand(np.linalg.norm(signed * scale) <= limit, "SumOutOfBounds")
-    return signed * scale, riders
+    return signed * scale, statistics
 
 
-def last_riders(loss, attacked_queries, attacked_precisions):
-    """The three riders after those of the classes."""
+def last_statistics(loss, attacked_queries, attacked_precisions):
+    """The three statistics after those of the classes."""
     return [round((loss + 4096) * 4096), attacked_queries, round(attacked_precisions * 4096)]
 
 
-def fraction_bits(members, norm_bound):
+def fraction_bits(participants, norm_bound):
     """The number of fraction bits for which a sum of this many clipped updates cannot overflow."""
-    return 30 - math.ceil(math.log2(members * norm_bound))
+    return 30 - math.ceil(math.log2(participants * norm_bound))
 
 
 def mask(seed, words):
@@ -141,12 +141,12 @@ def order_bytes(order):
         b"SFRO",
         1,
         1,
-        order["minimum_members"],
+        order["minimum_participants"],
         order["fraction_bits"],
         order["campaign"],
         order["round"],
         order["parameters"],
-        order["riders"],
+        order["statistics"],
         order["weight_cap"],
         order["norm_bound"],
         order["model_digest"],
@@ -157,12 +157,12 @@ def order_bytes(order):
 def read_order(data):
     demand(len(data) == 108, "BadOrder", "length is not 108 bytes")
     names = (
-        "minimum_members",
+        "minimum_participants",
         "fraction_bits",
         "campaign",
         "round",
         "parameters",
-        "riders",
+        "statistics",
         "weight_cap",
         "norm_bound",
         "model_digest",
@@ -172,16 +172,16 @@ def read_order(data):
     demand((magic, version, mode) == (b"SFRO", 1, 1), "BadOrder", "unknown magic, version or mode")
     order = dict(zip(names, rest))
     demand(
-        3 <= order["minimum_members"] <= MAXIMUM_MEMBERS,
+        3 <= order["minimum_participants"] <= MAXIMUM_PARTICIPANTS,
         "BadOrder",
-        "minimum_members is not 3 to 64",
+        "minimum_participants is not 3 to 64",
     )
     demand(
         order["norm_bound"] > 0 and 1 <= order["weight_cap"] < 1 << 26,
         "BadOrder",
         "norm bound or weight cap out of range",
     )
-    demand(order["riders"] >= RIDERS, "BadOrder", "too few riders")
+    demand(order["statistics"] >= STATISTICS, "BadOrder", "too few statistics")
     return order
 
 
@@ -227,24 +227,24 @@ def commitment(roster_digest, u, v, seed):
 
 
 def share_digest(roster_digest, u, v, w, share):
-    """The digest of member w's share of s(u,v)."""
+    """The digest of participant w's share of s(u,v)."""
     return sha256(DOMAIN + b"part" + roster_digest + bytes([u, v, w]) + share)[:16]
 
 
-def is_in(counted, member):
-    return counted >> (member - 1) & 1 == 1
+def is_in(counted, participant):
+    return counted >> (participant - 1) & 1 == 1
 
 
-def needed_seeds(counted, members):
-    """The pairs whose masks do not cancel in the sum of the counted members' uploads.
+def needed_seeds(counted, participants):
+    """The pairs whose masks do not cancel in the sum of the counted participants' uploads.
 
-    These are each counted member's own mask, and the masks of pairs of which only one member is
+    These are each counted participant's own mask, and the masks of pairs of which only one is
     counted.
     """
     return [
         (u, v)
-        for u in range(1, members + 1)
-        for v in range(u, members + 1)
+        for u in range(1, participants + 1)
+        for v in range(u, participants + 1)
         if (is_in(counted, u) if u == v else is_in(counted, u) != is_in(counted, v))
     ]
 

@@ -8,7 +8,7 @@
 Needs numpy and cryptography 48 (HPKE with X-Wing). Use this program to check an implementation, not
 in production: it is slow, does not run in constant time, and has no network and no disk.
 
-`Member.disk` and `Coordinator.disk` hold the state that a real member or coordinator must write to
+`Participant.disk` and `Coordinator.disk` hold the state that a real daemon must write to
 its disk before it answers. A restart in the scenarios keeps only this state.
 """
 
@@ -20,11 +20,11 @@ import sys
 import numpy as np
 
 from secagg_primitives import (
-    RIDERS,
+    STATISTICS,
     Dice,
     fraction_bits,
     join,
-    last_riders,
+    last_statistics,
     mask,
     needed_seeds,
     order_bytes,
@@ -33,7 +33,7 @@ from secagg_primitives import (
     split,
     threshold,
 )
-from secagg_roles import Coordinator, Member, make_members, make_order, start
+from secagg_roles import Coordinator, Participant, make_participants, make_order, start
 from secagg_scenarios import test
 
 
@@ -54,7 +54,7 @@ def plain(order):
 
 
 def vector_update(i, parameters):
-    """A small update with a zero and a tiny value. The update of the third member (i = 2) must be
+    """A small update with a zero and a tiny value. The third update (i = 2) must be
     clipped."""
     update = np.array([(-1) ** j * (j + 1) * (i + 1) / 1024 for j in range(parameters)], np.float32)
     update[0], update[1] = 0, 2.0**-24
@@ -62,38 +62,38 @@ def vector_update(i, parameters):
 
 
 def vector_session(count, late, silent):
-    """Runs a round and records all messages of the members and the coordinator."""
+    """Runs a round and records all messages of the participants and the coordinator."""
     order = make_order(count, 6)
-    members = [
-        Member(f"mo-{i + 1}".encode(), Dice(f"vectors {count} {i + 1}")) for i in range(count)
+    participants = [
+        Participant(f"mo-{i + 1}".encode(), Dice(f"vectors {count} {i + 1}")) for i in range(count)
     ]
-    for i, member in enumerate(members):
-        member.known = {m.name: m.key.public for m in members}
-        member.train(
+    for i, participant in enumerate(participants):
+        participant.known = {m.name: m.key.public for m in participants}
+        participant.train(
             order,
             vector_update(i, 6),
             [500 + 100 * i, 31 + i, 0, 0, 10, 30000 + i, 200, 300 + 100 * i],
         )
     coordinator = Coordinator(order)
-    values = [m.disk["values"].copy() for m in members]
-    roster = start(members, coordinator)
-    shared = [dict(m.disk) for m in members]
+    values = [m.disk["values"].copy() for m in participants]
+    roster = start(participants, coordinator)
+    shared = [dict(m.disk) for m in participants]
     record = {
         "order": plain(order),
         "order_bytes": order_bytes(order).hex(),
         "roster": roster.hex(),
         "roster_digest": sha256(roster).hex(),
         "threshold": threshold(count),
-        "members": [],
+        "participants": [],
     }
-    for i, member in enumerate(members):
+    for i, participant in enumerate(participants):
         one = {
-            "name": member.name.decode(),
+            "name": participant.name.decode(),
             "random": f"vectors {count} {i + 1}",
-            "node_key": member.key.public.hex(),
+            "node_key": participant.key.public.hex(),
             "kem_seed": shared[i]["kem_seed"].hex(),
             "update": floats(vector_update(i, 6)),
-            "riders": [int(v) for v in values[i][6:]],
+            "statistics": [int(v) for v in values[i][6:]],
             "values": [int(v) for v in values[i]],
             "commitments": [c.hex() for c in coordinator.disk["commitments"][i + 1]],
             "share_digests": [d.hex() for d, _ in coordinator.disk["letters"][i + 1].values()],
@@ -101,40 +101,42 @@ def vector_session(count, late, silent):
         }
         letters = coordinator.letters_to(i + 1)
         if i not in late:
-            masked = member.upload(letters)
+            masked = participant.upload(letters)
             coordinator.take_upload(i + 1, masked)
             if (
                 count == 3
             ):  # a test can decrypt these; larger sessions are recomputed from their random bytes
                 one["letters"] = {str(u): letter.hex() for u, (_, letter) in letters.items()}
             one["masked"] = masked.hex()
-        record["members"].append(one)
+        record["participants"].append(one)
     counted = coordinator.close_uploads()
-    present = [m for i, m in enumerate(members) if i not in late and i not in silent]
+    present = [m for i, m in enumerate(participants) if i not in late and i not in silent]
     signatures = {m.disk["me"]: m.agree(counted) for m in present}
     opened = {m.disk["me"]: m.open(signatures) for m in present}
-    mean, riders = coordinator.finish(opened)
+    mean, statistics = coordinator.finish(opened)
     return record | {
         "counted": counted,
         "signatures": {str(u): s.hex() for u, s in signatures.items()},
         "needed": needed_seeds(counted, count),
         "opened": {str(u): [s.hex() for s in part] for u, part in opened.items()},
         "mean": floats(mean),
-        "rider_sums": riders,
+        "statistic_sums": statistics,
     }
 
 
 def vector_ties():
-    """An update whose values lie halfway between two integers, with all riders."""
-    order = make_order(3, 8) | {"riders": RIDERS + 2 + 3}
+    """An update whose values lie halfway between two integers, with all statistics."""
+    order = make_order(3, 8) | {"statistics": STATISTICS + 2 + 3}
     update = np.array([0.5, 1.5, 2.5, 3.5, -0.5, -1.5, -2.5, -3.5], np.float32) / np.float32(2**22)
-    member = make_members(1)[0]
-    member.train(order, update, [1000, 31, 0, 0, 10, 30720, 400, 600] + last_riders(-1.25, 8, 2.25))
-    assert list(member.disk["values"][:8].astype(np.int32)) == [0, 2, 2, 4, 0, -2, -2, -4]
+    participant = make_participants(1)[0]
+    participant.train(
+        order, update, [1000, 31, 0, 0, 10, 30720, 400, 600] + last_statistics(-1.25, 8, 2.25)
+    )
+    assert list(participant.disk["values"][:8].astype(np.int32)) == [0, 2, 2, 4, 0, -2, -2, -4]
     return {
         "order_bytes": order_bytes(order).hex(),
         "update": floats(update),
-        "values": [int(v) for v in member.disk["values"]],
+        "values": [int(v) for v in participant.disk["values"]],
     }
 
 
@@ -145,7 +147,7 @@ def vectors():
     return {
         "format": "SFMedIR/federation/1",
         "random": "Dice: SHA-256(label, BE32 0), SHA-256(label, BE32 1), ... one after the "
-        "other. A member draws its node key's 32 bytes "
+        "other. A participant draws its node key's 32 bytes "
         "(big-endian, shifted right by one bit, lowest bit set), a KEM seed at each "
         "join, then at the shares its seeds, then "
         "for each seed the coefficients, lowest power first.",
@@ -172,7 +174,7 @@ def vectors():
 
 
 def check(data):
-    """Recomputes the vectors with members that draw the same random bytes, and compares the
+    """Recomputes the vectors with participants that draw the same random bytes, and compares the
     results."""
     assert data["format"] == "SFMedIR/federation/1"
     assert data["ties"] == vector_ties()
@@ -189,38 +191,42 @@ def check(data):
             bytes.fromhex(record["roster"]),
         )
         assert plain(order) == record["order"] and sha256(roster).hex() == record["roster_digest"]
-        keys = {one["name"].encode(): bytes.fromhex(one["node_key"]) for one in record["members"]}
-        members, coordinator = [], Coordinator(order)
+        keys = {
+            one["name"].encode(): bytes.fromhex(one["node_key"]) for one in record["participants"]
+        }
+        participants, coordinator = [], Coordinator(order)
         coordinator.begin()
-        coordinator.disk |= {"roster": roster, "members": len(keys)}
-        for i, one in enumerate(record["members"]):
-            member = Member(one["name"].encode(), Dice(one["random"]), keys)
-            member.train(order, np.array(numbers(one["update"]), np.float32), one["riders"])
-            assert [int(v) for v in member.disk["values"]] == one["values"]
-            member.join(1)
-            assert member.disk["kem_seed"].hex() == one["kem_seed"]
-            commitments, letters = member.share(roster)
+        coordinator.disk |= {"roster": roster, "participants": len(keys)}
+        for i, one in enumerate(record["participants"]):
+            participant = Participant(one["name"].encode(), Dice(one["random"]), keys)
+            participant.train(
+                order, np.array(numbers(one["update"]), np.float32), one["statistics"]
+            )
+            assert [int(v) for v in participant.disk["values"]] == one["values"]
+            participant.join(1)
+            assert participant.disk["kem_seed"].hex() == one["kem_seed"]
+            commitments, letters = participant.share(roster)
             assert [c.hex() for c in commitments] == one["commitments"]
             assert [d.hex() for d, _ in letters.values()] == one["share_digests"]
             coordinator.take_shares(i + 1, commitments, letters)
-            members.append(member)
-        for i, one in enumerate(record["members"]):
+            participants.append(participant)
+        for i, one in enumerate(record["participants"]):
             if "masked" in one:
                 letters = coordinator.letters_to(i + 1)
                 for u, letter in one.get("letters", {}).items():
                     letters[int(u)] = letters[int(u)][0], bytes.fromhex(letter)
-                masked = members[i].upload(letters)
+                masked = participants[i].upload(letters)
                 assert masked.hex() == one["masked"]
                 coordinator.take_upload(i + 1, masked)
         assert coordinator.close_uploads() == record["counted"]
         signatures = {int(u): bytes.fromhex(s) for u, s in record["signatures"].items()}
         opened = {}
         for u in signatures:
-            members[u - 1].agree(record["counted"])
-            opened[u] = members[u - 1].open(signatures)
+            participants[u - 1].agree(record["counted"])
+            opened[u] = participants[u - 1].open(signatures)
             assert [s.hex() for s in opened[u]] == record["opened"][str(u)]
-        mean, riders = coordinator.finish(opened)
-        assert floats(mean) == record["mean"] and riders == record["rider_sums"]
+        mean, statistics = coordinator.finish(opened)
+        assert floats(mean) == record["mean"] and statistics == record["statistic_sums"]
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""A member, the coordinator, and helpers that run a round."""
+"""A participant, the coordinator, and helpers that run a round."""
 
 import pickle
 
@@ -6,8 +6,8 @@ import numpy as np
 from cryptography.exceptions import InvalidTag
 
 from secagg_primitives import (
-    MAXIMUM_MEMBERS,
-    RIDERS,
+    MAXIMUM_PARTICIPANTS,
+    STATISTICS,
     SUITE,
     Dice,
     NodeKey,
@@ -38,8 +38,8 @@ from secagg_primitives import (
 )
 
 
-class Member:
-    """A member: an owner's daemon. Each method is one step of a round.
+class Participant:
+    """A participant: an owner's daemon. Each method is one step of a round.
 
     Invariant: `disk` is written before the answer leaves.
     """
@@ -54,22 +54,27 @@ class Member:
     def restart(self):
         self.disk = pickle.loads(pickle.dumps(self.disk))
 
-    def train(self, order, update, riders):
-        """Stores the result of local training. `riders`: integers below 2^26 that are summed with
+    def train(self, order, update, statistics):
+        """Stores the trained update. `statistics`: integers below 2^26 that are summed with
         the update."""
         order_data = order_bytes(order)
         read_order(order_data)
-        values, norm, clipped = encode(update, riders[0], order)
-        riders = list(riders)
-        riders[2], riders[3] = min(round(norm * 1024), (1 << 26) - 1), int(clipped)
+        values, norm, clipped = encode(update, statistics[0], order)
+        statistics = list(statistics)
+        statistics[2], statistics[3] = min(round(norm * 1024), (1 << 26) - 1), int(clipped)
         demand(
-            all(0 <= r < 1 << 26 for r in riders) and len(riders) == order["riders"], "BadRiders"
+            all(0 <= r < 1 << 26 for r in statistics) and len(statistics) == order["statistics"],
+            "BadStatistics",
         )
-        demand(1 <= riders[0] <= order["weight_cap"], "BadRiders", "weight is not 1 to weight_cap")
+        demand(
+            1 <= statistics[0] <= order["weight_cap"],
+            "BadStatistics",
+            "weight is not 1 to weight_cap",
+        )
         self.disk = {
             "stage": "trained",
             "order": order_data,
-            "values": np.concatenate([values, np.array(riders, np.uint32)]),
+            "values": np.concatenate([values, np.array(statistics, np.uint32)]),
         }
 
     def join(self, session):
@@ -98,8 +103,8 @@ class Member:
         count = len(entries)
         demand(session == self.disk["session"], "StaleSession")
         demand(order_digest == sha256(self.disk["order"]), "OtherOrder")
-        demand(order["minimum_members"] <= count <= MAXIMUM_MEMBERS, "TooFewMembers")
-        # The sum cannot overflow if all members clip to the norm bound.
+        demand(order["minimum_participants"] <= count <= MAXIMUM_PARTICIPANTS, "TooFewParticipants")
+        # The sum cannot overflow if all participants clip to the norm bound.
         demand(
             count * order["norm_bound"] * 2.0 ** order["fraction_bits"] < 2.0**31,
             "BadOrder",
@@ -110,7 +115,7 @@ class Member:
         for name, node_key, kem_key, signature in entries:
             demand(
                 name == self.name or self.known.get(name) == node_key,
-                "UnknownMember",
+                "UnknownParticipant",
                 name.decode(),
             )
             check_signature(
@@ -163,16 +168,18 @@ class Member:
                 entries[u - 1][1],
                 signature,
                 shares_info(digest, u, me) + sha256(sealed),
-                f"shares from member {u}",
+                f"shares from participant {u}",
             )
             try:
                 text = SUITE.decrypt(sealed, key, info=shares_info(digest, u, me))
             except InvalidTag:
-                raise Refusal("BadShares", f"cannot decrypt the letter from member {u}") from None
+                raise Refusal(
+                    "BadShares", f"cannot decrypt the letter from participant {u}"
+                ) from None
             demand(
                 len(text) == 32 * ((u < me) + count - u + 1),
                 "BadShares",
-                f"wrong length from member {u}",
+                f"wrong length from participant {u}",
             )
             if u < me:
                 seeds[u, me], text = text[:32], text[32:]
@@ -181,7 +188,7 @@ class Member:
                 demand(
                     share_digest(digest, u, v, me, shares[u, v]) == digests[16 * at :][:16],
                     "BadShares",
-                    f"wrong digest from member {u}",
+                    f"wrong digest from participant {u}",
                 )
         masked = self.disk["values"].copy()
         for (u, v), seed in seeds.items():
@@ -198,18 +205,18 @@ class Member:
         return self.disk["masked"]
 
     def agree(self, counted):
-        """Signs the counted set. A member signs only one set for each roster, so only one sum can
+        """Signs the counted set. Only one set is signed for each roster, so only one sum can
         be unmasked."""
         demand(self.disk["stage"] == "uploaded", "WrongStage")
         _, _, entries = read_roster(self.disk["roster"])
-        least = max(read_order(self.disk["order"])["minimum_members"], threshold(len(entries)))
-        demand(counted >> len(entries) == 0 and counted.bit_count() >= least, "TooFewMembers")
+        least = max(read_order(self.disk["order"])["minimum_participants"], threshold(len(entries)))
+        demand(counted >> len(entries) == 0 and counted.bit_count() >= least, "TooFewParticipants")
         demand(self.disk.get("counted", counted) == counted, "OtherSet")
         self.disk["counted"] = counted
         return self.key.sign(counted_text(sha256(self.disk["roster"]), counted))
 
     def open(self, signatures):
-        """{member: signature under the counted set} -> this member's shares of the seeds that
+        """{participant: signature under the counted set} -> own shares of the seeds that
         unmask the sum."""
         demand("counted" in self.disk, "WrongStage")
         _, _, entries = read_roster(self.disk["roster"])
@@ -220,7 +227,7 @@ class Member:
         demand(len(signatures) >= threshold(len(entries)), "TooFewAgree")
         for u, signature in signatures.items():
             demand(1 <= u <= len(entries), "BadSignature")
-            check_signature(entries[u - 1][1], signature, text, f"counted set from member {u}")
+            check_signature(entries[u - 1][1], signature, text, f"counted set from participant {u}")
         return [self.disk["shares"][pair] for pair in needed_seeds(counted, len(entries))]
 
     def finish(self):
@@ -229,7 +236,7 @@ class Member:
 
 
 class Coordinator:
-    """Sums masked updates. Holds one running sum, and no upload of a single member."""
+    """Sums masked updates. Holds one running sum, and no upload of a single participant."""
 
     def __init__(self, order):
         self.disk = {"order": order_bytes(order), "session": 0}
@@ -244,7 +251,7 @@ class Coordinator:
             "session": self.disk["session"] + 1,
             "letters": {},
             "commitments": {},
-            "sum": np.zeros(order["parameters"] + order["riders"], np.uint32),
+            "sum": np.zeros(order["parameters"] + order["statistics"], np.uint32),
             "uploads": {},
         }
         return self.disk["session"]
@@ -253,18 +260,18 @@ class Coordinator:
         """`joined`: [(name, node key, KEM key, signature)]. Take the node keys from the
         connections' certificates."""
         order = read_order(self.disk["order"])
-        demand(len(joined) >= order["minimum_members"], "TooFewMembers")
+        demand(len(joined) >= order["minimum_participants"], "TooFewParticipants")
         self.disk["roster"] = roster_bytes(
             sha256(self.disk["order"]), self.disk["session"], sorted(joined)
         )
-        self.disk["members"] = len(joined)
+        self.disk["participants"] = len(joined)
         return self.disk["roster"]
 
     def take_shares(self, u, commitments, letters):
         self.disk["letters"][u], self.disk["commitments"][u] = letters, commitments
 
     def letters_to(self, w):
-        demand(len(self.disk["letters"]) == self.disk["members"], "MissingShares")
+        demand(len(self.disk["letters"]) == self.disk["participants"], "MissingShares")
         return {u: letters[w] for u, letters in self.disk["letters"].items() if u != w}
 
     def take_upload(self, u, masked):
@@ -274,7 +281,7 @@ class Coordinator:
             demand(self.disk["uploads"][u] == digest, "OtherUpload")
             return
         demand("counted" not in self.disk, "TooLate")
-        # Invariant: the sum and the list of its members change in one write.
+        # Invariant: the sum and the list of its participants change in one write.
         self.disk |= {
             "sum": self.disk["sum"] + np.frombuffer(masked, "<u4"),
             "uploads": self.disk["uploads"] | {u: digest},
@@ -282,16 +289,16 @@ class Coordinator:
 
     def close_uploads(self):
         order = read_order(self.disk["order"])
-        least = max(order["minimum_members"], threshold(self.disk["members"]))
-        demand(len(self.disk["uploads"]) >= least, "TooFewMembers")
+        least = max(order["minimum_participants"], threshold(self.disk["participants"]))
+        demand(len(self.disk["uploads"]) >= least, "TooFewParticipants")
         self.disk["counted"] = sum(1 << u - 1 for u in self.disk["uploads"])
         return self.disk["counted"]
 
     def finish(self, opened):
-        """Unmasks the sum. {member: shares} -> mean update, sums of the riders."""
-        need = threshold(self.disk["members"])
+        """Unmasks the sum. {participant: shares} -> mean update, sums of the statistics."""
+        need = threshold(self.disk["participants"])
         total, digest = self.disk["sum"].copy(), sha256(self.disk["roster"])
-        pairs = needed_seeds(self.disk["counted"], self.disk["members"])
+        pairs = needed_seeds(self.disk["counted"], self.disk["participants"])
         self.liars = set()
         for w, shares in opened.items():
             for (u, v), share in zip(pairs, shares, strict=True):
@@ -304,7 +311,7 @@ class Coordinator:
             seed = join({w: opened[w][at] for w in honest})
             expected = self.disk["commitments"][u][v - u]
             demand(commitment(digest, u, v, seed) == expected, "SharesDoNotFit", f"dealer {u}")
-            # The first member of a pair added the mask, the second one subtracted it.
+            # The first participant of a pair added the mask, the second one subtracted it.
             if is_in(self.disk["counted"], u):
                 total -= mask(seed, len(total))
             else:
@@ -312,14 +319,14 @@ class Coordinator:
         return decode(total, read_order(self.disk["order"]), len(self.disk["uploads"]))
 
 
-def make_order(members, parameters, classes=2, norm_bound=32.0, weight_cap=2000, number=1):
+def make_order(participants, parameters, classes=2, norm_bound=32.0, weight_cap=2000, number=1):
     return {
-        "minimum_members": 3,
-        "fraction_bits": fraction_bits(members, norm_bound),
+        "minimum_participants": 3,
+        "fraction_bits": fraction_bits(participants, norm_bound),
         "campaign": bytes(range(16)),
         "round": number,
         "parameters": parameters,
-        "riders": RIDERS + classes,
+        "statistics": STATISTICS + classes,
         "weight_cap": weight_cap,
         "norm_bound": norm_bound,
         "model_digest": sha256(b"model"),
@@ -327,73 +334,82 @@ def make_order(members, parameters, classes=2, norm_bound=32.0, weight_cap=2000,
     }
 
 
-def make_members(count, label="members"):
+def make_participants(count, label="members"):
     dice = Dice(label)
-    members = [Member(f"mo-{i + 1:02}".encode(), dice) for i in range(count)]
-    for member in members:
-        member.known = {other.name: other.key.public for other in members}
-    return members
+    participants = [Participant(f"mo-{i + 1:02}".encode(), dice) for i in range(count)]
+    for participant in participants:
+        participant.known = {other.name: other.key.public for other in participants}
+    return participants
 
 
-def trained(members, order, label="updates", spread=0.01):
-    """Gives each member a random update and riders, and returns the members."""
+def trained(participants, order, label="updates", spread=0.01):
+    """Gives each participant a random update and statistics, and returns the participants."""
     random = np.random.default_rng(int.from_bytes(sha256(label.encode())[:4], "big"))
-    for i, member in enumerate(members):
+    for i, participant in enumerate(participants):
         update = random.normal(0, spread, order["parameters"]).astype(np.float32)
         weight = 700 + 130 * i
-        member.train(
+        participant.train(
             order,
             update,
-            [weight, 93, 0, 0, 10, 40000] + [weight // 2] * (order["riders"] - RIDERS),
+            [weight, 93, 0, 0, 10, 40000] + [weight // 2] * (order["statistics"] - STATISTICS),
         )
-        member.plain = update.astype(np.float64), weight
-    return members
+        participant.plain = update.astype(np.float64), weight
+    return participants
 
 
-def plain_mean(members):
-    weights = sum(member.plain[1] for member in members)
-    return sum(member.plain[0] * member.plain[1] for member in members) / weights, weights
+def plain_mean(participants):
+    weights = sum(participant.plain[1] for participant in participants)
+    return sum(
+        participant.plain[0] * participant.plain[1] for participant in participants
+    ) / weights, weights
 
 
-def start(members, coordinator):
-    """Runs the steps join and share. No part of an update leaves a member in them."""
+def start(participants, coordinator):
+    """Runs the steps join and share. No part of an update leaves a participant in them."""
     session = coordinator.begin()
-    roster = coordinator.close_roster([(m.name, m.key.public, *m.join(session)) for m in members])
-    for member in members:
-        coordinator.take_shares(member_index(member, roster), *member.share(roster))
+    roster = coordinator.close_roster(
+        [(m.name, m.key.public, *m.join(session)) for m in participants]
+    )
+    for participant in participants:
+        coordinator.take_shares(participant_index(participant, roster), *participant.share(roster))
     return roster
 
 
-def member_index(member, roster):
-    return [entry[0] for entry in read_roster(roster)[2]].index(member.name) + 1
+def participant_index(participant, roster):
+    return [entry[0] for entry in read_roster(roster)[2]].index(participant.name) + 1
 
 
-def close(members, coordinator, silent=()):
-    """Runs the steps agree and open with the members that are not silent."""
+def close(participants, coordinator, silent=()):
+    """Runs the steps agree and open with the participants that are not silent."""
     counted = coordinator.close_uploads()
-    present = [m for m in members if m not in silent]
+    present = [m for m in participants if m not in silent]
     signatures = {m.disk["me"]: m.agree(counted) for m in present}
     return coordinator.finish({m.disk["me"]: m.open(signatures) for m in present})
 
 
 def round_of(count, parameters=1000, late=(), silent=(), restarts=False):
-    """Runs a round. Members in `late` drop out before the upload, members in `silent` after it."""
+    """Runs a round. Those in `late` drop out before the upload, those in `silent` after it."""
     order = make_order(count, parameters)
-    members, coordinator = trained(make_members(count), order), Coordinator(order)
-    start(members, coordinator)
-    for i, member in enumerate(members):
+    participants, coordinator = trained(make_participants(count), order), Coordinator(order)
+    start(participants, coordinator)
+    for i, participant in enumerate(participants):
         if restarts:
-            member.restart(), coordinator.restart()
+            participant.restart(), coordinator.restart()
         if i not in late:
             coordinator.take_upload(
-                member.disk["me"], member.upload(coordinator.letters_to(member.disk["me"]))
+                participant.disk["me"],
+                participant.upload(coordinator.letters_to(participant.disk["me"])),
             )
         if restarts:
-            member.restart(), coordinator.restart()
-    helpers = [m for i, m in enumerate(members) if i not in late]
-    mean, riders = close(helpers, coordinator, [m for i, m in enumerate(members) if i in silent])
+            participant.restart(), coordinator.restart()
+    helpers = [m for i, m in enumerate(participants) if i not in late]
+    mean, statistics = close(
+        helpers, coordinator, [m for i, m in enumerate(participants) if i in silent]
+    )
     expected, weight = plain_mean(helpers)
-    assert riders[0] == weight and riders[1] == 93 * len(helpers) and riders[3] == 0, riders
+    assert statistics[0] == weight and statistics[1] == 93 * len(helpers) and statistics[3] == 0, (
+        statistics
+    )
     error = float(np.abs(mean - expected).max())
     bound = len(helpers) * 0.5 * order["weight_cap"] / (2.0 ** order["fraction_bits"] * weight)
     assert error <= bound * 1.001, (error, bound)

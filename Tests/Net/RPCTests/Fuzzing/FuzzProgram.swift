@@ -127,11 +127,13 @@ final class FuzzProgram {
 
   // MARK: headers of requests
 
-  /// ``RequestHead`` must read and write the same as protobuf-c.
+  /// ``PlainRequestHeader`` must read and write the same as protobuf-c.
   private static func requestHead(_ bytes: [UInt8]) -> String? {
     let slow = try? RequestHeader(decoding: bytes)
     let fast: (method: String, timeout: UInt64)? = bytes.withUnsafeBytes { view in
-      RequestHead(view).map { (String(decoding: $0.method, as: UTF8.self), $0.timeoutMicroseconds) }
+      PlainRequestHeader(view).map {
+        (String(decoding: $0.method, as: UTF8.self), $0.timeoutMicroseconds)
+      }
     }
     if let fast {
       guard let slow else { return "accepted what protobuf-c refuses" }
@@ -143,10 +145,10 @@ final class FuzzProgram {
     // Clients of this project never send 0.
     if slow.timeoutMicroseconds == 0 { slow.timeoutMicroseconds = 1 }
     let method = slow.method.utf8
-    let count = RequestHead.encodedCount(method, slow.timeoutMicroseconds)
+    let count = PlainRequestHeader.encodedCount(method, slow.timeoutMicroseconds)
     var written = [UInt8](repeating: 0xff, count: count)
     written.withUnsafeMutableBytes {
-      RequestHead.encode(method, slow.timeoutMicroseconds, into: $0)
+      PlainRequestHeader.encode(method, slow.timeoutMicroseconds, into: $0)
     }
     return written == slow.encoded() ? nil : "wrote \(written), protobuf-c writes \(slow.encoded())"
   }

@@ -20,7 +20,7 @@ def short_terms(name, stage=None, **changes):
 
 def fraction_bits(terms):
     """f of the first order. The norm bound must be a whole number."""
-    return 30 - (len(terms["members"]) * terms["norm_bound"] - 1).bit_length()
+    return 30 - (len(terms["participants"]) * terms["norm_bound"] - 1).bit_length()
 
 
 class Campaign:

@@ -16,7 +16,7 @@ from cluster.chaos.disks import compile_library
 from cluster.lab.harness import HOST, PROGRAMS, Failure, free_port, listens, wait_for
 from cluster.lab.train.federation.programs import HERE, sfmedir
 
-# The prefixes of their members' names. The first is the site "main".
+# The prefixes of their participants' names. The first is the site "main".
 SITES = ["", "north/", "east/", "south/", "west/"]
 
 

@@ -35,7 +35,7 @@ def of_type(name, lines):
 
 
 def train(data, out, *options, check=True):
-    """Trains in one process, without the pictures that members hold out."""
+    """Trains in one process, without the pictures that participants hold out."""
     recipe = [f"--{key.replace('_', '-')}={value}" for key, value in RECIPE.items()]
     return sfmedir("model", "train", "--data", data, "--out", out, "--split", "random", "--bits",
                    16, "--seed", 1, "--threads", 1, "--class-codes", "equidistant", "--hold-out",

@@ -9,7 +9,7 @@ from cluster.lab.train.federation.consortium import cpu_seconds
 from cluster.lab.train.federation.figures import figure
 
 STEPS = ("ordered", "training", "joining", "sharing", "uploading", "agreeing", "opening")
-# Members retry at least every 5 s, so a restart of the coordinator does not exceed this.
+# Participants retry at least every 5 s, so a restart of the coordinator does not exceed this.
 UPLOAD_SECONDS = 20
 
 
@@ -43,7 +43,7 @@ def kill_coordinator(campaign, coordinator):
         assert figure(f"coordinator killed at {step}: resumes at", coordinator.crash()) == (2, step)
 
 
-def kill_member(campaign, site):
+def kill_participant(campaign, site):
     """Round 3. The site is frozen just before it trains."""
     site.wait_until_frozen()
     site.freeze_at(campaign.line("upload accepted", 3))
@@ -51,9 +51,10 @@ def kill_member(campaign, site):
     before = cpu_seconds(trainer)
     site.thaw()
     wait_for("the trainer to work", lambda: cpu_seconds(trainer) > before + 0.12, pause=0.005)
-    assert figure("member killed while it trains: resumes at", site.crash()) == (3, "ordered")
+    assert figure("participant killed while it trains: resumes at", site.crash()) == (3, "ordered")
     site.wait_until_frozen()
-    assert figure("member killed after its upload: resumes at", site.crash()) == (3, "uploaded")
+    assert figure("participant killed after its upload: resumes at",
+                  site.crash()) == (3, "uploaded")
 
 
 def test_faults_do_not_change_the_models_of_a_campaign(consortium):
@@ -64,19 +65,20 @@ def test_faults_do_not_change_the_models_of_a_campaign(consortium):
     killed, late = consortium.sites[1], consortium.sites[-1]
     killed.freeze_at(campaign.line("training begins", 3))
     # The masks that it shares with the others are then in the sum, but its upload has not left.
-    late.freeze_at(campaign.line("member step saved", 4, "uploaded"))
+    late.freeze_at(campaign.line("participant step saved", 4, "uploaded"))
     kill_coordinator(campaign, consortium.coordinator)
-    kill_member(campaign, killed)
+    kill_participant(campaign, killed)
     late.wait_until_frozen()
     campaign.wait_for_round(4)
     late.thaw()
     campaign.wait_for_round(5)
     rounds = campaign.rounds()
-    assert figure("members counted in rounds 1 to 5",
+    assert figure("participants counted in rounds 1 to 5",
                   [len(one["counted"]) for one in rounds[:5]]) == [5, 5, 5, 4, 5]
     assert figure("different models after rounds 1 to 4",
                   len({one["digest"] for one in expected})) == 4
-    names = ("no fault", "coordinator killed", "member killed", "member past the deadline")
+    names = ("no fault", "coordinator killed", "participant killed",
+             "participant past the deadline")
     for name, one, calm in zip(names, rounds, expected):
         assert figure(f"digest of round {one['round']} ({name})",
                       one["digest"][:16]) == calm["digest"][:16]

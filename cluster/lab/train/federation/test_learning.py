@@ -36,7 +36,7 @@ def test_equality_of_a_round_with_training_in_one_process(consortium):
     assert figure("clipped updates", first["clipped"]) == 0
     figure("mean norm of an update", first["norm"])
     # Both sides also round to float32. That matters: if only weight decay moves a parameter, all
-    # members have the same error, and it reaches the bound.
+    # participants have the same error, and it reaches the bound.
     spacing = 2**-23 * max(max(map(abs, values)) for _, values in simulated.values())
     figure("error of the encoding, and of float32", [error, spacing])
     assert figure("largest difference of a parameter", difference) <= error + spacing
@@ -58,7 +58,7 @@ def follow(campaign):
         for one in of_type("round", lines):
             if one["round"] > shown:
                 shown = one["round"]
-                say(f"round {shown} {one['outcome']}: {len(one['counted'])} members, held-out "
+                say(f"round {shown} {one['outcome']}: {len(one['counted'])} participants, held-out "
                     f"mAP@100 {text(one['map_at_100'])}, loss {text(one['loss'])}, norm "
                     f"{text(one['norm'])}, {one['clipped']} clipped {one['reason']}")
         if lines[0]["state"] == "finished":

@@ -29,12 +29,12 @@ class Relay:
     def _accept(self):
         with contextlib.suppress(OSError):
             while True:
-                member = self._listener.accept()[0]
+                participant = self._listener.accept()[0]
                 coordinator = socket.create_connection((HOST, self._target))
                 sent, received = [], []
                 self.sent.append(sent)
                 self.received.append(received)
-                for way in ((member, coordinator, sent), (coordinator, member, received)):
+                for way in ((participant, coordinator, sent), (coordinator, participant, received)):
                     threading.Thread(target=self._copy, args=way, daemon=True).start()
 
     @staticmethod
@@ -59,14 +59,15 @@ def test_the_cost_of_a_round_is_one_model_each_way(consortium):
         lengths.clear()
     rounds = campaign.run_through(ROUNDS)
     model_bytes = 4 * campaign.call("status")[0]["parameter_count"]
-    assert figure("rounds with five members",
+    assert figure("rounds with five participants",
                   sum(len(one["counted"]) == 5 for one in rounds)) == ROUNDS
     for way in ("sent", "received"):
         # The officer's connections carry little.
         counts = sorted(sum(one) // ROUNDS for one in getattr(relay, way))[-len(consortium.sites):]
         if min(counts) < model_bytes:
             raise Failure(f"a relay has counted only {min(counts)} bytes")
-        assert figure(f"bytes {way} by a member in a round", max(counts)) <= int(1.01 * model_bytes)
+        assert figure(f"bytes {way} by a participant in a round",
+                      max(counts)) <= int(1.01 * model_bytes)
     seconds = [one["session_seconds"] for one in rounds]
     figure("seconds of the secure sum, median", statistics.median(seconds))
     assert figure("seconds of the secure sum, longest", max(seconds)) <= 3

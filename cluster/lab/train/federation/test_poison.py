@@ -1,4 +1,4 @@
-"""Lets one of five members poison a model that is already good.
+"""Lets one of five participants poison a model that is already good.
 
 The weak poisoner has a wrong label on each picture and honest programs. The strong one also
 replaces its trainer: its update has the norm S, and the norm that it reports doubles S each round.
@@ -39,7 +39,7 @@ def campaigns(consortium, aggregation):
             poisoner.replace_trainer(BOOST_FROM)
             consortium.start()
         campaign = Campaign(consortium, terms, parent=models[0])
-        # Members judge a round's model in the next one.
+        # Participants judge a round's model in the next one.
         rounds = campaign.run_through(ROUNDS + 1)
         say(f"{name}: " + ", ".join(f"{one['outcome']} {text(one['map_at_100'] or '')}".strip()
                                     for one in rounds))

@@ -1,4 +1,4 @@
-"""Searches the coordinator's folder and memory for the members' updates."""
+"""Searches the coordinator's folder and memory for the participants' updates."""
 
 import array
 import ctypes
@@ -12,7 +12,7 @@ from cluster.lab.train.federation.programs import HERE
 
 TRAINING_PICTURES = 200
 RUN_BYTES = 24
-# Some parameters move only by weight decay, and so alike at all members. A control must find more.
+# Some parameters move only by weight decay, and so alike at all sites. A control must find more.
 CONTROL_SHARE = 0.1
 CHUNK_BYTES = 1 << 20
 ZEROS = bytes(CHUNK_BYTES + RUN_BYTES - 1)
@@ -32,8 +32,8 @@ class Search:
         if library.index_secrets(self._secrets, *sizes) != 0:
             raise Failure("the updates are too long for find_runs.c")
 
-    def members_in(self, pieces, share=0):
-        """Counts the members with more than this share of their runs found: float32, words."""
+    def participants_in(self, pieces, share=0):
+        """Counts the participants with more than this share of their runs found: float32, words."""
         found = (ctypes.c_long * (2 * self._sites))()
         for piece in pieces:
             self.searched_bytes += len(piece)
@@ -72,7 +72,7 @@ def hold_while_uploading(campaign):
 
 
 def begin_session(consortium, library, aggregation, step):
-    """Returns with the coordinator frozen at this step. All members have trained then."""
+    """Returns with the coordinator frozen at this step. All participants have trained then."""
     terms = short_terms(aggregation, {"warm_up": 0}, aggregation=aggregation, norm_bound=16)
     campaign = Campaign(consortium, terms)
     consortium.coordinator.freeze_at(campaign.line("campaign step saved", 1, step))
@@ -91,9 +91,9 @@ def test_the_secure_sum_keeps_the_secrecy_of_updates(consortium):
 
     campaign, search = begin_session(consortium, library, "secure", "sharing")
     own = (path.read_bytes() for site in sites for path in site.state.glob("federation/*/sum"))
-    assert figure("control: updates as words in the members' folders",
-                  search.members_in(own, CONTROL_SHARE)[1]) == 5
-    sites[-1].freeze_at(campaign.line("member step saved", 1, "uploaded"))
+    assert figure("control: updates as words in the participants' folders",
+                  search.participants_in(own, CONTROL_SHARE)[1]) == 5
+    sites[-1].freeze_at(campaign.line("participant step saved", 1, "uploaded"))
     coordinator.thaw()
     hold_while_uploading(campaign)
     search.searched_bytes = 0
@@ -113,13 +113,13 @@ def test_the_secure_sum_keeps_the_secrecy_of_updates(consortium):
     coordinator.thaw()
     hold_while_uploading(campaign)
     assert figure("median, 4 uploads: in the folder as float32, words",
-                  search.members_in(files(coordinator))) == [0, 0]
+                  search.participants_in(files(coordinator))) == [0, 0]
     assert figure("control: median, 4 uploads: in memory as float32",
-                  search.members_in(memory(coordinator), CONTROL_SHARE)[0]) == 4
+                  search.participants_in(memory(coordinator), CONTROL_SHARE)[0]) == 4
 
 
 def search_coordinator(search, coordinator, moment):
     assert figure(f"{moment}: in the folder as float32, words",
-                  search.members_in(files(coordinator))) == [0, 0]
+                  search.participants_in(files(coordinator))) == [0, 0]
     assert figure(f"{moment}: in memory as float32, words",
-                  search.members_in(memory(coordinator))) == [0, 0]
+                  search.participants_in(memory(coordinator))) == [0, 0]

@@ -1,22 +1,22 @@
 import Base
 
-/// Computes a member's answer to one request.
-struct MemberTurn {
+/// Computes a participant's answer to one request.
+struct ParticipantTurn {
   /// `next` is nil if the state stays as it is.
-  typealias Answer = (next: SumMember.State?, action: SumMember.Action)
+  typealias Answer = (next: SumParticipant.State?, action: SumParticipant.Action)
 
-  let state: SumMember.State
+  let state: SumParticipant.State
   let order: Order
   let request: SumMessage
-  let context: SumMember.Context
+  let context: SumParticipant.Context
 
-  /// Returns nil if the member has nothing to say: it still trains, has passed this step, or holds
-  /// no shares.
+  /// Returns nil if the participant has nothing to say: it still trains, has passed this step, or
+  /// holds no shares.
   func answer() throws(FederationError) -> Answer? {
     if request.kind == .join && request.session > session { return try join() }
     try require(
       request.session == session, .staleSession,
-      "the request is for session \(request.session), the member is in session \(session)")
+      "the request is for session \(request.session), the participant is in session \(session)")
     switch (request.kind, state) {
     case (.join, .joined(let joined)): return (nil, send(joined.answer))
     case (.upload, .joined(let joined)) where order.mode == .plain:
@@ -45,7 +45,7 @@ struct MemberTurn {
     }
   }
 
-  private func send(_ body: [UInt8], as kind: SumMessage.Kind? = nil) -> SumMember.Action {
+  private func send(_ body: [UInt8], as kind: SumMessage.Kind? = nil) -> SumParticipant.Action {
     let kind = kind ?? request.kind
     let bytes = SumMessage.bytes(kind, order: order, session: request.session, body: body)
     return kind == .upload ? .upload(bytes) : .send(bytes)
@@ -65,12 +65,12 @@ struct MemberTurn {
     let kemKey = try context.cryptography.kemKey(seed: kemSeed.bytes)
     let signature = try context.sign(
       Roster.joinText(order: order, session: request.session, name: context.name, kemKey: kemKey))
-    let joined = SumMember.Joined(
+    let joined = SumParticipant.Joined(
       vector: vector, session: request.session, kemSeed: kemSeed, answer: kemKey + signature)
     return (.joined(joined), send(joined.answer))
   }
 
-  private func share(_ joined: SumMember.Joined) throws(FederationError) -> Answer {
+  private func share(_ joined: SumParticipant.Joined) throws(FederationError) -> Answer {
     let roster = try Roster(bytes: Array(request.body), order: order)
     try require(roster.session == session, .staleSession, "the roster is for another session")
     let own = try roster.number(of: context.name)
@@ -81,25 +81,25 @@ struct MemberTurn {
     for entry in roster.entries {
       // M5
       try require(
-        entry.name == context.name || context.consent.members[entry.name] == entry.nodeKey,
-        .unknownMember, "this site has not accepted \(entry.name) with this key")
+        entry.name == context.name || context.consent.participants[entry.name] == entry.nodeKey,
+        .unknownParticipant, "this site has not accepted \(entry.name) with this key")
       try entry.checkSignature(order: order, session: session, context.cryptography)
     }
     let (dealing, seeds, shares) = try Dealing.deal(as: own, roster: roster, context)
-    let shared = SumMember.Shared(
+    let shared = SumParticipant.Shared(
       roster: roster, seeds: seeds, shares: shares, answer: dealing.bytes)
     return (.shared(joined, shared), send(shared.answer))
   }
 
   private func upload(
-    _ joined: SumMember.Joined, _ shared: SumMember.Shared
+    _ joined: SumParticipant.Joined, _ shared: SumParticipant.Shared
   ) throws(FederationError) -> Answer {
     let roster = shared.roster
     let own = try roster.number(of: context.name)
     let seedCount = roster.count - own + 1
     try require(
       shared.seeds.bytes.count == SumLength.seed * seedCount, .badState,
-      "the saved state belongs to another member")
+      "the saved state belongs to another participant")
     var masks = (0..<seedCount).map { Mask(seed: shared.seeds[$0], isNegative: false) }
     var shares: [WipedBytes] = []
     var reader = Reader(Array(request.body))
@@ -119,7 +119,8 @@ struct MemberTurn {
       shares += opened.shares
     }
     try reader.finish()
-    precondition(masks.count == roster.count, "\(masks.count) masks for \(roster.count) members")
+    precondition(
+      masks.count == roster.count, "\(masks.count) masks for \(roster.count) participants")
     var masked = joined.vector.bytes
     masked.add(masks: masks)
     return (.uploaded(roster, shares: .joined(shares), masked: masked), send(masked))
@@ -130,15 +131,16 @@ struct MemberTurn {
     _ roster: Roster, _ shares: WipedBytes
   ) throws(FederationError) -> Answer {
     var reader = Reader(Array(request.body))
-    let counted = try reader.members(of: roster)
+    let counted = try reader.participants(of: roster)
     let quorum = order.quorum(of: roster.count)
     try require(
-      counted.count >= quorum, .tooFewMembers, "\(counted.count) are counted, \(quorum) needed")
-    var next: SumMember.State?
+      counted.count >= quorum, .tooFewParticipants, "\(counted.count) are counted, \(quorum) needed"
+    )
+    var next: SumParticipant.State?
     let signature: [UInt8]
     if case .agreed(_, _, let signed, let saved) = state {
       // M2
-      try require(counted == signed, .otherSet, "the member has signed another counted set")
+      try require(counted == signed, .otherSet, "the participant has signed another counted set")
       signature = saved
     } else {
       signature = try context.sign(roster.countedText(counted))
@@ -152,9 +154,9 @@ struct MemberTurn {
     try reader.finish()
     try require(
       signatures.count >= roster.threshold, .tooFewAgree,
-      "\(signatures.count) members agree, \(roster.threshold) needed")
-    for (member, signature) in signatures {
-      try roster.checkAgreement(signature, of: member, to: counted, context.cryptography)
+      "\(signatures.count) participants agree, \(roster.threshold) needed")
+    for (participant, signature) in signatures {
+      try roster.checkAgreement(signature, of: participant, to: counted, context.cryptography)
     }
     // M3
     let given = roster.pairs.enumerated().filter {

@@ -5,7 +5,7 @@ import Messages
 /// Nearly all headers have only a method and a timeout. They are read here without allocating
 /// memory. Headers with metadata, or with a method that is not ASCII, go through protobuf-c.
 /// Tests/Fuzz checks that both ways give the same result.
-struct RequestHead {
+struct PlainRequestHeader {
   /// ASCII without zero bytes. Valid as long as the frame's bytes are.
   var method = UnsafeRawBufferPointer(start: nil, count: 0)
   var timeoutMicroseconds: UInt64 = 0

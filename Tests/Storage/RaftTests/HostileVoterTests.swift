@@ -3,8 +3,8 @@ import Testing
 
 @testable import Raft
 
-/// Messages from nodes outside the cluster, and absurd numbers from members, do no harm.
-@Suite(.computes) struct HostileMemberTests {
+/// Messages from nodes outside the cluster, and absurd numbers from voters, do no harm.
+@Suite(.computes) struct HostileVoterTests {
   private static let addresses: [NodeID: String] = ["a": "h:1", "b": "h:2", "w": "h:3"]
 
   private static func follower() -> SingleNode {
@@ -24,7 +24,7 @@ import Testing
     .timeoutNow,
   ]
 
-  @Test(arguments: bodies) func messagesOfNonmembersAreIgnored(body: Message.Body) {
+  @Test(arguments: bodies) func messagesOfNonvotersAreIgnored(body: Message.Body) {
     var node = Self.follower()
     #expect(node.receive(body, from: "stranger", term: 3).isEmpty)
     #expect(node.raft.hardState == HardState(term: 2))
@@ -43,25 +43,25 @@ import Testing
   }
 
   @Test func aReplacedNodeIsNeverAdmittedAgain() throws {
-    let new = Member(id: "c", role: .data)
+    let new = Voter(id: "c", role: .data)
     let joint = try #require(Membership(SingleNode.trio).joint(.init(old: "b", new: new)))
     #expect(joint.admits("b", configured: nil))
     let completed = joint.afterChange
     #expect(completed.removed == ["b"])
     // Configuration files may still name the replaced node.
     #expect(!completed.admits("b", configured: Self.addresses))
-    #expect(completed.joint(.init(old: "c", new: Member(id: "b", role: .data))) == nil)
-    // A log that is behind may lack a new member which the configuration has.
+    #expect(completed.joint(.init(old: "c", new: Voter(id: "b", role: .data))) == nil)
+    // A log that is behind may lack a new voter which the configuration has.
     #expect(Membership(SingleNode.trio).admits("c", configured: ["c": "h:4"]))
     #expect(!Membership(SingleNode.trio).admits("c", configured: Self.addresses))
   }
 
   @Test func addressesComeFromTheConfiguration() {
-    let old = [Member(id: "a", role: .data, address: "old:1"), Member(id: "b", role: .data)]
+    let old = [Voter(id: "a", role: .data, address: "old:1"), Voter(id: "b", role: .data)]
     var configuration = RaftConfiguration()
     configuration.addresses = ["a": "new:1"]
-    let node = SingleNode("a", members: old, configuration: configuration)
-    #expect(node.raft.membership.member("a")?.address == "new:1")
+    let node = SingleNode("a", voters: old, configuration: configuration)
+    #expect(node.raft.membership.voter("a")?.address == "new:1")
   }
 
   /// The disk was replaced by an older copy. Other voters know what this node had acknowledged.
@@ -117,8 +117,8 @@ import Testing
     #expect(acknowledged == ["b": 3, "w": 9])
   }
 
-  /// After any message of a member, the node goes on or halts, and its log can be read back.
-  @Test func noNumberFromAMemberIsFatal() {
+  /// After any message of a voter, the node goes on or halts, and its log can be read back.
+  @Test func noNumberFromAVoterIsFatal() {
     let numbers: [UInt64] = [
       0, 1, 2, 3, 4, 1 << 31, 1 << 32, (1 << 61) - 1, 1 << 63, .max - 1, .max,
     ]

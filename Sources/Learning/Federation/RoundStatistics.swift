@@ -1,5 +1,5 @@
-/// The figures that are summed together with the updates: one member's, or their sums.
-public struct Riders: Equatable, Sendable {
+/// The figures that are summed together with the updates: one participant's, or their sums.
+public struct RoundStatistics: Equatable, Sendable {
   /// The result of queries with held-out pictures.
   public struct Precision: Equatable, Sendable {
     public var queries: Int
@@ -17,26 +17,26 @@ public struct Riders: Equatable, Sendable {
     /// More than 4096 queries count as 4096 with the same mean.
     fileprivate var values: [Double] {
       let count = Double(min(queries, 4096))
-      return [count, (mean ?? 0) * count * Riders.unit]
+      return [count, (mean ?? 0) * count * RoundStatistics.unit]
     }
   }
 
-  /// The sum of 64 riders of this size fits in 32 bits.
+  /// The sum of 64 statistics of this size fits in 32 bits.
   static let maximum = 1 << 26 - 1
-  /// The number of riders before those of the classes.
+  /// The number of statistics before those of the classes.
   static let leading = 6
   static let normIndex = 2
   static let clippedIndex = 3
   static let normUnit = 1024.0
   private static let trailing = 3
   private static let unit = 4096.0
-  /// A loss can be negative, a rider cannot.
+  /// A loss can be negative, a statistic cannot.
   private static let lossOffset = 4096.0
 
   /// The number of pictures, but at most the weight cap.
   public var weight: Int
   public var steps: Int
-  /// The mean training loss. In an aggregate: the mean of the members' losses.
+  /// The mean training loss. In an aggregate: the mean of the participants' losses.
   public var loss: Double
   public var clean: Precision
   public var attacked: Precision
@@ -54,8 +54,8 @@ public struct Riders: Equatable, Sendable {
     self.pictures = pictures
   }
 
-  init(sums: [UInt32], members: Int) {
-    // An order may have only the leading riders.
+  init(sums: [UInt32], participants: Int) {
+    // An order may have only the leading statistics.
     let missing = max(0, Self.count(classes: 0) - sums.count)
     let sums = sums.map { Int($0) } + [Int](repeating: 0, count: missing)
     let end = sums.count - Self.trailing
@@ -64,7 +64,7 @@ public struct Riders: Equatable, Sendable {
     }
     self.init(
       weight: sums[0], steps: sums[1],
-      loss: Double(sums[end]) / Self.unit / Double(members) - Self.lossOffset,
+      loss: Double(sums[end]) / Self.unit / Double(participants) - Self.lossOffset,
       clean: precision(at: 4), attacked: precision(at: end + 1),
       pictures: Array(sums[Self.leading..<end]))
   }
@@ -72,7 +72,8 @@ public struct Riders: Equatable, Sendable {
   /// Returns R for an order.
   public static func count(classes: Int) -> Int { leading + classes + trailing }
 
-  /// One member's riders, clamped to their range. ``SumMember`` fills in norm and clipping.
+  /// One participant's statistics, clamped to their range. ``SumParticipant`` fills in norm and
+  /// clipping.
   public var words: [UInt32] {
     var values = [Double(weight), Double(steps), 0, 0] + clean.values
     values += pictures.map { Double($0) }
@@ -89,20 +90,23 @@ public struct Riders: Equatable, Sendable {
 public struct Aggregate: Equatable, Sendable {
   /// The weighted mean, the median or the trimmed mean of the updates: [P].
   public let mean: [Float]
-  /// The members whose updates it contains, in order of names.
+  /// The participants whose updates it contains, in order of names.
   public let counted: [String]
-  package let riderSums: [UInt32]
+  package let statisticSums: [UInt32]
 
-  /// Members state these figures themselves, and the coordinator cannot check them.
-  public var riders: Riders { Riders(sums: riderSums, members: counted.count) }
+  /// Participants state these figures themselves, and the coordinator cannot check them.
+  public var statistics: RoundStatistics {
+    RoundStatistics(sums: statisticSums, participants: counted.count)
+  }
 
   /// The mean norm of the updates before clipping.
   public var meanNorm: Double {
-    Double(riderSums[Riders.normIndex]) / Riders.normUnit / Double(counted.count)
+    Double(statisticSums[RoundStatistics.normIndex]) / RoundStatistics.normUnit
+      / Double(counted.count)
   }
 
   /// The number of updates that were clipped.
-  public var clipped: Int { min(counted.count, Int(riderSums[Riders.clippedIndex])) }
+  public var clipped: Int { min(counted.count, Int(statisticSums[RoundStatistics.clippedIndex])) }
 
   /// Returns twice the mean norm, but within a factor of two of the last bound.
   public func nextNormBound(after last: Float) -> Float {

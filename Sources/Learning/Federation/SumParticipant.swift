@@ -1,10 +1,10 @@
 import Base
 
-/// A member's side of the rounds of one campaign. It has no clock, disk or socket.
+/// A participant's side of the rounds of one campaign. It has no clock, disk or socket.
 ///
 /// M1 to M5 are the invariants of docs/design/federation.md.
-public struct SumMember: Sendable {
-  /// What a member needs beside its saved state.
+public struct SumParticipant: Sendable {
+  /// What a participant needs beside its saved state.
   public struct Context: Sendable {
     public var name: String
     /// The scalar of the node key.
@@ -37,25 +37,27 @@ public struct SumMember: Sendable {
   public enum Event: Sendable {
     /// Starts a round and wipes the last one. The caller checks the model, P and R.
     case order(Order)
-    /// The result of the training, with ``Riders/words``. Only the first one of a round counts.
-    case trained(update: [Float], riders: [UInt32])
+    /// The result of the training, with ``RoundStatistics/words``. Only the first one of a round
+    /// counts.
+    case trained(update: [Float], statistics: [UInt32])
     /// The bytes of ``Round/request(for:)``. A repeated request gets the same answer.
     case request([UInt8])
-    /// Wipes all secrets. The member takes no further part in this round.
+    /// Wipes all secrets. The participant takes no further part in this round.
     case wipe
   }
 
   /// The caller performs actions in their order.
   public enum Action: Equatable, Sendable {
-    /// Write and synchronize ``SumMember/bytes``. If that fails, return to the value before the
-    /// step and send nothing (M4).
+    /// Write and synchronize ``SumParticipant/bytes``. If that fails, return to the value before
+    /// the step and send nothing (M4).
     case save
     case send([UInt8])
     /// A message of ``Order/uploadBytes`` bytes.
     case upload([UInt8])
   }
 
-  /// In plain mode a member stays `joined`, because the coordinator may ask for the update again.
+  /// In plain mode a participant stays `joined`, because the coordinator may ask for the update
+  /// again.
   public enum Stage: String, Sendable {
     case idle, ordered, trained, joined, shared, uploaded, agreed
   }
@@ -69,7 +71,7 @@ public struct SumMember: Sendable {
 
   struct Shared: Sendable {
     let roster: Roster
-    /// The seeds that this member drew, and its shares of them.
+    /// The seeds that this participant drew, and its shares of them.
     let seeds: WipedBytes
     let shares: WipedBytes
     let answer: [UInt8]
@@ -83,7 +85,7 @@ public struct SumMember: Sendable {
     case shared(Joined, Shared)
     /// `shares` has one share for each pair. The update and the seeds are gone (M1, M4).
     case uploaded(Roster, shares: WipedBytes, masked: [UInt8])
-    case agreed(Roster, shares: WipedBytes, counted: MemberSet, signature: [UInt8])
+    case agreed(Roster, shares: WipedBytes, counted: ParticipantSet, signature: [UInt8])
   }
 
   /// Invariant: nil only if the state is `idle`. Its round never falls.
@@ -92,7 +94,7 @@ public struct SumMember: Sendable {
 
   public init() {}
 
-  /// The order of the current round; nil if the member is idle.
+  /// The order of the current round; nil if the participant is idle.
   public var order: Order? { stage == .idle ? nil : lastOrder }
 
   public var stage: Stage {
@@ -107,13 +109,13 @@ public struct SumMember: Sendable {
     }
   }
 
-  /// The counted set that this member has signed.
+  /// The counted set that this participant has signed.
   public var counted: [String]? {
     guard case .agreed(let roster, _, let counted, _) = state else { return nil }
     return roster.names(of: counted)
   }
 
-  /// If it throws, the member is unchanged.
+  /// If it throws, the participant is unchanged.
   public mutating func step(
     _ event: Event, _ context: Context
   ) throws(FederationError) -> [Action] {
@@ -124,13 +126,13 @@ public struct SumMember: Sendable {
       let last = lastOrder?.round ?? 0
       try require(new.round > last, .otherOrder, "round \(new.round) is not after round \(last)")
       (lastOrder, state) = (new, .ordered)
-    case .trained(let update, let riders):
+    case .trained(let update, let statistics):
       guard let order else { throw FederationError(.wrongStage, "there is no order") }
       guard stage == .ordered else { return [] }
-      state = .trained(vector: try order.encode(update, riders: riders))
+      state = .trained(vector: try order.encode(update, statistics: statistics))
     case .request(let bytes):
       guard let order else { throw FederationError(.wrongStage, "there is no order") }
-      let turn = MemberTurn(
+      let turn = ParticipantTurn(
         state: state, order: order, request: try SumMessage(bytes, order: order), context: context)
       guard let (next, answer) = try turn.answer() else { return [] }
       guard let next else { return [answer] }
@@ -144,7 +146,7 @@ public struct SumMember: Sendable {
   }
 }
 
-extension SumMember {
+extension SumParticipant {
   private static let magic = Array("SFSM".utf8) + [1]
 
   /// The state to save. It contains secrets: zero it after writing.
@@ -219,7 +221,7 @@ extension SumMember {
       }
       var counted = Reader(try field(8))
       return try .agreed(
-        roster, shares: shares, counted: counted.members(of: roster),
+        roster, shares: shares, counted: counted.participants(of: roster),
         signature: field(SumLength.signature))
     }
   }

@@ -5,7 +5,7 @@ import LearningMessages
 import Messages
 
 /// The folder of one accepted campaign. Each write is atomic and durable.
-struct MemberFiles: Sendable {
+struct ParticipantFiles: Sendable {
   private let folder: String
   private var recordPath: String { "\(folder)/membership" }
   private var sumPath: String { "\(folder)/sum" }
@@ -15,7 +15,7 @@ struct MemberFiles: Sendable {
   /// The records of all campaigns that were accepted, the newest last.
   static func records(in parent: String) throws -> [StoredMembership] {
     try Runtime.disk.listDirectory(parent).compactMap { [UInt8](hex: $0) }.compactMap {
-      let files = MemberFiles(in: parent, campaign: $0)
+      let files = ParticipantFiles(in: parent, campaign: $0)
       return try files.read(files.recordPath).map { try StoredMembership(decoding: $0) }
     }.sorted { $0.acceptedAt < $1.acceptedAt }
   }
@@ -26,13 +26,13 @@ struct MemberFiles: Sendable {
     try AtomicFile.removeTemporaryFiles(in: folder)
   }
 
-  func loadSum() throws -> SumMember {
-    guard var bytes = try read(sumPath) else { return SumMember() }
+  func loadSum() throws -> SumParticipant {
+    guard var bytes = try read(sumPath) else { return SumParticipant() }
     defer { zero(&bytes) }
-    return try SumMember(bytes: bytes)
+    return try SumParticipant(bytes: bytes)
   }
 
-  func save(_ sum: SumMember) throws {
+  func save(_ sum: SumParticipant) throws {
     var bytes = sum.bytes
     defer { zero(&bytes) }
     try write(bytes, to: sumPath)

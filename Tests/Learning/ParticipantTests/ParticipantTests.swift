@@ -12,10 +12,10 @@ import Testing
 
 @testable import Participant
 
-@Suite(.calls) struct MemberTests {
-  @Test func aMemberThatRestartsAtEachStepRepeatsItsAnswersAndTrainsOnce() async throws {
-    try await MemberFixture.run { site in
-      var stages: [SumMember.Stage] = []
+@Suite(.calls) struct ParticipantTests {
+  @Test func aParticipantThatRestartsAtEachStepRepeatsItsAnswersAndTrainsOnce() async throws {
+    try await ParticipantFixture.run { site in
+      var stages: [SumParticipant.Stage] = []
       let round = try await site.session(site.order(1)) { request in
         let answer = await site.prompt(request)
         stages.append(try site.stageOnDisk())
@@ -26,7 +26,7 @@ import Testing
       #expect(stages == [.joined, .shared, .uploaded, .agreed, .agreed])
       guard case .done(let sum) = round.outcome else { throw TrainingError.unexpectedReply }
       // Its 40 pictures count as 32, and the others have 32 together.
-      #expect(sum.mean == [0.25, -0.125, 0, 0.5] && sum.riders.pictures == [10, 30])
+      #expect(sum.mean == [0.25, -0.125, 0, 0.5] && sum.statistics.pictures == [10, 30])
       #expect(site.trainer.seen.trainings == 1 && site.coordinator.seen.downloads == 1)
 
       site.coordinator.change {
@@ -42,7 +42,7 @@ import Testing
   }
 
   @Test func nothingLeavesWhileTheStateCannotBeSaved() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       _ = try await site.session(site.order(1)) { request in
         try await site.wait(for: .trained)
         let path = site.folder.path(site.sumPath)
@@ -59,7 +59,7 @@ import Testing
   }
 
   @Test func aClosingOrderGetsTheVerdictWithoutTraining() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       site.trainer.state.withLock { $0.objects = true }
       let round = try await site.session(site.order(1, parameters: 0), answer: site.prompt)
       #expect(round.phase == .done && site.trainer.seen.trainings == 0)
@@ -71,7 +71,7 @@ import Testing
   }
 
   @Test func ordersThatDifferFromTheConsentAreDeclined() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       func expect(_ reason: String, _ order: Order, stage: UInt32 = 0, at position: UInt32 = 0)
         async
       {
@@ -97,24 +97,25 @@ import Testing
   }
 
   @Test func aRosterWithAnOwnerThatWasNotAcceptedGetsNoShares() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       let round = try await site.session(
         site.order(1), with: ["site-2", "site-4"], answer: site.prompt)
       #expect(
-        round.phase == .sharing && site.coordinator.seen.declines == [Reason.unknownMember.rawValue]
+        round.phase == .sharing
+          && site.coordinator.seen.declines == [Reason.unknownParticipant.rawValue]
       )
       #expect(try site.stageOnDisk() == .idle)
     }
   }
 
   @Test func anUpdateStaysSpentAfterARestartAndANewConsent() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       _ = try await site.session(site.order(1), answer: site.prompt)
       try await site.restart()
       #expect(
         try await site.prompt(SumMessage.bytes(.join, order: site.order(1), session: 2)) == nil)
       #expect(site.coordinator.seen.declines == [Reason.updateSpent.rawValue])
-      _ = try await site.ask(MemberMethods.leaveCampaign)
+      _ = try await site.ask(ParticipantMethods.leaveCampaign)
       try await site.accept()
       site.offer(try site.order(1))
       #expect(await site.decline() == Reason.otherOrder.rawValue)
@@ -122,7 +123,7 @@ import Testing
   }
 
   @Test func theConsentIsForExactlyWhatWasShown() async throws {
-    try await MemberFixture.run(accepting: false) { site in
+    try await ParticipantFixture.run(accepting: false) { site in
       let (code, shown) = (try await site.code(), site.coordinator.seen.description)
       func refusal(_ change: (inout CampaignDescription) -> Void) async -> RPCError? {
         site.coordinator.change { change(&$0.description) }
@@ -130,20 +131,22 @@ import Testing
         return await rpcError { try await site.accept(code: code) }
       }
       #expect(
-        await refusal { $0.terms = MemberFixture.terms(purpose: "q") }?.reason == .notAsShown)
+        await refusal { $0.terms = ParticipantFixture.terms(purpose: "q") }?.reason == .notAsShown)
       #expect(await refusal { $0.participants[1].nodeKey[9] ^= 1 }?.reason == .notAsShown)
       #expect(await refusal { $0.summary?.id[0] = 0 }?.reason == .notAsShown)
       #expect(await refusal { $0.participants[0].nodeKey[9] ^= 1 }?.reason == .otherKey)
       #expect(await refusal { $0.participants[3].name = "site-2" }?.code == .internalError)
       #expect(await refusal { $0.summary?.state = .stopped }?.reason == .campaignEnded)
-      #expect(await rpcError { try await site.accept(members: ["site-2"]) }?.reason == .memberCount)
       #expect(
-        await rpcError { try await site.accept(members: ["x"]) }?.reason == .noSuchParticipant)
+        await rpcError { try await site.accept(participants: ["site-2"]) }?.reason
+          == .participantCount)
+      #expect(
+        await rpcError { try await site.accept(participants: ["x"]) }?.reason == .noSuchParticipant)
       #expect(site.coordinator.seen.view.consentSignature.isEmpty)
 
-      try await site.accept(code: code, members: [])
+      try await site.accept(code: code, participants: [])
       let status = try await site.status()
-      #expect(status.acceptedBy == "person" && status.members.count == 4)
+      #expect(status.acceptedBy == "person" && status.participants.count == 4)
       // A coordinator that was restored from a backup gets the consent again.
       site.coordinator.change { $0.view.consentSignature = [] }
       await eventually { !site.coordinator.seen.view.consentSignature.isEmpty }
@@ -153,21 +156,23 @@ import Testing
   }
 
   @Test func aSiteWithOneClassAcceptsOnlyShortRounds() async throws {
-    try await MemberFixture.run(accepting: false) { site in
+    try await ParticipantFixture.run(accepting: false) { site in
       site.trainer.state.withLock { $0.report.hasOneClass = true }
       #expect(await rpcError { try await site.accept() }?.reason == .unsuitableTerms)
-      site.coordinator.change { $0.description.terms = MemberFixture.terms(work: "local_steps") }
+      site.coordinator.change {
+        $0.description.terms = ParticipantFixture.terms(work: "local_steps")
+      }
       try await site.accept()
     }
   }
 
   @Test func leavingWipesAtOnceAndInformsTheCoordinatorLater() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       site.coordinator.change { $0.refusesLeave = true }
       site.offer(try site.order(1))
       try await site.wait(for: .trained)
       let checkpoint = try site.folder.write("federation/trainer/checkpoint", [1])
-      #expect(try await site.ask(MemberMethods.leaveCampaign).participation == .leaving)
+      #expect(try await site.ask(ParticipantMethods.leaveCampaign).participation == .leaving)
       #expect(try site.stageOnDisk() == .idle && !Runtime.disk.exists(checkpoint))
       #expect(try await site.training.records().map(\.seed) == [0])
       site.offer(try site.order(2))
@@ -179,10 +184,10 @@ import Testing
   }
 
   @Test func aNewConsentSendsThePendingLeaveAndGetsAnotherSeed() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       #expect(try await site.training.records().map(\.seed) == [7])
       site.coordinator.change { $0.refusesLeave = true }
-      _ = try await site.ask(MemberMethods.leaveCampaign)
+      _ = try await site.ask(ParticipantMethods.leaveCampaign)
       // Stop the retries, so that only the new consent can send the leave.
       await site.training.current?.stop()
       site.coordinator.change { $0.refusesLeave = false }
@@ -193,7 +198,7 @@ import Testing
   }
 
   @Test func trainingStopsWhenTheOrderIsWithdrawnOrTheTermsEnd() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       site.trainer.state.withLock { $0.holds = true }
       site.offer(try site.order(1))
       await site.wait(for: .working)
@@ -208,7 +213,7 @@ import Testing
   }
 
   @Test func trainingWaitsForItsHoursAndYieldsToUploads() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       let hour = TrainingHours.localTime(site.clock.wallMilliseconds()) / 3600
       try await site.restart(hours: "\((hour + 4) % 24):00-\((hour + 12) % 24):00")
       site.offer(try site.order(1))
@@ -228,7 +233,7 @@ import Testing
   }
 
   @Test func aWithheldPatientSpoilsTheRunningRoundAndIsLeftOutOfTheNext() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       site.trainer.state.withLock { $0.holds = true }
       site.offer(try site.order(1))
       await site.wait(for: .working)
@@ -243,7 +248,7 @@ import Testing
   }
 
   @Test func aTrainerThatDiesOrLiesIsRestartedAFewTimes() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       site.trainer.state.withLock { $0.deaths = 2 }
       site.offer(try site.order(1))
       try await site.wait(for: .trained)
@@ -256,7 +261,7 @@ import Testing
   }
 
   @Test func aDamagedStateIsReportedAndNotReplaced() async throws {
-    try await MemberFixture.run { site in
+    try await ParticipantFixture.run { site in
       _ = try site.folder.write(site.sumPath, [1, 2, 3])
       try await site.restart()
       #expect(await rpcError { try await site.status() }?.message.contains("damaged") == true)

@@ -66,7 +66,7 @@ final class FakeTrainer: TrainerConnection {
   }
 }
 
-/// Says whatever a test sets, and records what the member sends.
+/// Says whatever a test sets, and records what the participant sends.
 final class FakeCoordinator: Sendable {
   struct State {
     var description = CampaignDescription()
@@ -140,8 +140,9 @@ final class FakeCoordinator: Sendable {
   }
 }
 
-/// The member site-1 with a real owner. The test plays coordinator, trainer and other members.
-final class MemberFixture {
+/// The participant site-1 with a real owner. The test plays coordinator, trainer and other
+/// participants.
+final class ParticipantFixture {
   static let campaign = [UInt8](repeating: 7, count: 16)
   let (trainer, coordinator, clock) = (FakeTrainer(), FakeCoordinator(), ManualClock())
   let secrets = ["site-1": 1, "site-2": 2, "site-3": 3, "site-4": 4].mapValues {
@@ -166,9 +167,10 @@ final class MemberFixture {
       """.utf8)
   }
 
-  static func run(accepting: Bool = true, _ body: (MemberFixture) async throws -> Void) async throws
+  static func run(accepting: Bool = true, _ body: (ParticipantFixture) async throws -> Void)
+    async throws
   {
-    let fixture = try await MemberFixture()
+    let fixture = try await ParticipantFixture()
     if accepting { try await fixture.accept() }
     try await body(fixture)
     await fixture.training.stop()
@@ -228,24 +230,27 @@ final class MemberFixture {
   }
 
   func code() async throws -> String {
-    try await ask(MemberMethods.showCampaigns).campaigns[0].code
+    try await ask(ParticipantMethods.showCampaigns).campaigns[0].code
   }
-  func status() async throws -> MembershipStatus { try await ask(MemberMethods.memberStatus) }
+  func status() async throws -> MembershipStatus {
+    try await ask(ParticipantMethods.participantStatus)
+  }
 
-  func accept(code: String? = nil, members: [String] = ["site-2", "site-3"]) async throws {
+  func accept(code: String? = nil, participants: [String] = ["site-2", "site-3"]) async throws {
     let shown = if let code { code } else { try await self.code() }
     _ = try await client.unary(
-      MemberMethods.acceptCampaign, .init(name: "t", code: shown, members: members),
+      ParticipantMethods.acceptCampaign, .init(name: "t", code: shown, participants: participants),
       CallOptions(timeout: .seconds(300)))
   }
 
   func order(
     _ round: Int, mode: Order.Mode = .secure, parameters: Int = 4, classes: Int = 2, cap: Int = 32,
-    model: [Float] = [1, 2, 3, 4], terms: [UInt8] = MemberFixture.terms()
+    model: [Float] = [1, 2, 3, 4], terms: [UInt8] = ParticipantFixture.terms()
   ) throws -> Order {
     try Order(
-      mode: mode, minimumMembers: 3, invited: 3, campaign: Self.campaign, round: round,
-      parameters: parameters, riders: Riders.count(classes: classes), weightCap: cap, normBound: 16,
+      mode: mode, minimumParticipants: 3, invited: 3, campaign: Self.campaign, round: round,
+      parameters: parameters, statistics: RoundStatistics.count(classes: classes), weightCap: cap,
+      normBound: 16,
       modelDigest: Order.digest(
         model: Order.digest(of: model), stage: 0, position: parameters == 0 ? 2 : 0),
       termsDigest: sha256(terms))
@@ -257,13 +262,13 @@ final class MemberFixture {
     }
   }
 
-  /// Waits for the member to decline the offered order, and returns the reason.
+  /// Waits for the participant to decline the offered order, and returns the reason.
   func decline() async -> String {
     await eventually { coordinator.seen.view.order == nil }
     return coordinator.seen.declines.last ?? ""
   }
 
-  /// Returns the member's answer, or nil if it declines.
+  /// Returns the participant's answer, or nil if it declines.
   func prompt(_ request: [UInt8]) async -> [UInt8]? {
     coordinator.change {
       $0.messages = []
@@ -275,11 +280,11 @@ final class MemberFixture {
 
   var sumPath: String { "federation/\(Self.campaign.hex)/sum" }
 
-  func stageOnDisk() throws -> SumMember.Stage {
-    try MemberFiles(in: folder.path("federation"), campaign: Self.campaign).loadSum().stage
+  func stageOnDisk() throws -> SumParticipant.Stage {
+    try ParticipantFiles(in: folder.path("federation"), campaign: Self.campaign).loadSum().stage
   }
 
-  func wait(for stage: SumMember.Stage) async throws {
+  func wait(for stage: SumParticipant.Stage) async throws {
     try await eventually { try stageOnDisk() == stage }
   }
 
@@ -295,22 +300,22 @@ final class MemberFixture {
       order: order, invited: keys.filter { (others + ["site-1"]).contains($0.key) },
       aggregation: .secure, mayRollBack: false)
     let consent = Consent(
-      campaign: Self.campaign, termsDigest: terms.digest, mode: .secure, minimumMembers: 3,
-      weightCap: 32, members: keys)
-    var peers: [String: SumMember] = [:]
-    func step(_ name: String, _ event: SumMember.Event) throws {
-      let context = SumMember.Context(
+      campaign: Self.campaign, termsDigest: terms.digest, mode: .secure, minimumParticipants: 3,
+      weightCap: 32, participants: keys)
+    var peers: [String: SumParticipant] = [:]
+    func step(_ name: String, _ event: SumParticipant.Event) throws {
+      let context = SumParticipant.Context(
         name: name, nodeSecret: secrets[name]!, consent: consent, entropy: SystemEntropy())
-      switch try peers[name, default: SumMember()].step(event, context).last {
+      switch try peers[name, default: SumParticipant()].step(event, context).last {
       case .send(let bytes), .upload(let bytes): _ = try round.step(.message(from: name, bytes))
       default: break
       }
     }
-    let riders = [16] + [UInt32](repeating: 0, count: order.riders - 1)
+    let statistics = [16] + [UInt32](repeating: 0, count: order.statistics - 1)
     for name in others + ["site-1"] { _ = try round.step(.verdict(from: name, objects: false)) }
     for name in others {
       try step(name, .order(order))
-      try step(name, .trained(update: order.isClosing ? [] : [0, 0, 0, 0], riders: riders))
+      try step(name, .trained(update: order.isClosing ? [] : [0, 0, 0, 0], statistics: statistics))
     }
     while let request = round.request(for: "site-1"), let message = try await answer(request) {
       let phase = round.phase

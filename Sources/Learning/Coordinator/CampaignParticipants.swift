@@ -8,24 +8,27 @@ import RPC
 typealias NodeKeys = [String: [UInt8]]
 
 /// Who has consented to a campaign, and whom each of them accepts.
-struct CampaignMembers: Equatable, Sendable {
+struct CampaignParticipants: Equatable, Sendable {
   private struct Entry: Equatable {
     let consent: ConsentRequest
-    /// Invariant: it has the member itself.
+    /// Invariant: it has the participant itself.
     let accepted: NodeKeys
 
     init(_ consent: ConsentRequest) {
       self.consent = consent
-      accepted = Dictionary(consent.members.map { ($0.name, $0.nodeKey) }) { first, _ in first }
+      accepted = Dictionary(consent.participants.map { ($0.name, $0.nodeKey) }) { first, _ in first
+      }
     }
   }
 
   private var entries: [String: Entry] = [:]
-  /// The members of the last order that have not left since.
+  /// The participants of the last order that have not left since.
   var invited: [String] = []
 
   init(_ stored: StoredConsents = StoredConsents()) {
-    for member in stored.consents { entries[member.name] = member.consent.map(Entry.init) }
+    for participant in stored.consents {
+      entries[participant.name] = participant.consent.map(Entry.init)
+    }
     invited = stored.invited
   }
 
@@ -40,29 +43,29 @@ struct CampaignMembers: Equatable, Sendable {
 
   func key(of name: String) -> [UInt8]? { entries[name]?.accepted[name] }
 
-  /// - Parameter key: the member's key in the register.
+  /// - Parameter key: the participant's key in the register.
   mutating func add(
     _ consent: ConsentRequest, of name: String, key: [UInt8], to terms: Terms
   ) throws(RPCError) {
-    let members = consent.members
-    guard members.count <= Order.maximumMembers,
-      members.allSatisfy({ Identity.isNodeName($0.name) && $0.nodeKey.count == key.count }),
-      zip(members, members.dropFirst()).allSatisfy({ $0.name < $1.name }),
-      members.contains(AcceptedMember(name: name, nodeKey: key))
+    let participants = consent.participants
+    guard participants.count <= Order.maximumParticipants,
+      participants.allSatisfy({ Identity.isNodeName($0.name) && $0.nodeKey.count == key.count }),
+      zip(participants, participants.dropFirst()).allSatisfy({ $0.name < $1.name }),
+      participants.contains(AcceptedParticipant(name: name, nodeKey: key))
     else {
       throw RPCError(
         .badConsent,
-        "a consent has the names and keys of at most \(Order.maximumMembers) members in "
+        "a consent has the names and keys of at most \(Order.maximumParticipants) participants in "
           + "ascending order, and \(name) with its registered key is one of them")
     }
     let entry = Entry(consent)
-    let text = Consent.text(termsDigest: terms.digest, members: entry.accepted)
+    let text = Consent.text(termsDigest: terms.digest, participants: entry.accepted)
     guard StandardCryptography().isValid(consent.signature, for: text, nodeKey: key) else {
       throw FederationError(.badSignature, "\(name) has not signed these terms").rpcError
     }
     // Other participants cannot take the places of those that the terms name.
-    guard Set(names + terms.members + [name]).count <= Order.maximumMembers else {
-      throw RPCError(.campaignFull, "a campaign takes \(Order.maximumMembers) members")
+    guard Set(names + terms.participants + [name]).count <= Order.maximumParticipants else {
+      throw RPCError(.campaignFull, "a campaign takes \(Order.maximumParticipants) participants")
     }
     entries[name] = entry
   }
@@ -72,10 +75,10 @@ struct CampaignMembers: Equatable, Sendable {
     invited.removeAll { $0 == name }
   }
 
-  /// The members that have not accepted this member with its key.
+  /// The participants that have not accepted this participant with its key.
   func missingAcceptances(of name: String) -> [String] { names.filter { !accepts($0, name) } }
 
-  /// Chooses members that have all accepted one another.
+  /// Chooses participants that have all accepted one another.
   ///
   /// - Parameter preferred: they are chosen first, so no number of newcomers can displace them.
   func invitation(preferring preferred: [String]) -> [String] {
@@ -86,16 +89,16 @@ struct CampaignMembers: Equatable, Sendable {
     return (core + withoutConflicts(newcomers)).sorted()
   }
 
-  private func accepts(_ member: String, _ other: String) -> Bool {
-    entries[member]?.accepted[other] == key(of: other)
+  private func accepts(_ participant: String, _ other: String) -> Bool {
+    entries[participant]?.accepted[other] == key(of: other)
   }
 
   private func agree(_ one: String, _ other: String) -> Bool {
     accepts(one, other) && accepts(other, one)
   }
 
-  /// Removes the member with the most conflicts until none is left. In a tie it removes the one
-  /// that refuses, so a single member cannot expel another.
+  /// Removes the participant with the most conflicts until none is left. In a tie it removes the
+  /// one that refuses, so a single participant cannot expel another.
   private func withoutConflicts(_ names: [String]) -> [String] {
     var rest = names
     while true {
@@ -110,7 +113,7 @@ struct CampaignMembers: Equatable, Sendable {
 
 extension FederationError: RPCErrorConvertible {
   public var rpcError: RPCError {
-    // Unlike an officer's, a member's signature is only a part of its message.
+    // Unlike an officer's, a participant's signature is only a part of its message.
     RPCError(reason == .badSignature ? .invalidArgument : reason.status, text, reason: reason)
   }
 }
