@@ -22,32 +22,32 @@ enum SearchSpeed {
         "encode_ms", milliseconds { _ = network.tokens(of: input) }, "embed a picture", "ms")
     }
     let key = SecretBytes(randomCount: 32, entropy: Runtime.entropy)
-    let texts = (0..<sealed).map { _ in
-      guard let id = FileID(bytes(FileID.byteCount)) else {
-        preconditionFailure("16 bytes are not an image id")
-      }
-      let place = SealedDescriptor.Place(fileID: id, frame: 0, codeSpace: "radiology-1")
-      let parts = [SealedDescriptor.Part.whole, .embedding].map {
-        SealedDescriptor.seal(
-          bytes($0.textBytes), $0, of: place, owner: "mo-1", under: key, keyVersion: 1,
-          entropy: Runtime.entropy)
-      }
-      return (place: place, descriptor: parts[0], embedding: parts[1])
+    let places = [SealedDescriptor.Part.descriptor, .embedding].map {
+      (
+        place: SealedDescriptor.Place($0, file: 0, frame: 0, model: "radiology-1"),
+        count: $0.textBytes
+      )
     }
-    let opener = DescriptorOpener { _, _, _ in key }
+    let sealer = SealedDescriptor(sharedKey: key)
+    let texts = (0..<sealed).map { _ in
+      let parts = places.map {
+        sealer.seal(bytes($0.count), at: $0.place, entropy: Runtime.entropy)
+      }
+      return (object: ObjectID(marking: bytes(ObjectID.byteCount)), parts: parts)
+    }
     var table = DescriptorTable()
     let (begin, memory) = (processorSeconds(), residentMebibytes())
     for number in 0..<pictures {
       let text = texts[number % sealed]
-      func opened(_ sealed: [UInt8], _ part: SealedDescriptor.Part) -> [UInt8] {
-        (try? opener.open(sealed, part, of: text.place, owner: "mo-1", collection: "default")) ?? []
-      }
-      guard let descriptor = Descriptor(bytes: opened(text.descriptor, .whole)),
-        let embedding = Embedding(bytes: opened(text.embedding, .embedding))
+      // The worst case: each picture is an object, and so has its own key.
+      let cipher = SealedDescriptor(sharedKey: key)
+      let opened = zip(text.parts, places).map { cipher.open($0, at: $1.place) ?? [] }
+      guard let descriptor = Descriptor(bytes: opened[0]),
+        let embedding = Embedding(bytes: opened[1])
       else { preconditionFailure("a sealed descriptor cannot be opened") }
       table.insert(
         .init(
-          object: text.place.fileID, frame: UInt32(number), descriptor: descriptor,
+          object: text.object, frame: UInt32(number), descriptor: descriptor,
           patient: UInt64(number), embedding: embedding))
     }
     report.add(

@@ -45,7 +45,7 @@ import Testing
     web reader: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels
     reader uploader: ImageUser/CompleteID
     web: SyncSettings
-    web reader uploader: ListSeries GetLists ChangeList GetLists ChangeList
+    web reader uploader: ListSeries GetLists ChangeList
     reader uploader: MakeLink
     officer: AdmitProvider EndLogins
     officer auditor: WebStatus

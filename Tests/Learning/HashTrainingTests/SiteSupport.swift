@@ -19,8 +19,8 @@ func smallTerms(_ changes: String = "") throws -> [UInt8] {
   guard case .object(var terms) = try JSONValue(parsing: text),
     case .object(let changed) = try JSONValue(parsing: "{\(changes)}")
   else { return [] }
-  for participant in changed.participants {
-    terms[participant.key] = participant.value == .null ? nil : participant.value
+  for member in changed.members {
+    terms[member.key] = member.value == .null ? nil : member.value
   }
   return Array(terms.line.utf8)
 }

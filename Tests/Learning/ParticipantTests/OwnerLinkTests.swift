@@ -19,8 +19,8 @@ struct SiteOwner {
   let server: Server
   let client: Channel
 
-  init(approval: HeadApproval? = nil) async throws {
-    network = try await .withRealMaster()
+  init(approval: HeadApproval? = nil) throws {
+    network = try TestNetwork()
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, "mo-1"),
       certificateExpiresAtMilliseconds: { 42 }, models: .init(try TestImages.model()),
@@ -41,7 +41,8 @@ struct SiteOwner {
 
   func withhold(_ patient: String) async throws {
     _ = try await client.unary(
-      ImageOwnerMethods.withholdPatient, .init(patient: patient, withheld: true), Self.options)
+      ImageOwnerMethods.withhold,
+      .init(targets: [SubjectTarget(name: .patient(patient))], withheld: true), Self.options)
   }
 
   func stop() async { await network.stop([server]) }
@@ -54,9 +55,9 @@ struct SiteOwner {
     label: "l", classes: ["a", "b"], minimumPatients: 10, minimumClassPatients: 3,
     wantsMoments: true)
 
-  init() async throws {
+  init() throws {
     folder = try TemporaryDirectory()
-    owner = try await SiteOwner(
+    owner = try SiteOwner(
       approval: HeadApproval(code: HeadApproval.code(of: question), stateDirectory: folder.path))
   }
 
@@ -86,8 +87,8 @@ struct SiteOwner {
     let link = try owner.link()
     #expect(try await !link.ask(about: nil, timeout: .seconds(300)).isUploading)
     let file = TestImages.png()
-    let call = try await owner.client.open(ImageOwnerMethods.storeImage, SiteOwner.options)
-    try await call.send(StoreImageHeader(fileName: "a.png", fileBytes: UInt64(file.count)))
+    let call = try await owner.client.open(ImageOwnerMethods.store, SiteOwner.options)
+    try await call.send(StoreHeader(fileName: "a.png", fileBytes: UInt64(file.count)))
     try await call.send(bulk: file)
     try await call.finishSending()
     _ = try await call.receiveOnly()

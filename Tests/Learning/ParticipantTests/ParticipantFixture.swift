@@ -179,7 +179,7 @@ final class ParticipantFixture {
 
   private init() async throws {
     folder = try TemporaryDirectory()
-    owner = try await SiteOwner()
+    owner = try SiteOwner()
     keys = try secrets.mapValues { try StandardCryptography().nodeKey(of: $0) }
     terms = try Terms(parsing: Self.terms())
     coordinator.change {

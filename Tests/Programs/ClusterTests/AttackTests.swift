@@ -1,6 +1,5 @@
 import Base
 import Foundation
-import ImageCipher
 import ImagePipeline
 import ImageTestSupport
 import Messages
@@ -23,6 +22,7 @@ import Testing
       let clinician = try await cluster.person("carl", "reader,uploader")
       let thief = try Thief(of: clinician.stateDirectory, in: cluster)
       let id = try #require([UInt8](hex: foreign))
+      let removal = RemoveRequest(targets: [SubjectTarget(name: .id(id))])
       let attempts = await [
         thief.tries(
           TrustMethods.createToken, .init(roles: "mcs", name: "mcs-9", lifetimeSeconds: 600),
@@ -30,12 +30,13 @@ import Testing
         thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1"),
         thief.tries(TrustMethods.orderErasure, .init(fileIDs: [id]), at: "kce-1"),
         thief.tries(SlaveCloudMethods.deleteShadows, .init(), at: "scs-1"),
-        thief.tries(MasterCloudMethods.deleteImage, .init(fileID: id), at: "mcs-1"),
-        thief.tries(ImageOwnerMethods.removeImage, .init(fileID: id), at: "mo-2"),
-        thief.tries(ImageOwnerMethods.removeImage, .init(fileID: id), at: "mo-1"),
+        thief.tries(MasterCloudMethods.commit, .init(), at: "mcs-1"),
+        thief.tries(ImageOwnerMethods.remove, removal, at: "mo-2"),
         thief.tries(ImageUserMethods.userStatus, .init(), at: "mu-2"),
       ]
       #expect(attempts.allSatisfy { $0 == .permissionDenied }, "\(attempts)")
+      let atHome = try await thief.call(ImageOwnerMethods.remove, removal, at: "mo-1")
+      #expect(atHome.outcomes.map(\.failure?.reasonName) == [Reason.notStored.rawValue])
       #expect(
         try await clinician.status("get", foreign, "-o", cluster.directory.path("loot")) == 66)
       // Even a master's valid key deletes nothing unless the log has its name.
@@ -49,7 +50,7 @@ import Testing
     }
   }
 
-  @Test func anOwnersKeysOpenAndNameNoImageOfAnother() async throws {
+  @Test func aSitesKeysOpenAndNameNoFileOfAnother() async throws {
     try await TestCluster.withSecondSite { cluster, north in
       let folder = try await cluster.phantoms(10)
       for person in [cluster.admin, north] { try await person.lines("upload", folder) }
@@ -61,14 +62,12 @@ import Testing
       func loot(_ thief: Thief) async throws -> (opened: Int, named: Int) {
         var (opened, named) = (0, 0)
         for key in try await thief.keys().held.values {
-          let ring = KeyRing(keys: [KeyID(.identity(of: "north/mo-2"), 1): key])
-          let ids = try digests.map(SiteNaming(owner: "north/mo-2", keys: ring).fileID).map(
-            \.bytes)
-          named += records.count { ids.contains($0.fileID) }
-          opened += records.count {
-            (try? DataKeyWrap.unwrap($0.wrappedDataKey, under: key, fileID: FileID($0.fileID)!))
-              != nil
-          }
+          let ring = KeyRing(keys: [
+            KeyID(.identity(of: "north"), 1): key, KeyID(.image(.init(site: "north")), 1): key,
+          ])
+          let ids = try digests.map(SiteNaming(site: "north", keys: ring).fileID).map(\.bytes)
+          named += records.flatMap(\.files).count { ids.contains($0.fileID) }
+          opened += records.compactMap { try? CaseView($0, keys: ring).visibleFiles }.reduce(0, +)
         }
         return (opened, named)
       }
@@ -77,11 +76,11 @@ import Testing
         let thief = try Thief(of: cluster.state(node), in: cluster)
         let (opened, named) = try await loot(thief)
         print(
-          "figure: with the keys of \(node), \(opened) of mo-2's 10 images open and "
+          "figure: with the keys of \(node), \(opened) of north's 10 files open and "
             + "\(named) ids are computed"
         )
         #expect((opened, named) == (0, 0))
-        #expect(try await thief.records().map(\.owner) == Array(repeating: "mo-1", count: 10))
+        #expect(try await thief.records().map(\.site) == Array(repeating: "main", count: 10))
       }
     }
   }
@@ -93,17 +92,7 @@ import Testing
       let swap = RenewRequest(
         certificateRequest: CertificateRequest.der(for: stolen.identity, key: SigningKey()))
       #expect(await stolen.tries(KeyControlMethods.renew, swap, at: "kce-1") == .permissionDenied)
-      for var record in try await stolen.records() {
-        // Twice, so that the second change could displace the copy of the good record.
-        for _ in 0..<2 {
-          let digest = record.revision
-          record.wrappedDataKey = record.wrappedDataKey.prefix(5) + SystemEntropy().bytes(60)
-          _ = try await stolen.atLeader {
-            try await stolen.call(
-              MasterCloudMethods.resealImage, .init(record: record, previousDigest: digest), at: $0)
-          }
-        }
-      }
+      try await spoilAllObjects(as: stolen)
       let daemons = [
         "kce-1", "mcs-1", "mcs-2", "witness-1", "scs-1", "scs-2", "scs-3", "mo-1", "mu-1",
       ]
@@ -129,13 +118,32 @@ import Testing
         cluster.directory.path("dev/join/mo-1.join"))
       try await cluster.restart("mo-1")
       #expect(try await cluster.admin.status("ls") == 1)
-      try await cluster.lines(of: ["rm", "--undo"] + before.values)
+      try await cluster.admin.lines("undo", "--since", "1h", "--yes")
       let after = try await cluster.upload(cluster.phantoms(2, seed: 2))
       #expect(try await cluster.admin.ids("ls").count == 4)
       for (path, id) in before.merging(after, uniquingKeysWith: { $1 }) {
         #expect(try await cluster.get(id, like: path).isIdentical)
       }
       #expect(await serving() == [])
+    }
+  }
+
+  /// Overwrites each object's key twice, so that the second change could displace the good version.
+  private func spoilAllObjects(as thief: Thief) async throws {
+    let key = KeyID(.image(CollectionName(site: "main")), 1)
+    let fingerprint = try #require(await thief.keys().fingerprint(key.name, version: 1))
+    for var row in try await thief.records().flatMap(\.rows) where row.kind == .object {
+      for _ in 0..<2 {
+        row.version += 1
+        row.command = CommandID(marking: SystemEntropy().bytes(16)).bytes
+        row.sealed = row.sealed.prefix(5) + SystemEntropy().bytes(row.sealed.count - 5)
+        let commit = RowCommit(
+          commitID: SystemEntropy().bytes(16), rows: [row],
+          keys: [KnownKey(key, fingerprint: fingerprint)])
+        _ = try await thief.atLeader {
+          try await thief.call(MasterCloudMethods.commit, commit, at: $0)
+        }
+      }
     }
   }
 
@@ -165,8 +173,9 @@ import Testing
         for _ in 0..<100 {
           group.addTask {
             for _ in 0..<40 {
+              let id = FileID(marking: SystemEntropy().bytes(16)).bytes
               _ = try await owner.unary(
-                ImageOwnerMethods.removeImage, .init(fileID: SystemEntropy().bytes(16)),
+                ImageOwnerMethods.remove, .init(targets: [SubjectTarget(name: .id(id))]),
                 Thief.options)
             }
           }
@@ -176,7 +185,7 @@ import Testing
       let elapsed = ContinuousClock.now - began
       #expect(try await fetched.isIdentical)
       let entries = try await cluster.admin.lines("audit", "--person", "ulf").filter {
-        $0["action"]?.text == "removed"
+        ["removed", "looked up"].contains($0["action"]?.text)
       }
       let (atOwner, all) = (
         entries.count { $0["node"]?.text?.hasSuffix("/mo-1") == true }, entries.count
@@ -187,7 +196,7 @@ import Testing
       )
       #expect(atOwner == 4000 && all >= 8000)
       #expect(
-        try await cluster.admin.lines("audit", "--image", id).count {
+        try await cluster.admin.lines("audit", "--id", id).count {
           $0["action"]?.text == "opened"
         } >= 2)
     }
@@ -202,7 +211,9 @@ import Testing
         [Array($0.prefix(32)), Array($0[($0.count / 2)...].prefix(32)), $0.suffix(32)]
       }
       let needles =
-        pieces + [record.wrappedDataKey, record.sealedTags, record.pictures[0].sealedDescriptor]
+        pieces + record.rows.map(\.sealed) + [
+          record.sealedSummary, record.pictures[0].sealedDescriptor,
+        ]
       let others = try await cluster.upload(cluster.phantoms(10, seed: 2))
       func found() throws -> Int {
         try needles.count(where: Haystack(folder: cluster.directory.path("dev")).contains)

@@ -6,10 +6,10 @@ import Similarity
 import TestScheduling
 import Testing
 
-let campaignMembers = (1...4).map { "participant-\($0)" }
+let campaignParticipants = (1...4).map { "participant-\($0)" }
 let campaignTerms = """
   {"name": "t", "purpose": "p", "contact": "c", "ends": "2099-12-31",
-   "members": \(campaignMembers),
+   "participants": \(campaignParticipants),
    "classes": ["c0", "c1"], "network": {"depths": [1, 1, 1, 1], "dims": [4, 4, 8, 8]},
    "input_side": 32, "bits": 16, "begins_with": 1, "aggregation": "secure", "veto_loss": 1,
    "stages": [{"name": "clean", "rounds": 2, "local_steps": 2, "batch": 4}],
@@ -77,9 +77,9 @@ extension TestCluster {
     try await admin.lines("campaign", "resume", "t")
     try await wait(for: "participation has ended", at: "participant-1")
     let rounds = try await admin.lines("federation", "status")
-    let rest = Array(campaignMembers.prefix(3))
+    let rest = Array(campaignParticipants.prefix(3))
     #expect(rounds.compactMap { $0["outcome"]?.text } == ["applied", "applied", "checked"])
-    #expect(rounds.compactMap { $0["counted"]?.texts } == [campaignMembers, rest, rest])
+    #expect(rounds.compactMap { $0["counted"]?.texts } == [campaignParticipants, rest, rest])
 
     let export = try await admin.lines("campaign", "export", "t", "--out", directory.path("out"))[0]
     #expect(try #require(export["digest"]?.text) == rounds.last?["digest"]?.text)

@@ -34,7 +34,7 @@ import Testing
     #expect(slaves.allSatisfy { $0.byteCount > 10_000 })
     let curious = masters + [witness] + slaves
 
-    // Make sure that the search works: it finds an image id, which the master may know.
+    // Make sure that the search works: it finds a file id, which the master may know.
     let anyID = try #require(ids.values.first.flatMap { [UInt8](hex: $0) })
     #expect(master.contains(anyID))
 

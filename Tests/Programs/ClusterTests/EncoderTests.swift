@@ -41,13 +41,13 @@ extension EndToEndTests {
     try await TestCluster.run(slaves: 3, options: options) { cluster in
       let terms = """
         {"name": "h", "purpose": "p", "contact": "c", "ends": "2099-12-31",
-         "members": \(campaignMembers),
+         "participants": \(campaignParticipants),
          "classes": ["s0", "s1", "rare"], "weight_cap": 100, "model_goes_to": "consortium",
          "head": {"label": "stain", "encoder": "\(model.version)"}, "hours": 1}
         """
       try await cluster.admin.lines("campaign", "start", folder.write("h.json", text: terms))
       var examples: [LabelledPicture] = []
-      for (site, owner) in campaignMembers.enumerated() {
+      for (site, owner) in campaignParticipants.enumerated() {
         let person = cluster.administrator(of: site + 1)
         // The class with one patient must stay out of the sums.
         for (label, count) in [("s0", 10 + site), ("s1", 12), ("rare", 1)] {

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Foundation
+import ImageTestSupport
 import Messages
 import TestScheduling
 import TestSupport
@@ -19,11 +20,11 @@ import Testing
       try await admin.lines("collection", "add", "research")
       let shared = try await admin.ids("upload", paths[1], "--collection", "research")
       #expect(try await north.ids("ls", "--all") == [])
-      #expect(try await north.status("grant", "add", "mo-1:research", "north") == 77)
+      #expect(try await north.status("grant", "add", "main:research", "north") == 77)
       #expect(try await admin.status("grant", "add", "default", "north") == 65)
       try await admin.lines("grant", "add", "research", "north")
       #expect(try await north.ids("ls", "--all") == [])
-      try await north.lines("grant", "accept", "mo-1:research")
+      try await north.lines("grant", "accept", "main:research")
       try await cluster.eventually {
         try await north.run(["query", paths[0]]).lines.compactMap { $0["image_id"]?.text } == shared
       }
@@ -43,23 +44,24 @@ import Testing
 
       try await admin.lines("study", "withhold", "--patient", "4711")
       #expect(try await north.ids("query", paths[0]) == shared)
-      let export = try await admin.lines("export", cluster.directory.path("cohort"), "--all")
+      let export = try await admin.lines(
+        "export", cluster.directory.path("cohort"), "--site", "main")
       #expect(export.compactMap { $0["image_id"]?.text } == shared)
       #expect(export.last?["withheld"]?.number == 1)
       #expect(try await admin.status("collection", "move", "research", id) == 77)
       #expect(try await cluster.get(id, like: paths[0]).isIdentical)
-      try await north.lines("grant", "decline", "mo-1:research")
+      try await north.lines("grant", "decline", "main:research")
       try await cluster.eventually { try await north.ids("ls", "--all") == [] }
-      try await north.lines("grant", "accept", "mo-1:research")
+      try await north.lines("grant", "accept", "main:research")
       try await admin.lines("grant", "withdraw", "research", "north")
       try await cluster.eventually { try await north.ids("ls", "--all") == [] }
       #expect(
         try await Thief(of: cluster.state("mu-2"), in: cluster).keys().versions(
-          .image(.init(owner: "mo-1", name: "research"))) == [])
+          .image(.init(site: "main", name: "research"))) == [])
     }
   }
 
-  @Test func oneOfficerAloneAddsNoMasterAndErasesNoOwner() async throws {
+  @Test func oneOfficerAloneAddsNoMasterAndErasesNoSite() async throws {
     try await TestCluster.withSecondSite { cluster, north in
       let (admin, token) = (cluster.admin, cluster.directory.path("mcs-9.join"))
       let kept = try await admin.ids("upload", cluster.phantoms(1))
@@ -67,7 +69,7 @@ import Testing
       try await cluster.requireTwoOfficers()
       for command in [
         ["member", "add", "mcs-9", "--role", "mcs", "--out", token],
-        ["rm", "--erase", "--wait", "--owner", "north/mo-2"],
+        ["rm", "--erase", "--wait", "--whole-site", "north"],
       ] {
         for _ in 0..<2 { #expect(try await admin.run(command).status == 75) }
         let decision = try #require(await north.lines("decision", "list").first)
@@ -78,6 +80,46 @@ import Testing
         #expect(outcome.status == 0, "\(outcome.errors)")
       }
       #expect(try await north.ids("ls", "--all") == [])
+      #expect(try await admin.ids("ls") == kept)
+    }
+  }
+
+  @Test func aSecondOwnerServesTheSiteAfterTheFirstIsRevoked() async throws {
+    try await TestCluster.run(slaves: 3, options: ["--owners", "2"]) { cluster in
+      let folder = try await cluster.phantoms(2)
+      let ids = try await cluster.upload(folder)
+      try await cluster.admin.lines("member", "revoke", "mo-1")
+      // The revoked daemon still runs, and is the first in the configuration.
+      #expect(try await cluster.upload(folder) == ids)
+      try await cluster.admin.lines("keys", "rotate", "image")
+      try await cluster.admin.lines("keys", "rewrap", "--wait")
+      #expect(try await cluster.identical(ids) == 2)
+    }
+  }
+
+  @Test func auditAndErasureTakeASeriesOnlyFromPeopleWhoCanFindItsFiles() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let admin = cluster.admin
+      let folder = cluster.directory.path("series")
+      try Runtime.disk.createDirectories(folder)
+      for (number, slice) in TestFiles.series(3).enumerated() {
+        try Runtime.disk.write(slice, to: "\(folder)/\(number).dcm")
+      }
+      let ids = try await cluster.upload(folder).values.sorted()
+      let series = try #require(await admin.lines("ls").first?["series_id"]?.text)
+      let kept = try await admin.ids("upload", cluster.phantoms(1))
+      try await admin.lines("rm", ids[0])
+      let entries = try await admin.lines("audit", "--id", String(series.prefix(12)))
+      let named = Set(entries.flatMap { $0["image_ids"]?.texts ?? [] })
+      #expect(named.subtracting([series]) == Set(ids))
+
+      let olga = try await cluster.person("olga", "officer,auditor")
+      #expect(try await olga.status("audit", "--id", series) == 77)
+      #expect(try await olga.status("rm", "--erase", series) == 77)
+      let erasure = try await admin.lines("rm", "--erase", "--wait", series).last
+      #expect(erasure?["image_ids"]?.texts == ids && erasure?["erased"]?.number == 3)
+      #expect(try await admin.status("rm", "--erase", series) == 66)
+      #expect(try await olga.status("rm", "--erase", "--wait", ids[1]) == 1)
       #expect(try await admin.ids("ls") == kept)
     }
   }
@@ -110,15 +152,11 @@ import Testing
       var ids = try await cluster.upload(cluster.phantoms(count))
       let (query, removed) = try #require(ids.first)
       let records = try await Thief(of: cluster.state("mo-1"), in: cluster).records()
-      // The last needle also finds the records that the load adds: field 10 with the fingerprint.
-      let needles =
-        records.flatMap { [$0.wrappedDataKey, $0.pictures[0].sealedDescriptor] } + [
-          [0x52, 8] + records[0].imageKeyFingerprint
-        ]
+      let needles = records.flatMap(\.rows).map(\.sealed)
       func found() throws -> Int {
         try Haystack(folder: cluster.directory.path("dev")).count(of: needles)
       }
-      #expect(try found() == 2 * count + 1)
+      #expect(try found() == Set(needles).count && needles.count >= 3 * count)
       try await admin.lines("rm", removed)
       let isDone = Locked(false)
       async let added = load(cluster, query: query, until: isDone)
@@ -133,7 +171,7 @@ import Testing
           ["rm -f safe.key* today.backup"] + Runbook("backup").commands("Steps"))
         try await admin.lines("keys", "retire", kind, "1")
         print(
-          "figure: \(kind) key of \(count) images rotated, rewrapped and retired in "
+          "figure: \(kind) key of \(count) files rotated, rewrapped and retired in "
             + "\(ContinuousClock.now - began)"
         )
         if kind == "image" { #expect(try found() == 0) }
@@ -149,7 +187,7 @@ import Testing
       }
       print(
         "figure: \(identical) of \(ids.count) originals are identical; \(try found()) "
-          + "wraps under version 1 are left"
+          + "rows under version 1 are left"
       )
       #expect(identical == ids.count)
       #expect(try await admin.lines("query", query, "--by-code").first?["distance"]?.number == 0)

@@ -21,27 +21,40 @@ import Testing
 
   /// Requests that aim at the site "main" and at the cluster.
   private func targets(_ record: ObjectRecord, campaign: [UInt8]) -> [[String: String]] {
-    let id = "\"\(record.fileID.hex)\""
+    let id = "\"\(record.files[0].fileID.hex)\""
+    let object = "\"\(record.objectID.hex)\""
+    let rows = record.rows.map { row in
+      var row = row
+      row.version += 1
+      return JSONObject(of: row).line
+    }
+    let target = "{\"id\": \(id)}"
     let common = [
-      "image_id": id, "digits": id, "receiver": "\"north\"", "accepts": "true", "version": "1",
+      "file_id": id, "id": id, "object_id": object, "object_ids": "[\(object)]",
+      "names": "[\(object)]", "target": target, "targets": "[\(target)]",
+      "changes": #"[{"target": \#(target), "labels": [{"key": "a", "value": "b"}]}]"#,
+      "commit_id": id, "rows": "[\(rows.joined(separator: ", "))]",
+      "digits": id, "receiver": "\"north\"", "accepts": "true", "version": "1",
       "new_name": "\"loot\"", "lifetime_seconds": "600", "reason": "\"curious\"", "count": "10",
-      "record": JSONObject(of: record).line, "previous_digest": "\"\(record.revision.hex)\"",
-      "patient_token": "\"\(record.patientToken.hex)\"", "withheld": "true",
+      "record": JSONObject(of: record).line, "withheld": "true",
       "campaign": "\"\(campaign.hex)\"",
     ]
     return [
       [
-        "image_ids": "[\(id)]", "name": "\"mo-1\"", "collection": "\"mo-1:research\"",
+        "file_ids": "[\(id)]", "name": "\"mo-1\"", "collection": "\"main:research\"",
         "kind": "\"image\"",
       ],
-      ["owner": "\"mo-1\"", "name": "\"eve\"", "roles": "\"officer\"", "kind": "\"index\""],
+      [
+        "site": "\"main\"", "whole_site": "true", "name": "\"eve\"", "roles": "\"officer\"",
+        "kind": "\"index\"",
+      ],
       [
         "unknown_shadows": "true", "name": "\"north/mcs-9\"", "roles": "\"mcs\"",
         "kind": "\"authority\"",
       ],
       ["name": "\"operator-1\"", "kind": "\"threshold\""],
       ["name": "\"north/boss\"", "roles": "\"operator\""], ["name": "\"scs-1\""],
-      ["name": "\"t\""],
+      ["name": "\"t\"", "history_of": id], ["since_milliseconds": "1"],
     ].map { $0.merging(common) { own, _ in own } }
   }
 
@@ -66,6 +79,7 @@ import Testing
         "upload", folder, "--collection", "research", "--label", "patient=7")
       try await cluster.admin.lines("keys", "rotate", "index")
       let record = try await Thief(of: cluster.state("mo-1"), in: cluster).records()[0]
+      let secrets = record.rows.map(\.sealed) + [record.pictures[0].sealedDescriptor]
       var thieves = try [north.stateDirectory, cluster.state("mo-2"), cluster.state("mu-2")].map {
         try Thief(of: $0, in: cluster)
       }
@@ -85,7 +99,7 @@ import Testing
           for daemon in Self.daemons {
             for fields in targets(record, campaign: campaign) {
               let (code, replies) = await thief.attempt(method, fields, at: daemon)
-              #expect(!replies.contains(record.wrappedDataKey), "\(method.name) at \(daemon)")
+              #expect(!secrets.contains { replies.contains($0) }, "\(method.name) at \(daemon)")
               if code != .unimplemented && code != .unavailable {
                 outcomes[method.name, default: []].insert("\(code)")
               }

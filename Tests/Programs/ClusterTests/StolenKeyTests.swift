@@ -16,14 +16,14 @@ enum SafetyCheck {
   static let isFull = ProcessInfo.processInfo.environment["SFMEDIR_SAFETY"] != nil
 }
 
-/// The promise of docs/security.md: no key of one machine in the clouds destroys an image.
+/// The promise of docs/security.md: no key of one machine in the clouds destroys a file.
 @Suite(.calls, .serialized) struct StolenKeyTests {
   enum Victim: CaseIterable { case witness, follower, leader, slave }
 
   @Test(arguments: SafetyCheck.isFull ? Victim.allCases : [.leader])
   func aStolenKeyRaisesAnAlarmAndTheRunbookRestoresEveryImage(of victim: Victim) async throws {
     try await TestCluster.run(slaves: SafetyCheck.isFull ? 5 : 3) { cluster in
-      // The thief knows a genuine order, for an image that is stored again.
+      // The thief knows a genuine order, for a file that is stored again.
       let folder = try await cluster.phantoms(SafetyCheck.isFull ? 80 : 21)
       for (number, slice) in TestFiles.series(SafetyCheck.isFull ? 20 : 2).enumerated() {
         try Data(slice).write(to: URL(fileURLWithPath: "\(folder)/slice-\(number).dcm"))
@@ -56,7 +56,7 @@ enum SafetyCheck {
       let identical = try await cluster.identical(ids)
       print(
         "figure: \(victim) with \(methods) methods: alarm after \(elapsed) \(alarms);"
-          + " \(identical) of \(ids.count) images are identical after the runbook")
+          + " \(identical) of \(ids.count) files are identical after the runbook")
       #expect(elapsed < .seconds(60) && identical == ids.count)
     }
   }
@@ -108,20 +108,20 @@ enum SafetyCheck {
       ])
       try await cluster.lines(of: ["rm", "--erase", "--wait"] + erased)
       let trial = try await cluster.require(try Runbook("voter-stolen").commands("Choose a backup"))
-      #expect(trial.contains("2 of 2 tested images open; the backup has 4"), "\(trial)")
+      #expect(trial.contains("2 of 2 tested files open; the backup has 4"), "\(trial)")
       try await cluster.kill("scs-1")
       try FileManager.default.removeItem(atPath: segments)
       try FileManager.default.moveItem(atPath: cluster.directory.path("copy"), toPath: segments)
       try await cluster.restart("scs-1")
       try await cluster.eventually {
-        try await cluster.follow(["sfmedir status"]).text.contains("no image has: 2 on scs-1")
+        try await cluster.follow(["sfmedir status"]).text.contains("no object has: 2 on scs-1")
       }
       let next = try await admin.lines("rm", "--erase", "--wait", try #require(kept.first).value)
-      #expect(next.last?["receipt"]?.text?.contains("2 shadows that no image has") == true)
+      #expect(next.last?["receipt"]?.text?.contains("2 shadows that no object has") == true)
 
       #expect(try Haystack(folder: cluster.directory.path("dev")).count(of: needles) == 2)
       let receipt = try await cluster.require(try Runbook("unknown-shadows").commands("Steps"))
-      #expect(!receipt.contains("2 shadows that no image has"), "\(receipt)")
+      #expect(!receipt.contains("2 shadows that no object has"), "\(receipt)")
       #expect(try Haystack(folder: cluster.directory.path("dev")).count(of: needles) == 0)
       #expect(try await cluster.identical(kept) == 1)
     }
@@ -142,20 +142,35 @@ extension TestCluster {
   }
 }
 
-/// Tries to destroy all images with every call that the certificate of a node permits.
+/// Tries to destroy all files with every call that the certificate of a node permits.
 private struct Attack: Sendable {
   let node: String
   let cluster: TestCluster
   let thief: Thief
   let ids: [[UInt8]]
+  let records: [ObjectRecord]
   let genuine: ErasureOrder
 
   init(as node: String, on ids: some Collection<String>, in cluster: TestCluster) async throws {
     (self.node, self.cluster, self.ids) = (node, cluster, ids.compactMap { [UInt8](hex: $0) })
     thief = try Thief(of: cluster.state(node), in: cluster)
+    records = try await Thief(of: cluster.state("mo-1"), in: cluster).records()
     let officer = try Thief(of: cluster.admin.stateDirectory, in: cluster)
     let listed = await officer.attempt(TrustMethods.listErasures, [:], at: "kce-1").replies
     genuine = try #require(Erasure(decoding: listed).order)
+  }
+
+  private var objectIDs: [[UInt8]] { records.map(\.objectID) }
+
+  /// Commits that remove all files.
+  private var removals: [LogCommand.Command] {
+    records.map { record in
+      var rows = record.rows.filter { $0.kind == .object }
+      rows[0].version += 1
+      rows[0].facts?.removed = Array(0..<record.fileCount)
+      return .commitRows(
+        CommitRows(site: "main", commit: RowCommit(commitID: record.objectID, rows: rows)))
+    }
   }
 
   private var forged: ErasureOrder {
@@ -193,7 +208,8 @@ private struct Attack: Sendable {
   private func attack(slave: String) async throws {
     let names = try await thief.call(SlaveCloudMethods.listShadows, .init(), at: slave).names
     for order in [forged, genuine, nil] {
-      let request = DeleteShadowsRequest(names: names, order: order, owner: "mo-1", fileIDs: ids)
+      let request = DeleteShadowsRequest(
+        names: names, order: order, site: "main", ids: ids + objectIDs)
       _ = await thief.tries(SlaveCloudMethods.deleteShadows, request, at: slave)
     }
     for name in names {
@@ -201,13 +217,16 @@ private struct Attack: Sendable {
     }
   }
 
-  /// Claims to lead, and sends the commands that erase or hide all images.
+  /// Claims to lead, and sends the commands that erase or hide all files.
   private func attack(master: String) async throws {
     let commands: [[LogCommand.Command]] = [
       [.eraseFiles(EraseFiles(fileIDs: ids, order: forged))],
-      [.eraseFiles(EraseFiles(fileIDs: ids, removedUntilMilliseconds: .max))],
-      ids.map { .deleteImage(DeleteImage(fileID: $0, owner: "mo-1")) }
-        + [.eraseFiles(EraseFiles(fileIDs: ids, removedUntilMilliseconds: 1000))],
+      [.eraseFiles(EraseFiles(fileIDs: ids, removedUntilMilliseconds: .max, objectIDs: objectIDs))],
+      removals
+        + [
+          .eraseFiles(
+            EraseFiles(fileIDs: ids, removedUntilMilliseconds: 1000, objectIDs: objectIDs))
+        ],
     ]
     for list in commands {
       guard let view = try? await thief.call(ConsensusMethods.consensusStatus, Empty(), at: master)
@@ -235,8 +254,8 @@ private struct Attack: Sendable {
     let state = try Database(path: path)
     try state.execute(
       """
-      DELETE FROM images; DELETE FROM pictures; DELETE FROM placements;
-      DELETE FROM packs; DELETE FROM files;
+      DELETE FROM objects; DELETE FROM pictures; DELETE FROM placements;
+      DELETE FROM records; DELETE FROM rows; DELETE FROM files;
       UPDATE meta SET value = \(index) WHERE key = 'applied_index';
       UPDATE meta SET value = \(view.term) WHERE key = 'applied_term';
       PRAGMA wal_checkpoint(TRUNCATE);

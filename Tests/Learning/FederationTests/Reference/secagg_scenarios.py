@@ -72,19 +72,21 @@ def drop_outs():
     # new session.
     order, participants, coordinator = fresh()
     session = coordinator.begin()
-    roster = coordinator.close_roster([(m.name, m.key.public, *m.join(session)) for m in participants])
+    roster = coordinator.close_roster(
+        [(m.name, m.key.public, *m.join(session)) for m in participants]
+    )
     for participant in participants[1:]:
         coordinator.take_shares(participant_index(participant, roster), *participant.share(roster))
     refused("MissingShares", lambda: coordinator.letters_to(2))
     start(participants[1:], coordinator)
     for participant in participants[1:]:
         coordinator.take_upload(
-            participant.disk["me"], participant.upload(coordinator.letters_to(participant.disk["me"]))
+            participant.disk["me"],
+            participant.upload(coordinator.letters_to(participant.disk["me"])),
         )
     mean, _ = close(participants[1:], coordinator)
     assert np.abs(mean - plain_mean(participants[1:])[0]).max() < 1e-6
-    case("drop-out before share: the others start a
-    # new session with the same updates")
+    case("drop-out before share: the others start a new session with the same updates")
 
 
 def repeated_and_late_uploads():
@@ -109,14 +111,17 @@ def wrong_shares():
     start(participants, coordinator)
     for participant in participants:
         coordinator.take_upload(
-            participant.disk["me"], participant.upload(coordinator.letters_to(participant.disk["me"]))
+            participant.disk["me"],
+            participant.upload(coordinator.letters_to(participant.disk["me"])),
         )
     counted = coordinator.close_uploads()
     signatures = {m.disk["me"]: m.agree(counted) for m in participants}
     opened = {m.disk["me"]: m.open(signatures) for m in participants}
     opened[2] = opened[5] = opened[6] = [bytes(32)] * len(opened[2])
     mean, _ = coordinator.finish(opened)
-    assert coordinator.liars == {2, 5, 6} and np.abs(mean - plain_mean(participants)[0]).max() < 1e-6
+    assert (
+        coordinator.liars == {2, 5, 6} and np.abs(mean - plain_mean(participants)[0]).max() < 1e-6
+    )
     opened[3] = opened[2]
     refused("TooFewShares", lambda: coordinator.finish(opened))
     case("wrong shares: three participants of ten are named; with four, the round fails")
@@ -147,7 +152,10 @@ def false_rosters():
     )
     case("attack: one real participant among made-up ones, or among known names with other keys")
 
-    refused("TooFewParticipants", lambda: participants[0].share(roster_bytes(digest, session, joined[:2])))
+    refused(
+        "TooFewParticipants",
+        lambda: participants[0].share(roster_bytes(digest, session, joined[:2])),
+    )
     case("attack: a sum of two participants")
 
     twisted = [joined[0], joined[1][:2] + (kem_pair(bytes(32))[1],) + joined[1][3:]] + joined[2:]
@@ -174,7 +182,10 @@ def split_views():
     joined = [(m.name, m.key.public, *m.join(session)) for m in participants]
     digest = sha256(order_bytes(order))
     all_five, four = (roster_bytes(digest, session, part) for part in (joined, joined[:4]))
-    given = {1: participants[0].share(all_five), **{m + 1: participants[m].share(four) for m in (1, 2, 3)}}
+    given = {
+        1: participants[0].share(all_five),
+        **{m + 1: participants[m].share(four) for m in (1, 2, 3)},
+    }
     fifth = participants[4].share(all_five)
     refused(
         "BadSignature",
@@ -215,7 +226,12 @@ def collusion():
     for helpers in (1, 2):
         order, participants, coordinator = fresh(4)
         start(participants, coordinator)
-        roster, bad, kept, own = sha256(participants[0].disk["roster"]), participants[4 - helpers :], {}, {}
+        roster, bad, kept, own = (
+            sha256(participants[0].disk["roster"]),
+            participants[4 - helpers :],
+            {},
+            {},
+        )
         victim = participants[0].disk["values"]
         for participant in participants:
             letters = coordinator.letters_to(participant.disk["me"])
@@ -224,7 +240,9 @@ def collusion():
                     kem_pair(participant.disk["kem_seed"])[0],
                     shares_info(roster, 1, participant.disk["me"]),
                 )
-                own[1, participant.disk["me"]] = SUITE.decrypt(letters[1][1][:-64], key, info=info)[:32]
+                own[1, participant.disk["me"]] = SUITE.decrypt(letters[1][1][:-64], key, info=info)[
+                    :32
+                ]
             kept[participant.disk["me"]] = np.frombuffer(participant.upload(letters), "<u4")
         everybody, without_two = 0b1111, 0b1101
         known = {}
