@@ -125,7 +125,7 @@ struct SiteClient: Sendable {
     ids.isEmpty ? [] : try await list(ListSeriesRequest(ids: ids)).series
   }
 
-  /// The series that stands for an id: for a patient or a study, the largest one of the latest study.
+  /// The series that stands for an id: among several, the largest one of the latest study.
   func mainSeries(of id: [UInt8]) async throws -> CaseSummary {
     let all = try await series(of: [id]).map(CaseSummary.init)
     let searchable = all.filter { $0.series.slices > 0 }

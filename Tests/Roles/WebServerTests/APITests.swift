@@ -83,7 +83,7 @@ import Testing
         try await channel.unary(ImageOwnerMethods.checkFiles, .init(), options)
       },
       await #expect(throws: RPCError.self) {
-        try await channel.unary(ImageOwnerMethods.removeImage, .init(), own)
+        try await channel.unary(ImageOwnerMethods.remove, .init(), own)
       },
     ]
     #expect(errors.allSatisfy { $0?.code == .permissionDenied })
@@ -91,7 +91,8 @@ import Testing
   }
 
   @Test(arguments: [
-    "modalty=CT", "modality=", "age=x", "since=2026-13-01", "limit=0", "limit=1&limit=2",
+    "modalty=CT", "modality=", "age=x", "since=2026-13-01", "within=e1", "limit=0",
+    "limit=1&limit=2",
   ])
   func aMistypedFilterSelectsNothing(query: String) async throws {
     let site = try WebFixture()
@@ -137,8 +138,9 @@ import Testing
     let header = QueryImagesHeader(
       count: 10, region: PictureRegion(x: 1, y: 2, width: 3, height: 4), everySeries: true,
       filter: SeriesFilter(
-        modalities: ["CT", "MR"], owners: ["north"], labels: [Label(key: "a", value: "b=c")],
-        ages: AgeRange(least: 5, most: 9), since: 20_260_301, text: "a b", consented: true),
+        modalities: ["CT", "MR"], sites: ["north"], labels: [Label(key: "a", value: "b=c")],
+        ages: AgeRange(least: 5, most: 9), since: 20_260_301, text: "a b", consented: true,
+        ids: [SeriesID(marking: sha256([1])).bytes]),
       anyKind: true, frameNumber: 7, withoutHead: true)
     let pairs = SearchParameters.pairs(of: header).map { (name: $0.0, value: $0.1) }
     #expect(try SearchParameters.header(Parameters(pairs, known: SearchParameters.names)) == header)

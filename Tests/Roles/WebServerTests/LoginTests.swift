@@ -56,7 +56,7 @@ import Testing
     let session = try await site.logIn(by: site.link())
     let (first, second) = (await site.token(session), await site.token(session))
     #expect(
-      await site.ask("DELETE /api/tokens/\(first.json.string("id") ?? "")", session).status == 204)
+      await site.revoke(first, session) == 204)
     #expect(await site.ask("GET /api/cases", first.bearer).status == 401)
     site.clock.advance(seconds: 86_400)
     #expect(await site.ask("GET /api/cases", second.bearer).status == 200)
@@ -83,7 +83,7 @@ import Testing
   @Test func theProviderLogsInThePersonWhoHasBegunTheAttempt() async throws {
     let site = try WebFixture()
     #expect(await site.ask("GET /auth/start").fields["Location"] == "/#failed/provider")
-    try await site.web.logins.change { logins, _ in logins.provider = FakeProvider.settings }
+    try await site.admitProvider()
     let (start, other) = (await site.ask("GET /auth/start"), await site.ask("GET /auth/start"))
     func value(_ name: String) throws -> String {
       let parts = start.fields["Location"]?.split(separator: "&")
@@ -109,7 +109,7 @@ import Testing
   @Test func aSilentProviderHoldsUpNobodyElse() async throws {
     let (site, provider) = (try WebFixture(), Monitor((callers: 0, hasAnswered: false)))
     let session = try await site.logIn(by: site.link())
-    try await site.web.logins.change { logins, _ in logins.provider = FakeProvider.settings }
+    try await site.admitProvider()
     site.provider.beforeAnswer.withLock {
       $0 = {
         provider.withLock { $0.callers += 1 }

@@ -10,13 +10,14 @@ import Testing
 
 @testable import WebServer
 
-/// A web server without sockets. One daemon answers for owner and user, with empty replies.
+/// A web server without sockets. One daemon answers for owner and user. Its catalogue is empty.
 /// `make check WHAT=page` uses real daemons and a real browser.
 final class WebFixture: Sendable {
   let network: TestNetwork
   let folder: TemporaryDirectory
   let clock = ManualClock()
   let provider = FakeProvider()
+  let daemons: FakeSite
   /// The caller and the stand-in of each call that has reached the daemon.
   let calls = Locked<[String]>([])
   private let server: Server
@@ -24,8 +25,10 @@ final class WebFixture: Sendable {
 
   var web: WebContext { context.withLock { $0! } }
 
-  init() throws {
-    (network, folder) = (try TestNetwork(), try TemporaryDirectory())
+  init(daemons: FakeSite = FakeSite()) throws {
+    self.daemons = daemons
+    network = try TestNetwork()
+    folder = try TemporaryDirectory()
     server = try network.serve(.imageUser, "mu-1") { [calls] router in
       @Sendable func note(_ call: CallContext) {
         calls.withLock { $0.append("\(call.identity.node) by \(call.standIn?.node ?? "")") }
@@ -39,7 +42,8 @@ final class WebFixture: Sendable {
         note(call)
         return CheckFilesReply()
       }
-      router.unary(ImageOwnerMethods.removeImage) { _, _ in RemoveImageReply() }
+      router.unary(ImageOwnerMethods.remove) { _, _ in ChangeReply() }
+      daemons.register(on: &router)
     }.server
     try restart()
   }
@@ -60,7 +64,9 @@ final class WebFixture: Sendable {
   func stop() async { await network.stop([server]) }
 
   /// - Parameter line: such as "GET /api/cases?text=a".
-  func ask(_ line: String, _ fields: [String: String] = [:], json: String = "") async
+  func ask(
+    _ line: String, _ fields: [String: String] = [:], json: String = "", body: [UInt8]? = nil
+  ) async
     -> HTTPResponse
   {
     let parts = line.split { " ?&".contains($0) }.map(String.init)
@@ -70,7 +76,8 @@ final class WebFixture: Sendable {
     return await Dispatcher(web: web).answer(
       HTTPRequest(
         method: parts[0], path: parts[1], query: query.map { (String($0[0]), String($0[1])) },
-        fields: fields.merging(["host": "cases.example"]) { $1 }, body: HTTPBody(Array(json.utf8))))
+        fields: fields.merging(["host": "cases.example"]) { $1 },
+        body: HTTPBody(body ?? Array(json.utf8))))
   }
 
   func link(_ roles: String = "reader", hours: UInt64 = 8) async throws -> String {
@@ -87,6 +94,15 @@ final class WebFixture: Sendable {
       "authorization": "Bearer \(try #require(answer.json.string("token")))",
       "cookie": answer.cookie,
     ]
+  }
+
+  func admitProvider() async throws {
+    try await web.siteLogins.sync([SiteSetting(provider: FakeProvider.settings)])
+  }
+
+  /// Returns the status.
+  func revoke(_ token: HTTPResponse, _ session: [String: String]) async -> Int {
+    await ask("DELETE /api/tokens/\(token.json.string("id") ?? "")", session).status
   }
 
   func token(_ session: [String: String], roles: String = #"["reader"]"#) async -> HTTPResponse {

@@ -2,7 +2,7 @@ import Base
 import Messages
 import RPC
 
-/// Keeps links, sessions and revocations over restarts, and a copy of the site's tokens and provider.
+/// Keeps links, sessions and revocations over restarts. Caches the site's tokens and provider.
 final class LoginStore: Sendable {
   /// Signalled after a change that has not waited for the disk.
   let changes = Wakeup()

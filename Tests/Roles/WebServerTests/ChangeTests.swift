@@ -1,0 +1,98 @@
+import Base
+import HTTP
+import Messages
+import TestScheduling
+import Testing
+
+@testable import WebServer
+
+/// Uploads and labels.
+@Suite(.calls) struct ChangeTests {
+  private static let command = "a" + String(repeating: "1", count: 31)
+  private static let png: [UInt8] = [0x89] + Array("PNG\r\n\u{1A}\n".utf8)
+  private static let zip = Array("PK\u{3}\u{4}".utf8)
+
+  private static func part(_ name: String, _ bytes: [UInt8], claimed: Int? = nil) -> [UInt8] {
+    Array("{\"name\":\"\(name)\",\"bytes\":\(claimed ?? bytes.count)}\n".utf8) + bytes
+  }
+
+  @Test func allFilesOfARequestShareOneStreamAndOneCommand() async throws {
+    let site = try WebFixture()
+    let session = try await site.logIn(by: site.link("uploader"))
+    let pictures = (0..<600).map { Self.png + "\($0)".utf8 }
+    let body =
+      Self.part("notes.txt", Array("words".utf8)) + Self.part("a.zip", Self.zip)
+      + pictures.flatMap { Self.part("a.png", $0) }
+    let answer = await site.ask("POST /api/files?command=\(Self.command)", session, body: body)
+    #expect(answer.status == 200 && answer.json.string("command_id") == Self.command)
+    let files = try #require(answer.json.objects("files"))
+    #expect(files.prefix(3).map { $0.string("outcome") } == ["skipped", "stored", "unpacked"])
+    #expect(files.prefix(3).map { $0.string("inner_path") } == ["", "inner.png", ""])
+    #expect(
+      files.dropFirst(3).map { $0.string("id") }
+        == pictures.map { "\(FileID(marking: sha256($0)))" })
+    let streams = site.daemons.state.withLock { $0.streams }
+    #expect(streams.map(\.count) == [601] && streams.first?.first?.command.hex == Self.command)
+    await site.stop()
+  }
+
+  @Test func aDamagedOrMissingPictureIsNoSuccess() async throws {
+    let site = try WebFixture()
+    let session = try await site.logIn(by: site.link("uploader"))
+    let endings: [([UInt8], Int)] = [
+      ([], 200), (Self.part("cut.png", Self.png), 422), (Self.part("cut.zip", Self.zip), 422),
+      (Self.part("empty.dcm", []), 422), (Self.part("forgotten.png", Self.png), 502),
+      (Self.part("short.png", Self.png, claimed: 99), 400), (Self.png, 400),
+      (Self.part("negative.png", Self.png, claimed: -1), 400),
+      ([UInt8](repeating: 0x20, count: 1 << 20), 400),
+    ]
+    for (ending, status) in endings {
+      let answer = await site.ask(
+        "POST /api/files", session, body: Self.part("a.png", Self.png) + ending)
+      #expect(answer.status == status, "\(answer.json.line)")
+    }
+    #expect(await site.ask("POST /api/files?name=a", session, body: Self.png).status == 200)
+    #expect(await site.ask("POST /api/files?name=a", session, json: "words").status == 422)
+    #expect(await site.ask("POST /api/files", session).status == 400)
+    await site.stop()
+  }
+
+  @Test func manyChangesOfLabelsTakeFewCallsOfOneCommand() async throws {
+    let site = try WebFixture()
+    let session = try await site.logIn(by: site.link("uploader"))
+    let changes = (0..<2500).map { #"{"accession":"\#($0)","labels":{"a":"b"}}"# }
+    let answer = await site.ask(
+      "PATCH /api/labels", session, json: #"{"changes":[\#(changes.joined(separator: ","))]}"#
+    ).json
+    let requests = site.daemons.state.withLock { $0.labelRequests }
+    #expect(requests.map(\.changes.count) == [1000, 1000, 500])
+    #expect(requests.allSatisfy { $0.command.hex == answer.string("command_id") })
+    #expect(answer.objects("results")?.count == 2500)
+    await site.stop()
+  }
+
+  @Test func labelsHaveSeveralValuesALevelAndAPlace() async throws {
+    let site = try WebFixture()
+    let session = try await site.logIn(by: site.link("uploader"))
+    let id = FileID(marking: sha256([1]))
+    let body = """
+      {"changes": [
+        {"case": "\(id)", "labels": {"a": ["b", "c"]}},
+        {"id": "\(id)", "level": "patient", "labels": {"a": []}},
+        {"id": "\(id)", "labels": [{"key": "a", "value": "b", "frame": 2, "box": [1, 2, 3, 4]}]}]}
+      """
+    for wrong in [body.replacing("patient", with: "ward"), body.replacing("3, 4", with: "3")] {
+      #expect(await site.ask("PATCH /api/labels", session, json: wrong).status == 400)
+    }
+    #expect(await site.ask("PATCH /api/labels", session, json: body).status == 200)
+    let changes = site.daemons.state.withLock { $0.labelRequests }.flatMap(\.changes)
+    #expect(changes.map(\.target?.widenedTo) == [.series, .patient, .unspecified])
+    let box = PictureRegion(x: 1, y: 2, width: 3, height: 4)
+    let expected = [
+      [Label(key: "a", value: "b"), Label(key: "a", value: "c")], [Label(key: "a")],
+      [Label(key: "a", value: "b", frameNumber: 2, box: box)],
+    ]
+    #expect(changes.map(\.labels) == expected)
+    await site.stop()
+  }
+}

@@ -1,0 +1,59 @@
+import Base
+import Messages
+import RPC
+
+/// The methods of the owner's and the user's daemon that change something.
+final class FakeSite: Sendable {
+  struct State {
+    var settings: [[UInt8]: [UInt8]] = [:]
+    var settingsCalls = 0
+    var refusesSettings = false
+    /// The headers of each `Store` stream.
+    var streams: [[StoreHeader]] = []
+    var labelRequests: [LabelRequest] = []
+  }
+
+  let state = Locked(State())
+
+  func register(on router: inout Router) {
+    router.streaming(ImageUserMethods.syncSettings) { [self] call in
+      try await call.send(sync(call.receiveMessage()))
+    }
+    router.streaming(ImageOwnerMethods.store) { [self] in try await store($0) }
+    router.unary(ImageOwnerMethods.setLabels) { [self] request, _ in
+      state.withLock { $0.labelRequests.append(request) }
+      return ChangeReply(outcomes: request.changes.map { _ in TargetOutcome(changed: true) })
+    }
+  }
+
+  private func sync(_ changes: SiteSettings) throws -> SiteSettings {
+    try state.withLock { state in
+      state.settingsCalls += 1
+      if state.refusesSettings { throw RPCError(.deadlineExceeded, "no master answers") }
+      for change in changes.settings {
+        state.settings[change.id] = change.value.isEmpty ? nil : change.value
+      }
+      return SiteSettings(settings: state.settings.map { SiteSetting(id: $0, value: $1) })
+    }
+  }
+
+  /// Answers at the end of the stream, the last file first. The name of a file chooses its answer.
+  private func store(_ call: ServerCall<StoreHeader, StoreReply>) async throws {
+    var headers: [StoreHeader] = []
+    var replies: [StoreReply] = []
+    while case .message(let header) = try await call.receive() {
+      let bytes = try await call.receiveBulk(count: header.fileBytes, maximum: 1 << 20)
+      var reply = StoreReply(
+        index: UInt32(headers.count), fileID: FileID(marking: sha256(bytes)).bytes)
+      headers.append(header)
+      if header.fileName.hasSuffix(".zip") {
+        replies.append(StoreReply(index: reply.index, unpacked: true))
+        reply.innerPath = "inner.png"
+      }
+      if header.fileName.hasPrefix("cut") { reply.metadata = FileMetadata(damage: "it is cut off") }
+      if !header.fileName.hasPrefix("forgotten") { replies.append(reply) }
+    }
+    state.withLock { $0.streams.append(headers) }
+    for reply in replies.reversed() { try await call.send(reply) }
+  }
+}
