@@ -37,12 +37,13 @@ struct CaseRoutes {
   func describe() async throws -> HTTPResponse {
     var id = try context.id()
     if [.patient, .study].contains(Subject(id)?.level) {
-      id = try await context.site.mainSeries(of: id).file.seriesID
+      id = try await context.site.mainSeries(of: id).id
     }
     let reply = try await context.site.list(ListSeriesRequest(withFiles: true, ids: [id]))
     guard let series = reply.series.first else { throw RPCError(.notStored, "") }
     let row = CaseSummary(series)
-    let filter = SeriesFilter(sites: [row.site], ids: [row.file.studyID])
+    let filter = SeriesFilter(
+      sites: [row.site], ids: [row.file.studyID.isEmpty ? id : row.file.studyID])
     let study = try await context.site.list(
       ListSeriesRequest(filter: filter, limit: Self.maximumSeriesOfStudy)
     ).series.reversed()
@@ -71,11 +72,14 @@ struct CaseRoutes {
 }
 
 extension CaseSummary {
+  /// A record that does not open names no series, so its file stands for it.
+  var id: [UInt8] { file.seriesID.isEmpty ? file.fileID : file.seriesID }
+
   func json(at web: WebContext, withReport: Bool = true) -> JSONObject {
     let ownSite = web.identity.site
     var json = JSONObject()
     let texts: KeyValuePairs<String, String> = [
-      "id": file.seriesID.hex, "file_id": file.fileID.hex, "study_id": file.studyID.hex,
+      "id": id.hex, "file_id": file.fileID.hex, "study_id": file.studyID.hex,
       "patient_id": file.patientID.hex,
       "site": site, "patient": patient, "age": dicom.age, "sex": dicom.sex,
       "date": date, "modality": dicom.modality, "plane": dicom.plane, "body_part": dicom.bodyPart,

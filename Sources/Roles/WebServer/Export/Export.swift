@@ -40,7 +40,7 @@ struct Export: Sendable {
     if let named {
       let fileIDs = named.filter { Subject($0)?.level == .file }
       for page in Self.pages(of: named.filter { Subject($0)?.level != .file }) {
-        for row in try await rows(of: page) { try add(row, by: row.file.seriesID) }
+        for row in try await rows(of: page) { try add(row, by: row.id) }
       }
       for page in Self.pages(of: fileIDs) {
         for row in try await rows(of: page) { try add(onlyFileOf: row) }
@@ -50,7 +50,7 @@ struct Export: Sendable {
     var request = ListSeriesRequest(filter: try parameters.filter(), limit: UInt32(Self.pageRows))
     repeat {
       let reply = try await context.site.list(request)
-      for row in reply.series.map(CaseSummary.init) { try add(row, by: row.file.seriesID) }
+      for row in reply.series.map(CaseSummary.init) { try add(row, by: row.id) }
       request.after = reply.next
     } while request.after != 0
   }
@@ -70,14 +70,14 @@ struct Export: Sendable {
   }
 
   private mutating func add(_ row: CaseSummary, by id: [UInt8]) throws {
-    guard wholeSeries.insert(row.file.seriesID).inserted else { return }
+    guard wholeSeries.insert(row.id).inserted else { return }
     cases.append(id)
     try count(files: row.series.files)
   }
 
   /// Call it after all whole series have been added.
   private mutating func add(onlyFileOf row: CaseSummary) throws {
-    let series = row.file.seriesID
+    let series = row.id
     if wholeSeries.contains(series) { return }
     if namedFiles[series] == nil { cases.append(series) }
     namedFiles[series, default: []].insert(row.file.fileID)
@@ -106,9 +106,9 @@ struct Export: Sendable {
         guard manifest.bytes.count <= Self.maximumManifestBytes else {
           throw Problem(413, "The labels are too long for one export.")
         }
-        let request = ListSeriesRequest(withFiles: true, ids: [row.file.seriesID])
+        let request = ListSeriesRequest(withFiles: true, ids: [row.id])
         let all = row.series.files == 1 ? [row.file] : try await context.site.list(request).files
-        let named = namedFiles[row.file.seriesID]
+        let named = namedFiles[row.id]
         missing.formUnion((named ?? [row.file.fileID]).subtracting(all.map(\.fileID)))
         for file in all where named?.contains(file.fileID) ?? true {
           let path = manifest.path(of: file, in: row)

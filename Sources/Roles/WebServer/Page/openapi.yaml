@@ -580,9 +580,9 @@ components:
                  series_description, accession, study_uid, series_uid, file_name, format, width, height,
                  files, slices, bytes, labels]
       properties:
-        id: {<<: *id, description: Of the series.}
-        study_id: *id
-        patient_id: *id
+        id: {<<: *id, description: "Of the series. A damaged record has only the id of a file."}
+        study_id: {type: string}
+        patient_id: {type: string}
         file_id: {<<: *id, description: "The central file, or the one that was named or found."}
         site: {type: string}
         own: {type: boolean, description: It is of this site.}
