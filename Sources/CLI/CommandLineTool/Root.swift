@@ -6,17 +6,12 @@ public struct SFMedIR: AsyncParsableCommand {
   public static let configuration = CommandConfiguration(
     commandName: "sfmedir",
     abstract: "Store medical images on untrusted clouds, and find similar cases.",
-    discussion: """
-      For training and campaigns, use the program sfmedir-learn.
-
-      EXAMPLE
-        sfmedir upload scans/
-        sfmedir query case.dcm --montage similar.png
-      """,
+    discussion: "For training and campaigns, use the program sfmedir-learn.",
     version: "sfmedir \(Build.version) (\(Build.kind))",
     subcommands: [
-      UploadCommand.self, QueryCommand.self, ListCommand.self, GetCommand.self, ExportCommand.self,
-      RemoveCommand.self, LabelCommand.self, ListsCommand.self, LoginCommand.self,
+      UploadCommand.self, QueryCommand.self, ListCommand.self, GetCommand.self, RemoveCommand.self,
+      LabelCommand.self, ListsCommand.self, HistoryCommand.self, UndoCommand.self,
+      ExportCommand.self, ImportCommand.self, LoginCommand.self,
       LogoutCommand.self, StatusCommand.self, DevCommand.self, AdminCommand.self,
     ])
 
@@ -30,7 +25,7 @@ struct AdminCommand: AsyncParsableCommand {
     discussion: "You may leave out 'admin' before these commands.",
     groupedSubcommands: [
       CommandGroup(
-        name: "Image",
+        name: "Archive",
         subcommands: [
           StudyCommand.self, CollectionCommand.self, GrantCommand.self, PacsCommand.self,
         ]),

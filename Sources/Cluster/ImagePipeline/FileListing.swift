@@ -48,7 +48,7 @@ public struct FileListing: Sendable {
           return ListEntriesReply(files: reply.files, more: true)
         }
         reply.files.append(entry)
-        context.audit(images: [entry.fileID])
+        context.audit(files: [entry.fileID])
       }
     }
     guard !reply.more || !reply.files.isEmpty else {
@@ -76,7 +76,9 @@ public struct FileListing: Sendable {
         throw PipelineError.objectUnreadable.rpcError
       }
       let view = try await CaseView(record, keys: keys)
-      files += try await compute { record.files.compactMap { try? view.open($0) } }
+      files += try await compute {
+        record.files.filter { !view.hidden.contains($0.number) }.compactMap { try? view.open($0) }
+      }
     }
     return files
   }
@@ -101,7 +103,11 @@ public struct FileListing: Sendable {
     return try await compute(sizeBytes: record.files.count << 14) {
       record.files.map { file in
         var entry = view.entry(of: file)
-        if withStoredLabels { entry.metadata?.labels = view.storedLabels(of: FileID(file.fileID)) }
+        if withStoredLabels {
+          // Only its study may know the patient of a file without DICOM attributes.
+          let patient = view.labels().filter { $0.key == Label.patient && $0.level == .unspecified }
+          entry.metadata?.labels = patient + view.storedLabels(of: FileID(file.fileID))
+        }
         return entry
       }
     }

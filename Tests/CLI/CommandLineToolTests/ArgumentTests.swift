@@ -121,14 +121,14 @@ import Testing
 
   @Test func otherCommands() throws {
     let id = "00112233445566778899aabbccddeeff"
-    #expect(try parse("get \(id) -o f", GetCommand.self).id.whole != nil)
-    #expect(try parse("rm \(id) \(id)", RemoveCommand.self).ids.count == 2)
+    #expect(try parse("get \(id) -o f", GetCommand.self).targets.words == [id])
+    #expect(try parse("rm \(id) \(id)", RemoveCommand.self).targets.words.count == 2)
     #expect(try parse("ls --all", ListCommand.self).all)
     #expect(try parse("keys rotate index", KeysRotateCommand.self).kind == .index)
     #expect(try parse("keys", KeysListCommand.self).outputOptions.json == false)
     #expect(try parse("dev phantom --out p --seed 9", PhantomCommand.self).seed == 9)
     _ = try parse("status --json", StatusCommand.self)
-    #expect(try parse("get 00112233445A -o f", GetCommand.self).id.digits == "00112233445a")
+    #expect(try parse("ls 00112233445A", ListCommand.self).ids[0].digits == "00112233445a")
     #expect(try !parse("upload a --no-recursive", UploadCommand.self).recursive)
   }
 
@@ -136,21 +136,25 @@ import Testing
     "upload", "upload a --label novalue", "upload a --label =x", "upload a -j 0", "query",
     "query i -k 0", "query i -k 1001", "query i --region 1,2,3", "query i --region 1,2,3,0",
     "query i --region 1,2,x,4", "query i --region 70000,2,3,4",
-    "query i --region 1,2,3,4 --by-code", "get zz -o f", "get 0011 -o f",
-    "get 00112233445566778899aabbccddeeff", "rm", "rm nothex",
+    "query i --region 1,2,3,4 --by-code", "get -o f", "ls 0011",
+    "get 00112233445566778899aabbccddeeff", "rm", "undo", "undo e00112233445", "undo --since soon",
+    "history a b",
+    "history --since 2199-01-01", "export d", "export d e00112233445 --all", "import",
+    "label a k=v --box 1,2,3", "label a k=v --frame 0", "label a k=v --level ward",
+    "label a k=v --frame 1 --level series", "label a patient=1 patient=2",
     "get 00112233445566778899aabbccddeeff -o - --json", "dev up --slaves 2",
     "dev up --threshold 3", "dev up --threshold 3 --shadows 3", "dev up --threshold 3 --shadows 6",
     "dev up --threshold 9 --shadows 10 --slaves 10", "keys rotate master", "nonsense",
-    "ls --timeout 0", "ls --sex F --removed", "rm --erase", "rm --owner mo-1",
+    "ls --timeout 0", "ls --sex F --removed", "rm --erase", "rm --whole-site north",
     "rm --undo --erase 00112233445566778899aabbccddeeff",
     "rm --wait 00112233445566778899aabbccddeeff",
-    "rm --erase --owner mo-1 00112233445566778899aabbccddeeff", "keys retire image",
+    "rm --erase --whole-site north 00112233445566778899aabbccddeeff", "keys retire image",
     "keys retire authority 1", "keys rotate identity",
     "member add anna --role reader --out f --hours 0",
-    "emergency", "study withhold", "study rm", "study rm 1.2 --patient 4", "study get 1.2",
+    "emergency", "study withhold", "collection move research", "study send 1.2 --all --to P",
     "label", "label a", "label a=b", "label a b=", "ls --plane up", "ls --age 9-3",
     "ls --since 2026-02-30", "query a --by-code --modality CT", "grant add research",
-    "rpc call M --address h:1 --role reader", "rpc call", "rpc call M", "rm --erase 001122334455",
+    "rpc call M --address h:1 --role reader", "rpc call", "rpc call M",
     "rpc call M --node a --address h:1 --role mcs", "rpc call M --address h:1",
     "rpc call M --address h --role mcs", "rpc call M --node A", "dev phantom --out p --count 0",
     "dev phantom", "audit --image 12", "audit --since 2026-02-30",
@@ -159,13 +163,14 @@ import Testing
   @Test(arguments: [
     "collection add research", "study withhold --patient 4711",
     "ls --modality CT,MR --age 60- --text a --label b",
-    "study rm --patient 4", "study get 1.2 --out d", "label --import a.csv",
+    "rm --patient 4", "get 1.2 --out d", "undo a00112233445 --yes", "history --since 2h",
+    "label a k=1 k=2 --frame 2 --box 0,0,4,4", "label --import a.csv",
     "decision sign 5f0c91ab",
-    "erasure receipt 1798171200000 --receipt f", "grant add mo-1:research north/mu-2",
+    "erasure receipt 1798171200000 --receipt f", "grant add main:research north/mu-2",
     "grant withdraw research north", "keys rewrap --wait", "keys retire image 1", "login",
     "login anna.join", "logout", "emergency --reason stroke",
     "member add anna --role reader,uploader --out f",
-    "rm --erase --wait --owner mo-1",
+    "rm --erase --wait --whole-site north",
   ]) func trustCommandsAreParsed(_ line: String) { #expect(exitCode(line) == nil) }
 
   private func commands(

@@ -71,11 +71,26 @@ import Testing
   @Test func daemonsOfOtherSitesHaveTheNameInTheirCertificate() throws {
     try folder.write("north", text: valid + "image_owner_node = \"north/mo-1\"\n")
     let configuration = try ClientConfiguration.load(option: "\(folder.path)/north")
-    #expect(configuration.imageOwnerNode == Identity(uri: "sfmedir://dev/north/mo/mo-1")?.node)
+    #expect(
+      configuration.imageOwners.first?.node == Identity(uri: "sfmedir://dev/north/mo/mo-1")?.node)
     // Nodes of the main site have no site prefix: each node has one name.
     for name in ["main/mo-1", "North/mo-1", "north/", "a/b/c"] {
       try folder.write("wrong", text: valid + "image_owner_node = \"\(name)\"\n")
       #expect(status("wrong") == .configuration)
+    }
+  }
+
+  @Test func severalDaemonsKeepTheirOrderAndReachNewPeople() throws {
+    let addresses = #"image_user = ["b:2","a:1"]"# + "\n"
+    let names = #"image_user_node = ["mu-2","mu-1"]"# + "\n"
+    try folder.write("two", text: valid + addresses + names)
+    let configuration = try ClientConfiguration.load(option: folder.path("two"))
+    #expect(configuration.sharedSettings(isOwnSite: true).contains(addresses + names))
+    for wrong in [
+      names, addresses + "image_user_node = 'mu-1'", "image_user = []", "image_user = ['a:1', 'b']",
+    ] {
+      try folder.write("wrong", text: valid + wrong)
+      #expect(status("wrong") == .configuration, "\(wrong)")
     }
   }
 
@@ -84,7 +99,7 @@ import Testing
     let configuration = try ClientConfiguration.load(option: folder.path("right.toml"))
     #expect(configuration.cluster == "dev")
     #expect("\(configuration.keyControl)" == "127.0.0.1:7400")
-    #expect(configuration.imageUser == nil)
+    #expect(configuration.imageUsers.isEmpty)
     for (name, text) in [
       ("unknown", valid + "colour = \"red\"\n"), ("address", valid + "master = \"nowhere\"\n"),
       ("syntax", valid + "master = \n"), ("missing", "cluster = \"dev\"\n"),

@@ -99,8 +99,8 @@ import Testing
     try user.finish()
 
     let second = try ClientConfiguration.load(option: folder.client(2))
-    #expect(second.imageOwner.map { "\($0)" } == "127.0.0.1:20008")
-    #expect(second.imageUser.map { "\($0)" } == "127.0.0.1:20009")
+    #expect(second.imageOwners.first.map { "\($0.address)" } == "127.0.0.1:20008")
+    #expect(second.imageUsers.first.map { "\($0.address)" } == "127.0.0.1:20009")
     #expect(second.joinFile == folder.joinFile("operator-1"))
   }
 

@@ -9,9 +9,9 @@ import Testing
 
 @Suite(.computes) struct SafeNameTests {
   @Test(arguments: [
-    ("scan.png", "scan.png"), ("../../etc/passwd", "passwd"), ("..", "image"), ("", "image"),
-    ("/", "image"), (".hidden", "hidden"), ("-rf", "rf"), ("a b\u{1B}é.dcm", "a_b__.dcm"),
-    ("C:\\Users\\x.dcm", "x.dcm"), ("....", "image"), ("name.", "name"), ("a\0b", "a_b"),
+    ("scan.png", "scan.png"), ("../../etc/passwd", "passwd"), ("..", "file"), ("", "image"),
+    ("/", "file"), (".hidden", "hidden"), ("-rf", "rf"), ("a b\u{1B}é.dcm", "a_b__.dcm"),
+    ("C:\\Users\\x.dcm", "x.dcm"), ("....", "file"), ("name.", "name"), ("a\0b", "a_b"),
     ("con:1", "con_1"),
   ]) func unsafeNamesBecomeSafe(_ text: String, _ safe: String) {
     #expect(SafeName.component(text) == safe)

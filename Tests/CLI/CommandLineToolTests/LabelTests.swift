@@ -1,5 +1,6 @@
 import Base
 import ClusterClient
+import ImagePipeline
 import Messages
 import Terminal
 import TestScheduling
@@ -60,17 +61,49 @@ import Testing
       ])
   }
 
-  @Test func theExportLeavesOutWithheldPatientsAndReportsAndCanBeImported() throws {
+  @Test func oneRowForEachFindingGivesSeveralValues() throws {
+    let rows = try rows(
+      "uid,finding,frame,box\n1.2,nodule,3.0,1 2 3 4\n1.3,none,,\n1.2,mass,,\n1.2,mass,,")
+    #expect(rows.map(\.target) == [.uid("1.2"), .uid("1.3")])
+    let box = PictureRegion(x: 1, y: 2, width: 3, height: 4)
+    #expect(
+      rows[0].labels == [
+        Label(key: "finding", value: "nodule", frameNumber: 3, box: box),
+        Label(key: "finding", value: "mass"),
+      ])
+  }
+
+  @Test func datedStatementsStayAHistory() throws {
+    let rows = try rows(
+      "uid,diagnosis,diagnosis_date\n1.2,A,2026-01-01\n1.2,B,2026-02-01\n1.2,C,2026-01-01")
+    #expect(rows.map { $0.labels.values(of: "diagnosis") } == [["A", "C"], ["B"]])
+  }
+
+  @Test(arguments: ["1.2,P2,,,", "1.2,,(none),,", "1.3,,a,L4,", "1.3,,a,series,2", "1.3,,a,,0"])
+  func contradictionsAndWrongPlacesAreNamedByTheirLine(row: String) {
+    let failure = #expect(throws: CommandFailure.self) {
+      try rows("uid,patient,k,level,frame\n1.2,P1,a,,\n\(row)")
+    }
+    #expect(failure?.message.hasPrefix("a.csv line 3: ") == true)
+  }
+
+  @Test func theExportLeavesOutWithheldPatientsAndReportsAndKeepsLevels() throws {
     let labels = [
-      Label(key: "diagnosis", value: "a, \"b\""), Label(key: "report", value: "Miller"),
+      Label(key: "level", value: "L4", level: .patient),
+      Label(key: "diagnosis", value: "a, \"b\"", level: .series),
+      Label(key: "diagnosis_date", value: "20260101", level: .series),
+      Label(key: "diagnosis", value: "c", level: .series),
+      Label(key: "finding", value: "=x", level: .file, frameNumber: 2),
     ]
-    let tags = FileMetadata(labels: labels, dicom: DicomAttributes(patientID: "4711"))
-    let id = try #require(FileID([UInt8](repeating: 2, count: 16)))
+    var metadata = FileMetadata(
+      fileDigest: sha256([1]),
+      labels: labels + [Label(key: "report", value: "Miller", level: .study)])
     var sheet = LabelSheet()
-    sheet.add(FileEntry(fileID: [1], tags: tags, withheld: true))
-    sheet.add(FileEntry(fileID: id.bytes, tags: tags))
+    sheet.add(FileEntry(fileID: [1], metadata: metadata, withheld: true))
+    metadata.fileDigest = sha256([2])
+    sheet.add(FileEntry(fileID: [2], metadata: metadata))
     let rows = try LabelFile.rows(of: sheet.bytes, path: "a.csv")
-    #expect(rows.map(\.target) == [.id(id)])
-    #expect(rows.first?.labels == [labels[0]])
+    #expect(rows.map(\.target) == Array(repeating: .digest(sha256([2])), count: 3))
+    #expect(rows.flatMap { row in row.labels.map { $0.at(row.level) } } == labels)
   }
 }

@@ -10,24 +10,26 @@ import Testing
 
 /// Programs read these keys. Keys may be added, but never renamed (docs/command-line.md).
 @Suite(.computes) struct OutputKeysTests {
-  private func tags() -> FileMetadata {
+  private func metadata() -> FileMetadata {
     FileMetadata(
       fileName: "a.dcm", format: "dicom", width: 512, height: 256, frames: 3, fileBytes: 7,
       fileDigest: [0xAB], labels: [Label(key: "study", value: "x")])
   }
 
-  private let tagKeys = [
+  private let idKeys = ["image_id", "series_id", "study_id", "patient_id"]
+  private let metadataKeys = [
     "file_name", "format", "width", "height", "frames", "file_bytes", "file_sha256", "modality",
     "plane", "patient", "labels",
   ]
 
   @Test func queryResultsHaveStableKeys() {
     var result = QueryResult(
-      rank: 1, distance: 2, fileID: [UInt8](repeating: 1, count: 16), tags: tags(),
+      rank: 1, distance: 2, fileID: [UInt8](repeating: 1, count: 16), metadata: metadata(),
       likeness: .veryAlike, similarity: 87)
     var answer = QueryAnswer(result: result, byCode: false)
-    let common = ["type", "rank", "image_id", "owner", "frame"]
-    #expect(answer.line.keys == common + ["likeness", "similarity"] + tagKeys)
+    let common = ["type", "rank", "image_id", "site", "frame"]
+    let rest = Array(idKeys.dropFirst()) + metadataKeys
+    #expect(answer.line.keys == common + ["likeness", "similarity"] + rest)
     #expect(answer.line.string("likeness") == "very alike")
     answer.path = "out/x"
     #expect(answer.line.string("path") == "out/x")
@@ -38,9 +40,9 @@ import Testing
         + "       study=x"
     )
     let byCode = QueryAnswer(result: result, byCode: true)
-    #expect(byCode.line.keys == common + ["distance"] + tagKeys)
+    #expect(byCode.line.keys == common + ["distance"] + rest)
     #expect(byCode.safeName == "01-d002-010101010101-a.dcm" && byCode.comparison == "distance 2")
-    result.imageStatus = StatusCode.unavailable.rawValue
+    result.fileStatus = StatusCode.unavailable.rawValue
     result.problem = "2 of 3 shadows"
     let missing = QueryAnswer(result: result, byCode: false)
     #expect(missing.failure?.status == .unavailable)
@@ -54,10 +56,10 @@ import Testing
     }
     let common = ["type", "path", "status", "bytes"]
     #expect(
-      keys(.stored(StoreImageReply())) == common + [
-        "image_id", "sealed_bytes", "shadow_bytes", "remarks",
+      keys(.stored(StoreReply())) == common + idKeys + [
+        "sealed_bytes", "shadow_bytes", "remarks",
       ])
-    #expect(keys(.alreadyStored(fileID: [1])) == common + ["image_id"])
+    #expect(keys(.alreadyStored(StoreReply())) == common + idKeys)
     #expect(keys(.duplicate(of: "b")) == common + ["duplicate_of"])
     #expect(keys(.notTried) == common)
     let failure = CommandFailure(
@@ -77,27 +79,28 @@ import Testing
     )
     let item = UploadItem(path: "a.png", sizeBytes: 3)
     let results: [UploadOutcome.Result] = [
-      .stored(StoreImageReply()), .duplicate(of: "b"), .notAnImage("text"),
+      .stored(StoreReply()), .duplicate(of: "b"), .notAnImage("text"),
       .failed(CommandFailure(.badInput, "no picture")),
     ]
     for result in results {
       let keys = UploadReport.line(of: UploadOutcome(item: item, result: result)).keys
       #expect(ofFiles.isSuperset(of: keys), "\(keys)")
     }
-    let keys = UploadReport(outcomes: [], unreadable: [], seconds: 1).summaryLine.keys
+    let keys = UploadReport(outcomes: [], unreadable: [], seconds: 1).summaryLine(
+      of: CommandID(marking: sha256([]))
+    ).keys
     #expect(ofSummary.isSuperset(of: keys.filter { $0 != "type" }), "\(keys)")
   }
 
-  @Test func listedImagesHaveStableKeys() {
-    var image = FileEntry(tags: tags())
-    #expect(
-      ListCommand.line(of: image).keys
-        == ["type", "image_id", "owner"] + tagKeys + [
-          "sealed_bytes", "stored_at_milliseconds", "collection", "withheld",
-          "removed_at_milliseconds",
-        ])
-    image.problem = "wrong key"
-    #expect(ListCommand.line(of: image).string("error") == "wrong key")
+  @Test func listedFilesHaveStableKeys() {
+    var file = FileEntry(metadata: metadata())
+    let rest = [
+      "sealed_bytes", "stored_at_milliseconds", "collection", "withheld", "removed_at_milliseconds",
+    ]
+    let keys = [["type"], idKeys, ["site"], metadataKeys, rest].flatMap { $0 }
+    #expect(ListCommand.line(of: file).keys == keys)
+    file.problem = "wrong key"
+    #expect(ListCommand.line(of: file).string("error") == "wrong key")
   }
 
   @Test func clusterStatusHasStableKeys() {
@@ -158,7 +161,7 @@ import Testing
   @Test func repairStatusHasStableKeys() {
     var repair = RepairStatus()
     #expect(
-      Set(JSONObject(of: repair).keys) == [
+      Set(JSONObject(of: repair).withImageKeys.keys) == [
         "pending_images", "pending_shadows", "pending_bytes", "balancing_shadows",
         "waiting_shadows", "done_shadows", "done_bytes", "failed_attempts", "bytes_per_second",
         "seconds_left", "fewest_losses_survived", "lost_images", "rebuilt_shadows",
@@ -190,7 +193,7 @@ import Testing
     report.state?.slaves[0].placedShadows = 1
     #expect(!report.isHealthy)
     report.state?.slaves[0].placedShadows = 0
-    report.state?.repair = RepairStatus(lostImages: 1)
+    report.state?.repair = RepairStatus(lostFiles: 1)
     #expect(!report.isHealthy)
     report.state?.repair = nil
     report.daemons[0].problem = "x"
@@ -220,12 +223,12 @@ import Testing
     #expect(daemon.otherFailingWorkers.map(\.name) == shown)
   }
 
-  @Test func quotasForUnknownOwnersCauseARemark() {
+  @Test func quotasForUnknownSitesCauseARemark() {
     var usage = SiteUsage()
-    #expect(QuotaSetCommand.remark(on: "mo1", nil)?.hasPrefix("mo1 stores no images") == true)
+    #expect(QuotaSetCommand.remark(on: "mo1", nil)?.hasPrefix("mo1 stores no files") == true)
     // Its own quota makes even a misspelled name known to the masters.
     #expect(QuotaSetCommand.remark(on: "mo1", usage) != nil)
-    usage.images = 1
+    usage.files = 1
     #expect(QuotaSetCommand.remark(on: "mo1", usage) == nil)
   }
 }

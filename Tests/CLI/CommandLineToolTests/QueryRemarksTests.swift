@@ -7,7 +7,7 @@ import Testing
 
 @Suite(.computes) struct QueryRemarksTests {
   private static func summary(_ change: (inout QuerySummary) -> Void) -> QuerySummary {
-    var summary = QuerySummary(rankedImages: 10, storedImages: 10)
+    var summary = QuerySummary(rankedFiles: 10, storedFiles: 10)
     change(&summary)
     return summary
   }
@@ -15,21 +15,21 @@ import Testing
   @Test func completeResultsHaveNoWarnings() {
     #expect(QueryRemarks.warnings(Self.summary { _ in }, of: "a.png").isEmpty)
     // A search by code does not use the index.
-    let byCode = Self.summary { ($0.byCode, $0.rankedImages) = (true, 0) }
+    let byCode = Self.summary { ($0.byCode, $0.rankedFiles) = (true, 0) }
     #expect(QueryRemarks.warnings(byCode, of: "a.png").isEmpty)
   }
 
   @Test func eachProblemCausesAWarning() {
     let summary = Self.summary {
       $0.remarks = [.nothingAlike, .nearlyConstant, PictureRemark(rawValue: 99)]
-      ($0.rankedImages, $0.unreadablePictures, $0.problem) = (7, 2, "no leader\u{1b}[2J")
+      ($0.rankedFiles, $0.unreadablePictures, $0.problem) = (7, 2, "no leader\u{1b}[2J")
     }
     let lines = QueryRemarks.warnings(summary, of: "a.png")
     #expect(lines[0].hasPrefix("a.png: nothing like it is stored"))
     #expect(lines[1].hasPrefix("a.png: almost a single shade of grey"))
-    #expect(lines[2] == "the index is incomplete: only 7 of 10 images were compared")
+    #expect(lines[2] == "the index is incomplete: only 7 of 10 files were compared")
     #expect(lines[3].hasPrefix("2 stored pictures could not be compared"))
-    #expect(lines[4].hasPrefix("recently stored images may be missing: no leader"))
+    #expect(lines[4].hasPrefix("recently stored files may be missing: no leader"))
     #expect(lines.count == 5 && !lines.joined().contains("\u{1b}"))
     #expect(
       summary.remarks.map(QueryRemarks.key) == ["nothing_alike", "nearly_constant", "remark_99"])
@@ -43,25 +43,25 @@ import Testing
   }
 
   @Test func uploadsReportPicturesThatAreHardToFind() {
-    let reply = StoreImageReply(remarks: [.nearlyConstant])
-    func report(_ reply: StoreImageReply) -> UploadReport {
+    let reply = StoreReply(remarks: [.nearlyConstant])
+    func report(_ reply: StoreReply) -> UploadReport {
       let item = UploadItem(path: "b.png", sizeBytes: 3)
       return UploadReport(
         outcomes: [UploadOutcome(item: item, result: .stored(reply))], unreadable: [], seconds: 1)
     }
     #expect(report(reply).remarks.map { $0.prefix(20) } == ["b.png: almost a sing"])
-    #expect(report(StoreImageReply()).remarks.isEmpty)
+    #expect(report(StoreReply()).remarks.isEmpty)
   }
 
   @Test func indexStateIsOneLine() {
-    var status = NodeStatusReply(node: "mu-1", indexedImages: 3, storedImages: 9)
+    var status = NodeStatusReply(node: "mu-1", indexedFiles: 3, storedFiles: 9)
     #expect(
-      ClusterReport.indexText(status) == "index of mu-1: 3 of 9 images, initial fill in progress")
-    (status.indexedImages, status.indexCompleteMilliseconds) = (9, 1)
-    #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 images")
+      ClusterReport.indexText(status) == "index of mu-1: 3 of 9 files, initial fill in progress")
+    (status.indexedFiles, status.indexCompleteMilliseconds) = (9, 1)
+    #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 files")
     status.indexProblem = "no leader"
-    #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 images; no leader")
+    #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 files; no leader")
     status.problem = "no leader"
-    #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 images")
+    #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 files")
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Messages
 import RPC
 import TestScheduling
@@ -9,34 +10,48 @@ import Testing
 @testable import Terminal
 
 @Suite(.computes) struct RemoveTests {
-  /// Removes three images.
-  /// - Parameter answers: The owner's status codes in order; nil for success.
-  private func remove(
-    _ answers: [StatusCode?]
-  ) async throws -> (tried: Int, status: Base.ExitStatus) {
-    let ids = (1...3).map { String(repeating: "\($0)", count: 32) }
-    let command = try #require(try SFMedIR.parseAsRoot(["rm"] + ids) as? RemoveCommand)
-    var tried = 0
-    // Complete ids need no daemon.
-    let complete = IDCompletion { _ in throw RPCError(.internalError, "asked") }
-    let status = try await ImageBatch.remove.run(command.ids, complete, Output(json: true)) { _ in
-      defer { tried += 1 }
-      let answer = tried < answers.count ? answers[tried] : nil
-      if let answer { throw RPCError(answer, "why") }
-      return 1
+  private let done = TargetOutcome(changed: true)
+
+  private func remove(_ count: Int, _ call: ([SubjectTarget]) throws -> [TargetOutcome])
+    async throws -> Base.ExitStatus
+  {
+    let targets = (0..<count).map {
+      Targets.Named(text: "\($0)", target: SubjectTarget(name: .uid("\($0)")))
     }
-    return (tried, status)
+    return try await ChangeBatch.remove.run(
+      targets, as: CommandID(marking: sha256([])), Output(json: false), call)
   }
 
-  @Test func imagesFailIndependently() async throws {
-    #expect(try await remove([nil, nil, nil]) == (3, .success))
-    #expect(try await remove([.notFound, nil, .notFound]) == (3, .someFailed))
+  @Test func targetsFailIndependently() async throws {
+    let unknown = TargetOutcome(failure: ItemFailure(RPCError(.notStored, "unknown")))
+    #expect(try await remove(2) { _ in [done, TargetOutcome()] } == .success)
+    #expect(try await remove(3) { _ in [unknown, done, unknown] } == .someFailed)
+    #expect(try await remove(1) { _ in [unknown] } == .notFound)
+    #expect(
+      try await remove(1) { _ in [TargetOutcome(changed: true, remark: "a part")] } == .someFailed)
   }
 
   /// Otherwise each call would wait half a minute for a leader.
   @Test func unreachableOwnersStopTheCommand() async throws {
-    #expect(try await remove([nil, .unavailable]) == (2, .someFailed))
-    #expect(try await remove([.unavailable]) == (1, .unavailable))
-    #expect(try await remove([.deadlineExceeded]) == (1, .temporary))
+    var calls = 0
+    let status = try await remove(2500) { targets in
+      calls += 1
+      if calls == 2 { throw RPCError(.unavailable, "gone") }
+      return targets.map { _ in done }
+    }
+    #expect(calls == 2 && status == .someFailed)
+    let failure = await #expect(throws: CommandFailure.self) {
+      try await remove(3) { _ in throw RPCError(.deadlineExceeded, "late") }
+    }
+    #expect(failure?.status == .temporary)
+  }
+
+  @Test func aWordIsAnIdOnlyIfAnIdBeginsWithIt() async throws {
+    let id = SeriesID(marking: sha256([])).bytes
+    let targets = try Targets.parse([id.shortID, "E20260301001", "1.2.3", "--patient", "7"])
+    let named = try await targets.resolved(by: IDCompletion { _ in CompletionReply(ids: [id]) })
+    #expect(
+      named.map(\.target.name) == [.id(id), .uid("E20260301001"), .uid("1.2.3"), .patient("7")])
+    #expect(throws: (any Error).self) { try SFMedIR.parseAsRoot(["rm", "--patient", ""]) }
   }
 }

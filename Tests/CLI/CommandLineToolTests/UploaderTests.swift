@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Messages
 import RPC
 import TestScheduling
@@ -15,8 +16,7 @@ private final class FakeOwner: UploadTarget {
     var stored: [[UInt8]: String] = [:]
     var batches: [Int] = []
     var attempts: [String: Int] = [:]
-    var running = 0
-    var mostRunning = 0
+    var streams: [[String]] = []
   }
   let state = Locked(State())
   /// The errors of the first attempts for each file, in order.
@@ -24,41 +24,56 @@ private final class FakeOwner: UploadTarget {
   /// Files that an earlier attempt or someone else has already stored.
   let alreadyStored: Set<String>
 
-  init(failures: [String: [RPCError]] = [:], alreadyStored: Set<String> = []) {
+  /// These files break their stream, as often as the number says.
+  let breaks: [String: Int]
+
+  init(
+    failures: [String: [RPCError]] = [:], alreadyStored: Set<String> = [],
+    breaks: [String: Int] = [:]
+  ) {
+    self.breaks = breaks
     self.failures = failures
     self.alreadyStored = alreadyStored
   }
 
-  func check(_ digests: [[UInt8]]) async throws -> [[UInt8]?] {
+  func check(_ digests: [[UInt8]]) async throws -> [StoreReply] {
     state.withLock { state in
       state.batches.append(digests.count)
-      return digests.map { state.stored[$0] == nil ? nil : Array($0.prefix(16)) }
+      return digests.map {
+        StoreReply(fileID: Array($0.prefix(16)), existed: state.stored[$0] != nil)
+      }
     }
   }
 
-  func store(
-    _ item: UploadItem, labels: [Label], progress: @escaping @Sendable (Int) -> Void
-  ) async throws -> StoreImageReply {
-    let name = item.path.lastPathPart
+  func store(_ stream: UploadStream) async throws {
+    state.withLock { $0.streams.append(stream.unanswered.map(\.item.name)) }
+    for (index, item) in stream.unanswered where stream.begins(index) {
+      stream.sent(Int(item.sizeBytes), of: index)
+      guard item.name.hasSuffix(".zip") else {
+        stream.answer(index, try reply(to: item.name, digest: item.verifiedDigest()))
+        continue
+      }
+      for name in ["x", "y"] {
+        var inner = try reply(to: name, digest: sha256(Array(name.utf8)))
+        inner.innerPath = name
+        stream.answer(index, inner)
+      }
+      stream.answer(index, StoreReply(unpacked: true))
+    }
+  }
+
+  private func reply(to name: String, digest: [UInt8]) throws -> StoreReply {
     let attempt = state.withLock { state in
-      state.running += 1
-      state.mostRunning = max(state.mostRunning, state.running)
       state.attempts[name, default: 0] += 1
-      return state.attempts[name]!
+      return state.attempts[name, default: 0]
     }
-    defer { state.withLock { $0.running -= 1 } }
-    progress(Int(item.sizeBytes) / 2)
-    await Task.yield()
-    if let errors = failures[name], attempt <= errors.count { throw errors[attempt - 1] }
-    progress(Int(item.sizeBytes) - Int(item.sizeBytes) / 2)
-    let digest = try Runtime.disk.digest(of: item.path).digest
+    if attempt <= breaks[name] ?? 0 { throw RPCError(.unavailable, "gone") }
+    if let errors = failures[name], attempt <= errors.count {
+      return StoreReply(failure: ItemFailure(errors[attempt - 1]))
+    }
     state.withLock { $0.stored[digest] = name }
-    return StoreImageReply(fileID: Array(digest.prefix(16)), existed: alreadyStored.contains(name))
+    return StoreReply(fileID: Array(digest.prefix(16)), existed: alreadyStored.contains(name))
   }
-
-  func store(series: [UploadItem], labels: [Label], progress: @escaping @Sendable (Int) -> Void)
-    -> [Int: StoreImageReply]
-  { [:] }
 }
 
 @Suite(.computes) struct UploaderTests {
@@ -68,16 +83,16 @@ private final class FakeOwner: UploadTarget {
 
   private func items(_ texts: [String: String]) throws -> [UploadItem] {
     for (name, text) in texts { try scratch.write(name, text: text) }
-    var collector = FileCollector(recursive: false)
+    var collector = FileCollector(recursive: true)
     collector.add(scratch.path)
     return collector.items
   }
 
   private func uploader(
-    _ owner: FakeOwner, concurrency: Int = 1, attempts: Int = 1
+    _ owner: FakeOwner, concurrency: Int = 1, patience: Duration = .seconds(600)
   ) -> Uploader<FakeOwner> {
     Uploader(
-      target: owner, concurrency: concurrency, attempts: attempts,
+      target: owner, concurrency: concurrency, patience: patience,
       backoff: Backoff(first: .zero, longest: .zero), verdict: { _ in .store })
   }
 
@@ -96,7 +111,7 @@ private final class FakeOwner: UploadTarget {
     #expect(
       statuses(second) == ["already_stored", "already_stored", "duplicate", "already_stored"])
     #expect(owner.state.withLock { $0.attempts } == ["a": 1, "b": 1, "d": 1])
-    #expect(owner.state.withLock { $0.mostRunning } <= 2)
+    #expect(owner.state.withLock { $0.streams } == [["a", "b", "d"]])
     #expect(owner.state.withLock { $0.batches } == [3, 3])
   }
 
@@ -112,7 +127,8 @@ private final class FakeOwner: UploadTarget {
     ])
     let progress = Locked(ProgressState())
     let uploader = Uploader(
-      target: owner, concurrency: 4, attempts: 3, backoff: Backoff(first: .zero, longest: .zero),
+      target: owner, concurrency: 4, patience: .seconds(600),
+      backoff: Backoff(first: .zero, longest: .zero),
       verdict: { _ in .store },
       progress: { change in progress.withLock { change(&$0) } })
     let outcomes = await uploader.run(items)
@@ -134,9 +150,8 @@ private final class FakeOwner: UploadTarget {
 
   @Test func unreachableOwnersStopTheUpload() async throws {
     let items = try items(Dictionary(uniqueKeysWithValues: (10..<20).map { ("f\($0)", "\($0)") }))
-    let gone = Array(repeating: RPCError(.unavailable, "gone"), count: 9)
-    let owner = FakeOwner(failures: ["f12": gone])
-    let outcomes = await uploader(owner, attempts: 2).run(items)
+    let owner = FakeOwner(breaks: ["f12": .max])
+    let outcomes = await uploader(owner, patience: .zero).run(items)
     #expect(
       statuses(outcomes)
         == ["stored", "stored", "failed"] + Array(repeating: "not_tried", count: 7))
@@ -159,7 +174,7 @@ private final class FakeOwner: UploadTarget {
     try scratch.write("a.jpg", [0xFF, 0xD8, 0xFF, 0xE0, 1])
     let items = try items(["setup.exe": "MZ a program"])
     let owner = FakeOwner()
-    let uploader = Uploader(target: owner, concurrency: 1, attempts: 1)
+    let uploader = Uploader(target: owner, concurrency: 1)
     let outcomes = await uploader.run(items)
     #expect(statuses(outcomes) == ["stored", "not_an_image"])
     #expect(owner.state.withLock { $0.attempts } == ["a.jpg": 1])
@@ -218,12 +233,35 @@ private final class FakeOwner: UploadTarget {
     #expect(report.onlyFailure == nil)
   }
 
-  @Test func batchesAreLimited() {
-    func item(_ bytes: UInt64) -> UploadItem { UploadItem(path: "p", sizeBytes: bytes) }
-    typealias Tested = Uploader<FakeOwner>
-    #expect(Tested.batches(Array(repeating: item(1), count: 2100)).map(\.count) == [2048, 52])
-    let large = Tested.batches([item(800 << 20), item(400 << 20), item(1 << 40), item(1)])
-    #expect(large.map(\.count) == [1, 1, 1, 1])
-    #expect(Tested.batches([]).isEmpty)
+  @Test func onlyUnansweredFilesAreSentAgain() async throws {
+    let owner = FakeOwner(breaks: ["b": 2])
+    let outcomes = await uploader(owner).run(try items(["a": "1", "b": "2", "c": "3"]))
+    #expect(statuses(outcomes) == ["stored", "stored", "stored"])
+    #expect(owner.state.withLock { $0.streams } == [["a", "b", "c"], ["b", "c"], ["b", "c"]])
+  }
+
+  @Test func theFilesOfAFolderShareAStream() async throws {
+    let owner = FakeOwner()
+    _ = await uploader(owner, concurrency: 2).run(
+      try items(["1/a": "1", "1/b": "2", "2/c": "3", "3/d": "4"]))
+    #expect(Set(owner.state.withLock { $0.streams }) == [["a", "b"], ["c", "d"]])
+  }
+
+  @Test func eachFileOfAnArchiveIsReportedOnce() async throws {
+    let errors = [RPCError(.unavailable, "no leader"), RPCError(.undecodableImage, "cut off")]
+    let outcomes = await uploader(FakeOwner(failures: ["y": errors])).run(try items(["a.zip": "1"]))
+    #expect(outcomes.map(\.item.path) == [scratch.path("a.zip/x"), scratch.path("a.zip/y")])
+    #expect(statuses(outcomes) == ["stored", "failed"])
+    #expect(!UploadReport(outcomes: outcomes, unreadable: [], seconds: 1).allStored)
+  }
+
+  @Test func batchesAreLimitedAndEndWithAFolder() {
+    func items(_ count: Int, in folder: String, bytes: UInt64 = 1) -> [UploadItem] {
+      Array(repeating: UploadItem(path: "\(folder)/p", sizeBytes: bytes), count: count)
+    }
+    func sizes(_ items: [UploadItem]) -> [Int] { Uploader<FakeOwner>.batches(items).map(\.count) }
+    #expect(sizes(items(2100, in: "a") + items(4100, in: "b")) == [2100, 4096, 4])
+    #expect(sizes(items(4, in: "a", bytes: 800 << 20)) == [3, 1])
+    #expect(sizes([]).isEmpty)
   }
 }

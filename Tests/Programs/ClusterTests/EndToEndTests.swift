@@ -6,7 +6,7 @@ import Testing
 
 /// Serialized, because several clusters would starve each other on a small machine.
 @Suite(.calls, .serialized) struct EndToEndTests {
-  @Test func imagesAreStoredFoundFetchedAndDeleted() async throws {
+  @Test func filesAreStoredFoundFetchedAndDeleted() async throws {
     try await TestCluster.run(slaves: 5) { cluster in
       let folder = try await cluster.phantoms(8)
       let ids = try await cluster.upload(folder)
@@ -36,7 +36,7 @@ import Testing
       let png = try Data(contentsOf: URL(fileURLWithPath: montage))
       #expect(png.starts(with: [0x89, 0x50, 0x4e, 0x47]))
 
-      // Other users of this machine cannot read the images.
+      // Other users of this machine cannot read the files.
       let removed = try #require(ids[query])
       let got = cluster.directory.path("got.png")
       #expect(try await cluster.run(["get", removed, "-o", got]).status == 0)
@@ -66,7 +66,7 @@ import Testing
     }
   }
 
-  @Test func invalidImagesAreRefused() async throws {
+  @Test func invalidFilesAreRefused() async throws {
     try await TestCluster.run(slaves: 4) { cluster in
       let folder = cluster.directory.path("odd")
       try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
@@ -95,7 +95,7 @@ import Testing
       let ids = try await cluster.upload(cluster.phantoms(6, seed: 2))
       try await cluster.kill("mcs-1")
       // The other master takes over.
-      #expect(try await cluster.run(["ls"]).lines.count { $0["image_id"] != nil } == 6)
+      #expect(try await cluster.run(["ls"]).lines.count { $0["type"]?.text == "image" } == 6)
       let second = try await cluster.upload(try await cluster.phantoms(3, seed: 3))
       #expect(second.count == 3)
       try await cluster.kill("mcs-2")
@@ -131,9 +131,9 @@ import Testing
     }
   }
 
-  /// Table 13 of the paper, with 10 slaves and r = 6: all images survive the loss of up to 40 % of
+  /// Table 13 of the paper, with 10 slaves and r = 6: all files survive the loss of up to 40 % of
   /// their shadows, none survives 50 %.
-  @Test(arguments: ["missing", "corrupt"]) func imagesSurviveTheLossOf40Percent(_ loss: String)
+  @Test(arguments: ["missing", "corrupt"]) func filesSurviveTheLossOf40Percent(_ loss: String)
     async throws
   {
     // Disable repair, which would otherwise rebuild corrupt shadows as soon as they are read.

@@ -14,7 +14,7 @@ import Testing
           file, text: "whole_file_bytes = \(1 << 20)\n" + cluster.directory.text(file))
         try await cluster.restart(node)
       }
-      // Noise in the lower byte keeps the encrypted image above a master's window.
+      // Noise in the lower byte keeps the encrypted file above a master's window.
       let (side, noise) = (512, SystemEntropy().bytes(512 * 512))
       let frames = (0..<20).map { frame in
         noise.indices.map { UInt16(noise[$0]) + 1024 * UInt16(($0 % side / (20 + 9 * frame)) % 2) }

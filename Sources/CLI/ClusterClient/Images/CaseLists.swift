@@ -12,7 +12,12 @@ package struct CaseLists {
   package init(at user: Remote, for wanted: String) async throws {
     self.wanted = wanted
     let request = GetListsRequest(listID: FileID(hex: wanted)?.bytes ?? [])
-    all = try await user.stream(ImageUserMethods.getLists, request, during: "getting the lists") {
+    all = try await Self.lists(request, at: user)
+  }
+
+  package static func lists(_ request: GetListsRequest, at user: Remote) async throws -> [CaseList]
+  {
+    try await user.stream(ImageUserMethods.getLists, request, during: "getting the lists") {
       var lists: [CaseList] = []
       while let next = try await $0.receiveMessage() { lists.append(next) }
       return lists

@@ -18,7 +18,7 @@ extension Remote {
     ) { call in
       let header = try await call.receiveHeader()
       let sink = try OriginalSink(
-        destination, tags: header.tags ?? FileMetadata(), fileID: request.fileID)
+        destination, metadata: header.metadata ?? FileMetadata(), fileID: request.fileID)
       try await call.receiveFile(count: header.fileBytes) {
         try sink.append($0)
         // A refusal by the next receiver must not make this call start again.
@@ -41,19 +41,55 @@ package struct Downloads {
   private let user: Remote
   private var waiting: ArraySlice<(id: [UInt8], path: String)>
   private var done: Set<String> = []
+  private let replacing: Bool
+  private let maximumAgeMilliseconds: UInt64
 
   private static let filesAtOnce = 200
 
-  package init(_ files: [(id: [UInt8], path: String)], from user: Remote) {
-    (waiting, self.user) = (files[...], user)
+  package init(
+    _ files: [(id: [UInt8], path: String)], from user: Remote, replacing: Bool = false,
+    maximumAgeMilliseconds: UInt64 = 0
+  ) {
+    waiting = files[...]
+    self.user = user
+    self.replacing = replacing
+    self.maximumAgeMilliseconds = maximumAgeMilliseconds
   }
 
-  /// Writes one of the files, and with it some that follow. Call it for each, in order.
-  package mutating func fetch(_ id: [UInt8], to path: String) async throws {
+  /// Writes the files in order, and reports each by its index. Throws if the cluster does not
+  /// answer, because each further file would also time out.
+  package mutating func run(on output: Output, _ report: (Int, CommandFailure?) -> Void)
+    async throws
+  {
+    let files = waiting
+    let progress = ProgressLine(output)
+    defer { progress.end() }
+    for (index, file) in files.enumerated() {
+      try Task.checkCancellation()
+      if index > 0, done.isEmpty { progress.show("\(index) of \(files.count) files") }
+      do {
+        try await fetch(file.id, to: file.path)
+        report(index, nil)
+      } catch {
+        let failure = CommandFailure(error, during: "downloading \(file.id.shortID)")
+        if failure.status == .interrupted
+          || failure.isUnanswered && failure.reason != .notEnoughShadows
+        {
+          throw failure
+        }
+        report(index, failure)
+      }
+    }
+  }
+
+  /// Writes one of the files, and with it some that follow.
+  private mutating func fetch(_ id: [UInt8], to path: String) async throws {
     waiting = waiting.drop { $0.path != path }
     if !done.contains(path), waiting.count > 1 { await fetchAhead() }
     if done.remove(path) != nil { return }
-    _ = try await user.download(GetFileRequest(fileID: id), to: .file(path, replacing: false))
+    _ = try await user.download(
+      GetFileRequest(fileID: id, maximumAgeMilliseconds: maximumAgeMilliseconds),
+      to: .file(path, replacing: replacing))
   }
 
   /// Ends at the first failure. That file is then asked for alone, which gives its error.
@@ -66,11 +102,15 @@ package struct Downloads {
     else { return }
     defer { call.cancel() }
     do {
-      try await call.sendLast(GetFileRequest(fileID: ids[0], furtherIDs: Array(ids.dropFirst())))
+      try await call.sendLast(
+        GetFileRequest(
+          fileID: ids[0], maximumAgeMilliseconds: maximumAgeMilliseconds,
+          furtherIDs: Array(ids.dropFirst())))
       for (id, path) in files {
         guard let header = try await call.receiveMessage(), header.fileID == id else { return }
         let sink = try OriginalSink(
-          .file(path, replacing: false), tags: header.tags ?? FileMetadata(), fileID: id)
+          .file(path, replacing: replacing), metadata: header.metadata ?? FileMetadata(), fileID: id
+        )
         try await call.receiveFile(count: header.fileBytes) { try sink.append($0) }
         try sink.finish()
         done.insert(path)

@@ -1,20 +1,38 @@
 import Base
 import Glibc
 import ImagePipeline
+import Messages
 import Terminal
 
 package struct UploadItem: Sendable, Equatable {
   package let path: String
   package let sizeBytes: UInt64
-  /// The user named this file itself, so it must be an image. Otherwise it was found in a folder.
+  /// The user named this file itself, so it must be stored. Otherwise it was found in a folder.
   let isNamed: Bool
   /// A collected folder above the file has a DICOMDIR.
   fileprivate var isOnMedium = false
+  /// The name under which the file is stored.
+  var name: String
+  package var labels: [Label] = []
+  /// The SHA-256 that the manifest of an export states.
+  package internal(set) var expectedDigest: [UInt8]?
 
   package init(path: String, sizeBytes: UInt64, isNamed: Bool = true) {
     self.path = path
     self.sizeBytes = sizeBytes
     self.isNamed = isNamed
+    name = path.lastPathPart
+  }
+
+  /// Reads the file, and returns its SHA-256.
+  func verifiedDigest() throws -> [UInt8] {
+    let digest = try Runtime.disk.digest(of: path).digest
+    guard digest == expectedDigest ?? digest else {
+      throw CommandFailure(
+        .badInput, "\(printable(path)) differs from its SHA-256 in the manifest",
+        advice: "it was not stored; copy it again from the export", code: "DIGEST_MISMATCH")
+    }
+    return digest
   }
 
   /// Reads the start of the file.
@@ -56,7 +74,7 @@ package struct FileCollector {
   private mutating func add(_ path: String, isNamed: Bool) {
     var status = stat()
     guard stat(path, &status) == 0 else {
-      // Also a dangling link: the images may be on a share that is not mounted.
+      // Also a dangling link: the files may be on a share that is not mounted.
       failures.append(DiskError(.read, path))
       return
     }

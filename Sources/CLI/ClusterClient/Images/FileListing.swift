@@ -1,7 +1,9 @@
+import Base
 import Messages
+import RPC
 
 extension Remote {
-  /// Lists an owner's images page by page.
+  /// Lists files of the site page by page, through its owner.
   package func listFiles(
     _ selection: ListEntriesRequest = ListEntriesRequest(), _ handle: ([FileEntry]) -> Void
   ) async throws {
@@ -9,11 +11,90 @@ extension Remote {
     request.limit = 500
     while true {
       let reply = try await call(
-        ImageOwnerMethods.listEntries, request, during: "listing the images")
-      handle(reply.images)
-      // Avoid an endless loop if a reply claims more images but contains none.
-      guard reply.more, let last = reply.images.last else { return }
+        ImageOwnerMethods.listEntries, request, during: "listing the files")
+      handle(reply.files)
+      // Avoid an endless loop if a reply claims more files but contains none.
+      guard reply.more, let last = reply.files.last else { return }
       request.after = last.position
     }
+  }
+
+  /// Lists series through a user's daemon.
+  ///
+  /// - Parameter wholeSeries: the id of a file also selects the other files of its series.
+  /// - Returns: whether the limit has cut the list.
+  @discardableResult package func listSeries(
+    _ request: ListSeriesRequest, wholeSeries: Bool = false, _ handle: (ListedItem.Item) -> Void
+  ) async throws -> Bool {
+    let named = Set(wholeSeries ? [] : request.ids)
+    // A complete list of a large archive takes minutes.
+    let timeout = request.limit == 0 ? timeouts.transfer(sizeBytes: .max) : timeouts.small
+    return try await stream(
+      ImageUserMethods.listSeries, request, during: "listing the series", timeout: timeout
+    ) { call in
+      var hasMore = false
+      while let reply = try await call.receiveMessage() {
+        hasMore = reply.next != 0
+        for item in reply.items.compactMap(\.item) {
+          // A file whose record does not open has no series, and must be reported.
+          if case .file(let file) = item, !named.isEmpty, !file.seriesID.isEmpty,
+            named.isDisjoint(with: file.subjectIDs)
+          {
+            continue
+          }
+          handle(item)
+        }
+      }
+      return hasMore
+    }
+  }
+
+  /// The sorted ids of a target's files, also of the removed ones.
+  package func fileIDs(of target: SubjectTarget) async throws -> [[UInt8]] {
+    var ids: Set<FileID> = []
+    for removed in [false, true] {
+      try await listFiles(ListEntriesRequest(removed: removed, target: target)) {
+        ids.formUnion($0.compactMap { FileID($0.fileID) })
+      }
+    }
+    guard !ids.isEmpty else { throw RPCError(.notStored, "this site has no such files") }
+    return ids.sorted().map(\.bytes)
+  }
+}
+
+extension ClusterConnection {
+  /// The files that an id of any level stands for. The whole id of a file or an object stands for
+  /// itself, so that officers and auditors need no other role for it.
+  package func fileIDs(of prefix: IDPrefix) async throws -> [[UInt8]] {
+    if let whole = prefix.whole, Subject(whole)?.level ?? .file == .file { return [whole] }
+    try require(.uploader)
+    let owner = try remote(.imageOwner)
+    return try await owner.fileIDs(of: SubjectTarget(name: .id(IDCompletion(owner)(prefix))))
+  }
+}
+
+extension FileEntry {
+  /// The ids of its patient, study and series, and its own.
+  package var subjectIDs: [[UInt8]] { [patientID, studyID, seriesID, fileID] }
+}
+
+extension StoreReply {
+  /// The ids of the file's patient, study and series, and its own.
+  package var subjectIDs: [[UInt8]] { [patientID, studyID, seriesID, fileID] }
+}
+
+extension SubjectCounts {
+  /// Counts the different ids of each level.
+  package init(of ids: some Sequence<[UInt8]>) {
+    let subjects = Set(ids.compactMap { Subject($0) })
+    let counts = SubjectLevel.all.map { level in UInt64(subjects.count { $0.level == level }) }
+    self.init(patients: counts[0], studies: counts[1], series: counts[2], files: counts[3])
+  }
+
+  /// Adds the numbers of patients, studies and series to a JSON line.
+  package func add(to line: inout JSONObject) {
+    line["patients"] = JSONValue(patients)
+    line["studies"] = JSONValue(studies)
+    line["series"] = JSONValue(series)
   }
 }

@@ -7,15 +7,17 @@ import Terminal
 extension IDPrefix: ExpressibleByArgument {
   public init?(argument: String) { self.init(argument) }
 
-  package static var help: ArgumentHelp { "An image's id, or at least its first 12 digits." }
+  package static var help: ArgumentHelp {
+    "The id of a patient, study, series or file, or its first 12 digits."
+  }
 }
 
 extension [UInt8] {
-  /// An image's id as tables show it.
+  /// An id as tables show it.
   package var shortID: String { String(hex.prefix(IDPrefix.shownDigits)) }
 }
 
-/// Finds the image whose id begins with the digits that a person has typed.
+/// Finds the id that begins with the digits that a person has typed.
 package struct IDCompletion: Sendable {
   private let ask: @Sendable (CompletionRequest) async throws -> CompletionReply
   private var maximumAgeMilliseconds: UInt64 = 0
@@ -24,7 +26,7 @@ package struct IDCompletion: Sendable {
     self.ask = ask
   }
 
-  /// An owner knows its images, removed ones too; a user those that its site may open; a master
+  /// An owner knows its site's ids, removed ones too; a user those that its site may open; a master
   /// all.
   package init(_ remote: Remote, maximumAgeMilliseconds: UInt64 = 0) {
     let method =
@@ -38,21 +40,35 @@ package struct IDCompletion: Sendable {
   }
 
   /// Throws NOT_FOUND if no id begins with the digits, and a usage error if several do.
-  package func callAsFunction(_ prefix: IDPrefix) async throws -> FileID {
+  package func callAsFunction(_ prefix: IDPrefix) async throws -> [UInt8] {
     if let whole = prefix.whole { return whole }
     let request = CompletionRequest(
       digits: prefix.digits, maximumAgeMilliseconds: maximumAgeMilliseconds)
-    // A daemon must not be able to point the command at another image.
-    let ids = try await ask(request).fileIDs.compactMap { FileID($0) }.filter(
-      prefix.range.contains)
+    // A daemon must not be able to point the command at another subject.
+    let ids = try await ask(request).ids.filter {
+      $0.count == FileID.byteCount && prefix.matches($0)
+    }
     guard ids.count < 2 else {
       throw CommandFailure(
-        .usage, "several images begin with \(prefix.digits), such as \(ids[0]) and \(ids[1])",
+        .usage, "several ids begin with \(prefix.digits), such as \(ids[0].hex) and \(ids[1].hex)",
         advice: "give more digits; 'sfmedir ls --full-ids' shows them")
     }
     guard let id = ids.first else {
-      throw RPCError(.notStored, "no image begins with \(prefix.digits)")
+      throw RPCError(.notStored, "no id begins with \(prefix.digits)")
     }
     return id
+  }
+
+  /// The id that a word begins. Returns nil if there is none, because an accession number can look
+  /// like an id.
+  package func id(beginning word: String) async throws -> [UInt8]? {
+    guard let prefix = IDPrefix(word), prefix.first[0] >> 4 >= IdentifierKinds.Object.digit else {
+      return nil
+    }
+    do { return try await self(prefix) } catch let error as RPCError
+      where error.reason == .notStored
+    {
+      return nil
+    }
   }
 }

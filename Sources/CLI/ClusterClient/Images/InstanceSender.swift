@@ -11,7 +11,8 @@ package struct InstanceSender: Sendable {
   private var timeouts: CallTimeouts { cluster.timeouts }
 
   package init(_ cluster: ClusterConnection, to pacs: String) throws {
-    (self.cluster, self.pacs) = (cluster, pacs)
+    self.cluster = cluster
+    self.pacs = pacs
     gateway = try cluster.gateway()
   }
 
@@ -30,7 +31,7 @@ package struct InstanceSender: Sendable {
     _ = try await cluster.remote(.imageUser).download(request, to: .nowhere) {
       header, piece in
       if call == nil {
-        guard header.tags?.pseudonymised == false else {
+        guard header.metadata?.pseudonymised == false else {
           throw RPCError(.failedPrecondition, "the user's daemon does not return the original")
         }
         call = try await gateway.open(
@@ -47,17 +48,17 @@ package struct InstanceSender: Sendable {
     return try await call.receiveOnly()
   }
 
-  /// The progress of sending this study, or all if it is empty.
-  package func progress(ofStudy study: String, restart: Bool) throws -> SendProgress {
-    let name = sha256(Array("\(gateway.address)\\\(pacs)\\\(study)".utf8)).hex.prefix(16)
+  /// The progress of sending this selection, or all if it is empty.
+  package func progress(of selection: String, restart: Bool) throws -> SendProgress {
+    let name = sha256(Array("\(gateway.address)\\\(pacs)\\\(selection)".utf8)).hex.prefix(16)
     return try SendProgress(
       "\(cluster.configuration.stateDirectory)/sent-\(name)", restart: restart)
   }
 }
 
-/// A file with the ids of the images that an unfinished run has proven.
+/// A file with the ids of the files that an unfinished run has proven.
 ///
-/// It needs no flush: if a crash loses an id, the image is sent again.
+/// It needs no flush: if a crash loses an id, the file is sent again.
 package struct SendProgress {
   package private(set) var proven: Set<[UInt8]> = []
   private let path: String

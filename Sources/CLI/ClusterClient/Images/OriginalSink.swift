@@ -14,16 +14,16 @@ package final class OriginalSink {
   }
 
   private let destination: Destination
-  private let tags: FileMetadata
+  private let metadata: FileMetadata
   private let fileID: [UInt8]
   private let file: AtomicFile?
   private let running = RunningDigest()
 
   package init(
-    _ destination: Destination, tags: FileMetadata, fileID: [UInt8]
+    _ destination: Destination, metadata: FileMetadata, fileID: [UInt8]
   ) throws(DiskError) {
     self.destination = destination
-    self.tags = tags
+    self.metadata = metadata
     self.fileID = fileID
     if case .file(let path, _) = destination {
       file = try AtomicFile(path)
@@ -50,7 +50,7 @@ package final class OriginalSink {
   /// stays.
   package func finish() throws {
     let digest = running.finish()
-    try checkDigest(digest, of: tags, fileID: fileID)
+    try checkDigest(digest, of: metadata, fileID: fileID)
     if case .file(let path, let replacing) = destination, let file {
       try Self.name(file, path, digest: digest, replacing: replacing)
     }

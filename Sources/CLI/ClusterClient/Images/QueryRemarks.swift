@@ -42,20 +42,20 @@ package enum QueryRemarks {
   /// Problems with the query or its results, one sentence each.
   package static func warnings(_ summary: QuerySummary, of name: String) -> [String] {
     var lines = summary.remarks.compactMap { text($0, of: name) }
-    if !summary.byCode, summary.rankedImages < summary.storedImages {
+    if !summary.byCode, summary.rankedFiles < summary.storedFiles {
       lines.append(
-        "the index is incomplete: only \(summary.rankedImages) of \(summary.storedImages) "
-          + "images were compared"
+        "the index is incomplete: only \(summary.rankedFiles) of \(summary.storedFiles) "
+          + "files were compared"
       )
     }
-    if summary.imagesToRecode > 0 {
+    if summary.filesToRecode > 0 {
       lines.append(
-        "the search may have missed \(Units.count(summary.imagesToRecode, "image")) with the codes"
+        "the search may have missed \(Units.count(summary.filesToRecode, "file")) with the codes"
           + " of another model; see 'sfmedir status'")
     }
-    if summary.imagesToEmbed > 0 {
+    if summary.filesToEmbed > 0 {
       lines.append(
-        "\(Units.count(summary.imagesToEmbed, "image")) without an embedding so far;"
+        "\(Units.count(summary.filesToEmbed, "file")) without an embedding so far;"
           + " the ranking improves when their owner has embedded them with the same encoder")
     }
     if summary.unreadablePictures > 0 {
@@ -65,7 +65,7 @@ package enum QueryRemarks {
       )
     }
     if !summary.problem.isEmpty {
-      lines.append("recently stored images may be missing: \(printable(summary.problem))")
+      lines.append("recently stored files may be missing: \(printable(summary.problem))")
     }
     return lines
   }

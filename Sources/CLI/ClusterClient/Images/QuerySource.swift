@@ -11,15 +11,15 @@ package enum QuerySource {
   case stored(QueryImagesHeader.Stored)
 
   private static let advice =
-    "the query is a \(ImageFormat.list) file, a folder with one series, an image id or a series UID"
+    "the query is a \(ImageFormat.list) file, a folder with one series, an id or a series UID"
   /// Enough for the attributes before the pixels of a slice.
-  private static let headBytes = 256 << 10
+  private static let headerBytes = 256 << 10
 
   /// A file or a folder wins over an id or a UID with the same text. The caller must complete an
   /// id whose last digits are missing.
   package init(_ text: String) throws {
     if !Runtime.disk.exists(text), let prefix = IDPrefix(text) {
-      self = .stored(.fileID(prefix.range.lowerBound.bytes))
+      self = .stored(.id(prefix.first))
     } else if !Runtime.disk.exists(text), text.contains("."), DicomUID.isValid(text) {
       self = .stored(.seriesUid(text))
     } else {
@@ -27,6 +27,9 @@ package enum QuerySource {
       let item = UploadItem(path: path, sizeBytes: try UInt64(FileReader(path).sizeBytes))
       switch try item.verdict() {
       case .store: self = .file(path, sizeBytes: item.sizeBytes)
+      case .unpack:
+        throw CommandFailure.notAnImage(
+          path, "the file is an archive or is compressed", advice: "unpack it; \(Self.advice)")
       case .skip(let why), .refuse(let why, _):
         throw CommandFailure.notAnImage(path, why, advice: Self.advice)
       }
@@ -37,7 +40,7 @@ package enum QuerySource {
   package var name: String {
     switch self {
     case .file(let path, _): path
-    case .stored(.fileID(let id)), .stored(.queryID(let id)): id.hex
+    case .stored(.id(let id)), .stored(.queryID(let id)): id.hex
     case .stored(.seriesUid(let uid)): uid
     }
   }
@@ -48,7 +51,7 @@ package enum QuerySource {
   }
 
   private static func header(ofFile path: String) -> DicomObject? {
-    try? DicomObject(prefix: FileReader(path).next(headBytes))
+    try? DicomObject(prefix: FileReader(path).next(headerBytes))
   }
 
   private static func centralSlice(in folder: String) throws -> String {

@@ -1,4 +1,4 @@
-/// Makes file names from untrusted tags.
+/// Makes file names from untrusted metadata.
 enum SafeName {
   static let maximumBytes = 96
 
@@ -27,7 +27,7 @@ enum SafeName {
   /// The file name for a query result: "01-s087-1a2b3c4d5e6f-scan.png" for a similarity of 87,
   /// "01-d003-..." for a distance of codes.
   ///
-  /// The image id keeps files apart that different owners gave the same name.
+  /// The id keeps files apart that different sites gave the same name.
   static func result(
     rank: Int, measure: String, _ value: Int, fileID: String, fileName: String
   ) -> String {

@@ -11,7 +11,8 @@ package struct SimilarityQuery {
   private let header: QueryImagesHeader
 
   package init(_ user: Remote, _ header: QueryImagesHeader) {
-    (self.user, self.header) = (user, header)
+    self.user = user
+    self.header = header
   }
 
   package typealias Call = ClientCall<QueryImagesHeader, QueryReply>
@@ -69,7 +70,7 @@ package struct SimilarityQuery {
   private func attempt(_ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void)
     async throws -> QuerySummary
   {
-    let originals = header.withImages || header.withPreviews ? Int(header.count) : 0
+    let originals = header.withFiles || header.withPreviews ? Int(header.count) : 0
     let call = try await start(source, originals: originals)
     var summary = QuerySummary()
     while let reply = try await call.receiveMessage() {
@@ -91,19 +92,22 @@ package struct QueryAnswer {
   package var failure: CommandFailure?
 
   package init(result: QueryResult, byCode: Bool) {
-    (self.result, self.byCode) = (result, byCode)
-    if result.imageStatus != 0 {
-      let code = StatusCode(rawValue: result.imageStatus) ?? .unknown
+    self.result = result
+    self.byCode = byCode
+    if result.fileStatus != 0 {
+      let code = StatusCode(rawValue: result.fileStatus) ?? .unknown
       failure = CommandFailure(
         RPCError(code, result.problem), during: "the original of \(result.fileID.hex)")
     }
   }
 
-  package var tags: FileMetadata { result.tags ?? FileMetadata() }
+  package var metadata: FileMetadata { result.metadata ?? FileMetadata() }
   /// Those of its series, if that is known.
-  package var labels: [Label] { result.series?.labels ?? tags.labels }
+  package var labels: [Label] { result.series?.labels ?? metadata.labels }
 
-  package var description: String { ImageLine.description(tags, files: result.series?.files ?? 1) }
+  package var description: String {
+    CaseLine.description(metadata, files: result.series?.files ?? 1)
+  }
 
   /// "12/275", or empty for a single picture.
   package var slice: String {
@@ -115,7 +119,7 @@ package struct QueryAnswer {
     SafeName.result(
       rank: Int(result.rank), measure: byCode ? "d" : "s",
       Int(byCode ? result.distance : result.similarity), fileID: result.fileID.hex,
-      fileName: tags.fileName)
+      fileName: metadata.fileName)
   }
 
   /// How similar the result is: "very alike", or "distance 3" for codes.
@@ -126,7 +130,7 @@ package struct QueryAnswer {
   package var line: JSONObject {
     var line: JSONObject = [
       "type": "result", "rank": JSONValue(result.rank), "image_id": .string(result.fileID.hex),
-      "owner": .string(result.owner), "frame": JSONValue(result.frame),
+      "site": .string(result.site), "frame": JSONValue(result.frame),
     ]
     if byCode {
       line["distance"] = JSONValue(result.distance)
@@ -134,10 +138,12 @@ package struct QueryAnswer {
       line["likeness"] = .string(result.likeness.term)
       line["similarity"] = JSONValue(result.similarity)
     }
-    ImageLine.add(tags, to: &line)
+    CaseLine.add(ids: [result.patientID, result.studyID, result.seriesID], to: &line)
+    CaseLine.add(metadata, to: &line)
     if let series = result.series {
-      (line["slice"], line["slices"]) = (JSONValue(result.slice), JSONValue(series.slices))
-      line["labels"] = .object(ImageLine.object(labels))
+      line["slice"] = JSONValue(result.slice)
+      line["slices"] = JSONValue(series.slices)
+      line["labels"] = .object(labels.json)
     }
     if let path { line["path"] = .string(path) }
     if let failure {
@@ -151,17 +157,18 @@ package struct QueryAnswer {
   /// - Parameter text: the searched words, which are quoted from the reports.
   package static func table(_ answers: [QueryAnswer], searched text: String = "") -> Table {
     var table = Table([
-      .init("rank", .right), .init("comparison"), .init("id"), .init("modality"), .init("patient"),
-      .init("series"), .init("slice", .right), .init("owner"), .init("written to"),
+      .init("rank", .right), .init("comparison"), .init("file id"), .init("modality"),
+      .init("patient"),
+      .init("series"), .init("slice", .right), .init("site"), .init("written to"),
       .init("labels", isCut: true),
     ])
     for answer in answers {
-      let tags = answer.tags
+      let metadata = answer.metadata
       table.add([
         "\(answer.result.rank)", answer.comparison, answer.result.fileID.shortID,
-        ImageLine.kind(tags),
-        ImageLine.patient(tags), shortened(answer.description, to: 32), answer.slice,
-        answer.result.owner, answer.path ?? "", ImageLine.labels(answer.labels, searched: text),
+        CaseLine.kind(metadata),
+        CaseLine.patient(metadata), shortened(answer.description, to: 32), answer.slice,
+        answer.result.site, answer.path ?? "", CaseLine.labels(answer.labels, searched: text),
       ])
     }
     return table.withoutEmptyColumns

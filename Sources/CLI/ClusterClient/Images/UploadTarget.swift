@@ -1,23 +1,16 @@
 import Base
+import Enrollment
 import Messages
 import RPC
 import Terminal
 
-/// What an upload needs from an image owner.
+/// What an upload needs from an owner.
 package protocol UploadTarget: Sendable {
-  /// For each file's SHA-256 the id under which the file is stored, or nil.
-  func check(_ digests: [[UInt8]]) async throws -> [[UInt8]?]
-  /// Returns when the file is durable. `progress` gets the size of each piece sent.
-  func store(
-    _ item: UploadItem, labels: [Label], progress: @escaping @Sendable (Int) -> Void
-  ) async throws -> StoreImageReply
+  /// An answer for each SHA-256. `existed` is false if the file must be sent.
+  func check(_ digests: [[UInt8]]) async throws -> [StoreReply]
 
-  /// Stores files of one series together. Returns the replies by the places of the files. Those
-  /// without one must be stored alone.
-  func store(
-    series items: [UploadItem], labels: [Label], progress: @escaping @Sendable (Int) -> Void
-  )
-    async throws -> [Int: StoreImageReply]
+  /// Sends the files of a stream in one call, and gives it the answers.
+  func store(_ stream: UploadStream) async throws
 }
 
 package struct ImageOwnerTarget: UploadTarget {
@@ -26,51 +19,63 @@ package struct ImageOwnerTarget: UploadTarget {
 
   /// - Parameter collection: empty lets the owner's rules decide.
   package init(_ owner: Remote, collection: String = "") {
-    (self.owner, self.collection) = (owner, collection)
+    self.owner = owner
+    self.collection = collection
   }
 
-  package func check(_ digests: [[UInt8]]) async throws -> [[UInt8]?] {
-    let request = CheckFilesRequest(fileDigests: digests)
-    // The uploader has its own retries.
-    let reply = try await owner.cluster.imageOwner().unary(
-      ImageOwnerMethods.checkFiles, request, CallOptions(timeout: owner.timeouts.small))
-    guard reply.stored.count == digests.count, reply.fileIDs.count == digests.count else {
-      throw RPCError(
-        .internalError, "expected \(digests.count) results, got \(reply.stored.count)")
+  package func check(_ digests: [[UInt8]]) async throws -> [StoreReply] {
+    var files: [StoreReply] = []
+    for part in digests.calls() {
+      let reply = try await owner.call(
+        ImageOwnerMethods.checkFiles, CheckFilesRequest(fileDigests: part))
+      guard reply.files.count == part.count else {
+        throw RPCError(.internalError, "expected \(part.count) results, got \(reply.files.count)")
+      }
+      files += reply.files
     }
-    return zip(reply.stored, reply.fileIDs).map { $0 ? $1 : nil }
+    return files
   }
 
-  package func store(
-    _ item: UploadItem, labels: [Label], progress: @escaping @Sendable (Int) -> Void
-  ) async throws -> StoreImageReply {
+  package func store(_ stream: UploadStream) async throws {
+    let files = stream.unanswered
+    // A small file takes longer than its bytes do.
+    let bytes = files.reduce(UInt64(0)) { $0.addingClamped(max($1.item.sizeBytes, 128 << 10)) }
     let call = try await owner.open(
-      ImageOwnerMethods.storeImage, timeout: owner.timeouts.transfer(sizeBytes: item.sizeBytes))
-    let header = StoreImageHeader(
-      fileName: item.path.lastPathPart, fileBytes: item.sizeBytes, labels: labels,
-      collection: collection)
-    try await call.send(header)
-    try await call.sendFile(item.path, sizeBytes: item.sizeBytes, progress: progress)
-    return try await call.receiveOnly()
-  }
-
-  package func store(
-    series items: [UploadItem], labels: [Label], progress: @escaping @Sendable (Int) -> Void
-  ) async throws -> [Int: StoreImageReply] {
-    let call = try await owner.open(
-      ImageOwnerMethods.storeSeries,
-      timeout: owner.timeouts.transfer(sizeBytes: items.reduce(0) { $0 + $1.sizeBytes }))
+      ImageOwnerMethods.store, timeout: owner.timeouts.transfer(sizeBytes: bytes))
     defer { call.cancel() }
-    let files = items.map {
-      SeriesFile(fileName: $0.path.lastPathPart, fileBytes: $0.sizeBytes)
+    let client = StoreClient<Int>(call)
+    try await client.run {
+      for (index, item) in files where stream.begins(index) {
+        do { try await send(item, at: index, of: stream, over: client) } catch {
+          if error is DiskError || error is CommandFailure { stream.fail(index, error) }
+          throw error
+        }
+      }
+    } answered: {
+      stream.answer($0, $1)
     }
-    try await call.send(StoreSeriesHeader(files: files, labels: labels, collection: collection))
-    for item in items {
-      try await call.sendContent(of: item.path, sizeBytes: item.sizeBytes, progress: progress)
+  }
+
+  private func send(
+    _ item: UploadItem, at index: Int, of stream: UploadStream, over client: StoreClient<Int>
+  ) async throws {
+    let reader = try FileReader(item.path)
+    let header = StoreHeader(
+      fileName: item.name, fileBytes: item.sizeBytes, labels: item.labels, collection: collection,
+      command: owner.cluster.command.bytes)
+    var remaining = item.sizeBytes
+    try await client.send(index, header) { limit in
+      try Task.checkCancellation()
+      let piece = try reader.next(min(limit, FileReader.pieceBytes))
+      remaining -= UInt64(piece.count)
+      // The owner must not get the end of a file that has grown.
+      guard !piece.isEmpty, try remaining > 0 || reader.next(1).isEmpty else {
+        throw CommandFailure(
+          .badInput, "\(printable(item.path)) changed while it was being sent",
+          advice: "run the command again", code: "FILE_CHANGED")
+      }
+      stream.sent(piece.count, of: index)
+      return piece
     }
-    try await call.finishSending()
-    var replies: [Int: StoreImageReply] = [:]
-    while let stored = try await call.receiveMessage() { replies[Int(stored.index)] = stored.reply }
-    return replies
   }
 }

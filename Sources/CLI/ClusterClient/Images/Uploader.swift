@@ -4,333 +4,181 @@ import Messages
 import RPC
 import Terminal
 
-package struct UploadOutcome: Sendable {
-  package enum Result: Sendable {
-    case stored(StoreImageReply)
-    case alreadyStored(fileID: [UInt8])
-    /// Another file of this upload with the same bytes is stored.
-    case duplicate(of: String)
-    /// A file in a folder with another format, such as a program or a DICOMDIR.
-    case notAnImage(String)
-    case failed(CommandFailure)
-    /// The upload stopped before this file.
-    case notTried
-  }
-  package let item: UploadItem
-  package let result: Result
-}
-
-extension UploadOutcome.Result {
-  fileprivate var isStored: Bool {
-    switch self {
-    case .stored, .alreadyStored: true
-    case .duplicate, .notAnImage, .failed, .notTried: false
-    }
-  }
-}
-
 /// Uploads many files: hashes them, asks in batches which ones are stored already, and sends the
-/// others concurrently.
-///
-/// The owner's daemon retries calls that masters and slaves refuse. This type retries only if no
-/// daemon answered.
+/// others in a few streams.
 package struct Uploader<Target: UploadTarget>: Sendable {
-  package let target: Target
-  package let concurrency: Int
-  package let labels: [Label]
-  let attempts: Int
-  let backoff: Backoff
-  let progress: @Sendable ((inout ProgressState) -> Void) -> Void
-  let verdict: @Sendable (UploadItem) throws -> FolderRule.Verdict
+  private let target: Target
+  private let concurrency: Int
+  private let patience: Duration
+  private let backoff: Backoff
+  private let progress: @Sendable ((inout ProgressState) -> Void) -> Void
+  private let verdict: @Sendable (UploadItem) throws -> FolderRule.Verdict
 
-  static var batchFiles: Int { 2048 }
-  static var batchBytes: UInt64 { 1 << 30 }
-  static var defaultBackoff: Backoff { Backoff(first: .milliseconds(500), longest: .seconds(4)) }
+  private static var batchFiles: Int { 2048 }
+  private static var batchBytes: UInt64 { 1 << 30 }
 
+  /// - Parameters:
+  ///   - concurrency: the largest number of streams.
+  ///   - patience: for how long failed calls are repeated while no file gets an answer.
   package init(
-    target: Target, concurrency: Int, labels: [Label] = [],
-    attempts: Int = 5, backoff: Backoff = defaultBackoff,
+    target: Target, concurrency: Int, patience: Duration = .seconds(10),
+    backoff: Backoff = Backoff(first: .milliseconds(250), longest: .seconds(2)),
     verdict: @escaping @Sendable (UploadItem) throws -> FolderRule.Verdict = { try $0.verdict() },
     progress: @escaping @Sendable ((inout ProgressState) -> Void) -> Void = { _ in }
   ) {
-    precondition(concurrency >= 1, "\(concurrency) uploads at once")
+    precondition(concurrency >= 1, "\(concurrency) streams at once")
     self.target = target
     self.concurrency = concurrency
-    self.labels = labels
-    self.attempts = attempts
+    self.patience = patience
     self.backoff = backoff
     self.progress = progress
     self.verdict = verdict
   }
 
-  /// Returns one outcome for each item, in order. `onOutcome` gets each outcome as soon as it is
-  /// known.
+  /// Returns the outcomes in the order of the items; for an archive those of its files. `onOutcome`
+  /// gets each as soon as it is known.
   ///
-  /// Stops when the owner becomes unreachable; the remaining files are not tried.
+  /// Stops when the cluster becomes unavailable; the remaining files are not tried.
   package func run(
-    _ items: [UploadItem], onOutcome: @Sendable (UploadOutcome) -> Void = { _ in }
+    _ items: [UploadItem], onOutcome: @escaping @Sendable (UploadOutcome) -> Void = { _ in }
   ) async -> [UploadOutcome] {
-    progress { state in
-      state.filesTotal = items.count
-      state.bytesTotal = items.reduce(0) { $0 + $1.sizeBytes }
-    }
-    var outcomes: [UploadOutcome] = []
-    outcomes.reserveCapacity(items.count)
-    var seen: [[UInt8]: String] = [:]
-    var stopped = false
+    let ledger = UploadLedger(items, progress: progress, onOutcome: onOutcome)
+    var storedPaths: [[UInt8]: String] = [:]
     for batch in Self.batches(items) {
-      let results: [UploadOutcome.Result]
-      if stopped || Task.isCancelled {
-        results = batch.map { _ in .notTried }
-      } else {
-        (results, stopped) = await run(batch: batch, seen: &seen, onOutcome)
-      }
-      for (item, result) in zip(batch, results) {
-        let outcome = UploadOutcome(item: item, result: result)
-        if case .notTried = result { onOutcome(outcome) }
-        outcomes.append(outcome)
+      var waiting = await examine(batch, of: ledger)
+      // A copy waits for the first file with its bytes, whose name may be refused.
+      while !waiting.isEmpty, !ledger.isStopped {
+        var digests: Set<[UInt8]> = []
+        let firsts = waiting.filter {
+          storedPaths[$0.digest] == nil && digests.insert($0.digest).inserted
+        }
+        await store(firsts, of: ledger)
+        for (index, digest) in firsts {
+          let outcomes = ledger.outcomes(of: index)
+          if outcomes.contains(where: { $0.stored != nil }) {
+            storedPaths[digest] = items[index].path
+          }
+        }
+        for (index, digest) in waiting {
+          if let path = storedPaths[digest] { ledger.finish(index, .duplicate(of: path)) }
+        }
+        waiting.removeAll { !ledger.outcomes(of: $0.index).isEmpty }
       }
     }
-    return outcomes
+    for index in items.indices { ledger.finish(index, .notTried) }
+    return items.indices.flatMap(ledger.outcomes)
   }
 
-  package static func batches(_ items: [UploadItem]) -> [[UploadItem]] {
-    var batches: [[UploadItem]] = []
-    var batch: [UploadItem] = []
+  /// A batch ends with a folder if it can, because the owner groups only the files of one stream.
+  static func batches(_ items: [UploadItem]) -> [Range<Int>] {
+    var batches: [Range<Int>] = []
+    var start = 0
     var bytes: UInt64 = 0
-    for item in items {
-      if !batch.isEmpty, batch.count == batchFiles || bytes + item.sizeBytes > batchBytes {
-        batches.append(batch)
-        batch = []
-        bytes = 0
-      }
-      batch.append(item)
+    for (index, item) in items.enumerated() {
       bytes += item.sizeBytes
+      let fullness = max((index + 1 - start) / batchFiles, Int(bytes / batchBytes))
+      guard
+        index + 1 == items.count || fullness > 1
+          || fullness == 1 && items[index + 1].path.parentFolder != item.path.parentFolder
+      else { continue }
+      batches.append(start..<index + 1)
+      start = index + 1
+      bytes = 0
     }
-    if !batch.isEmpty { batches.append(batch) }
     return batches
   }
 
-  /// The state of a batch. Files are identified by their index.
-  private struct Batch {
-    var items: [UploadItem]
-    var results: [UploadOutcome.Result]
-    /// For each file, others with the same bytes. They are sent if the first is refused, for
-    /// example because of its name.
-    var copies: [Int: [Int]] = [:]
-    var digests: [Int: [UInt8]] = [:]
-  }
+  private typealias Hashed = (index: Int, digest: [UInt8])
 
-  private func run(
-    batch items: [UploadItem], seen: inout [[UInt8]: String],
-    _ onOutcome: @Sendable (UploadOutcome) -> Void
-  ) async -> (results: [UploadOutcome.Result], stopped: Bool) {
-    var batch = Batch(items: items, results: .init(repeating: .notTried, count: items.count))
-    func finish(_ index: Int, _ result: UploadOutcome.Result, sent: UInt64 = 0) {
-      batch.results[index] = result
-      count(result, items[index], sent: sent)
-      onOutcome(UploadOutcome(item: items[index], result: result))
-      guard let digest = batch.digests[index], result.isStored else { return }
-      seen[digest] = items[index].path
-      for copy in batch.copies.removeValue(forKey: index) ?? [] {
-        finish(copy, .duplicate(of: items[index].path))
-      }
-    }
-    var firsts: [[UInt8]: Int] = [:]
-    var pending: [Int] = []
-    for (index, item) in items.enumerated() {
-      if Task.isCancelled { return (batch.results, true) }
+  /// Returns the files for the owner, and gives the others their outcome.
+  private func examine(_ batch: Range<Int>, of ledger: UploadLedger) async -> [Hashed] {
+    var hashed: [Hashed] = []
+    for index in batch where !ledger.isStopped {
+      let item = ledger.items[index]
       do {
-        let (refusal, digest) = try await blocking { try examine(item) }
-        if let refusal {
-          finish(index, refusal)
-          continue
-        }
-        if let first = seen[digest] {
-          finish(index, .duplicate(of: first))
-        } else if let first = firsts[digest] {
-          batch.copies[first, default: []].append(index)
-        } else {
-          firsts[digest] = index
-          batch.digests[index] = digest
-          pending.append(index)
-        }
-      } catch {
-        finish(index, .failed(CommandFailure(error, during: "reading \(printable(item.path))")))
-      }
-    }
-    let stored: [[UInt8]?]
-    do {
-      let digests = pending.compactMap { batch.digests[$0] }
-      stored = try await retrying { try await target.check(digests) }
-    } catch {
-      let failure = CommandFailure(error, during: "checking which files are stored")
-      for index in pending { finish(index, .failed(failure)) }
-      return (batch.results, true)
-    }
-    for case (let index, let id?) in zip(pending, stored) {
-      finish(index, .alreadyStored(fileID: id))
-    }
-    var missing = zip(pending, stored).filter { $1 == nil }.map(\.0)
-    await sendSeries(among: missing, of: items) {
-      finish($0, .stored($1), sent: items[$0].sizeBytes)
-    }
-    missing.removeAll { batch.results[$0].isStored }
-    let stopped = await send(missing, of: items) { index, result, sent in
-      finish(index, result, sent: sent)
-      guard !result.isStored, let copies = batch.copies.removeValue(forKey: index),
-        let next = copies.first
-      else { return nil }
-      batch.copies[next] = Array(copies.dropFirst())
-      batch.digests[next] = batch.digests[index]
-      return next
-    }
-    return (batch.results, stopped)
-  }
-
-  /// The result of a file that is not sent, or else its SHA-256.
-  private func examine(_ item: UploadItem) throws -> (UploadOutcome.Result?, digest: [UInt8]) {
-    switch try verdict(item) {
-    case .store: (nil, try Runtime.disk.digest(of: item.path).digest)
-    case .skip(let why): (Self.notAnImage(item, why), [])
-    case .refuse(let why, let advice): (Self.refusal(of: item, why, advice: advice), [])
-    }
-  }
-
-  private static func notAnImage(_ item: UploadItem, _ why: String) -> UploadOutcome.Result {
-    item.isNamed ? refusal(of: item, why, advice: FolderRule.advice) : .notAnImage(why)
-  }
-
-  private static func refusal(of item: UploadItem, _ why: String, advice: String)
-    -> UploadOutcome.Result
-  {
-    .failed(.notAnImage(item.path, why, advice: "it was not stored; \(advice)"))
-  }
-
-  /// Stores slices together. If that fails, each is sent alone and gets its own error.
-  private func sendSeries(
-    among indices: [Int], of batch: [UploadItem], _ finish: (Int, StoreImageReply) -> Void
-  ) async {
-    var waiting = await blocking { SeriesGroups.find(among: indices, of: batch)[...] }
-    await withTaskGroup(of: [(Int, StoreImageReply)]?.self) { group in
-      func sendNext() {
-        guard !Task.isCancelled, let series = waiting.popFirst() else { return }
-        group.addTask { await send(series: series, of: batch) }
-      }
-      // Each takes the owner's memory for a whole pack.
-      for _ in 0..<min(2, concurrency) { sendNext() }
-      for await replies in group {
-        if replies == nil { waiting = [] }
-        for (index, reply) in replies ?? [] { finish(index, reply) }
-        sendNext()
-      }
-    }
-  }
-
-  /// Nil if no daemon has answered.
-  private func send(series: [Int], of batch: [UploadItem]) async -> [(Int, StoreImageReply)]? {
-    let sent = Locked<UInt64>(0)
-    func keepProgress(of bytes: UInt64) {
-      let earlier = sent.withLock { exchange(&$0, with: bytes) }
-      progress { $0.bytesDone = $0.bytesDone - min($0.bytesDone, earlier) + bytes }
-    }
-    do {
-      let replies = try await retrying {
-        keepProgress(of: 0)
-        return try await target.store(series: series.map { batch[$0] }, labels: labels) { count in
-          sent.withLock { $0 += UInt64(count) }
-          progress { $0.bytesDone += UInt64(count) }
-        }
-      }
-      let stored = series.enumerated().compactMap { place, index in
-        replies[place].map { (index, $0) }
-      }
-      keepProgress(of: stored.reduce(0) { $0 + batch[$1.0].sizeBytes })
-      return stored
-    } catch {
-      keepProgress(of: 0)
-      return CommandFailure(error, during: "storing a series").status == .unavailable ? nil : []
-    }
-  }
-
-  /// - Parameter finish: Gets the result for a file, and may return another file to send instead.
-  /// - Returns: Whether the owner became unreachable.
-  private func send(
-    _ indices: [Int], of batch: [UploadItem],
-    _ finish: (Int, UploadOutcome.Result, UInt64) -> Int?
-  ) async -> Bool {
-    var stopped = false
-    await withTaskGroup(of: (Int, UploadOutcome.Result, UInt64).self) { group in
-      var waiting = indices
-      waiting.reverse()
-      var running = 0
-      while running > 0 || (!waiting.isEmpty && !stopped) {
-        while running < concurrency, !stopped, let index = waiting.popLast() {
-          let item = batch[index]
-          group.addTask {
-            let (result, sent) = await send(item)
-            return (index, result, sent)
+        let digest: [UInt8]? = try await blocking {
+          switch try verdict(item) {
+          case .store, .unpack: return try item.verifiedDigest()
+          case .skip(let why): ledger.finish(index, item.skipped(why))
+          case .refuse(let why, let advice): ledger.finish(index, item.refused(why, advice: advice))
           }
-          running += 1
+          return nil
         }
-        guard let (index, result, sent) = await group.next() else { break }
-        running -= 1
-        if case .failed(let failure) = result, failure.status == .unavailable { stopped = true }
-        if Task.isCancelled { stopped = true }
-        if let next = finish(index, result, sent) { waiting.append(next) }
+        if let digest { hashed.append((index, digest)) }
+      } catch {
+        ledger.finish(
+          index, .failed(CommandFailure(error, during: "reading \(printable(item.path))")))
       }
     }
-    return stopped
+    return hashed
   }
 
-  private func send(_ item: UploadItem) async -> (UploadOutcome.Result, sent: UInt64) {
-    let sent = Locked<UInt64>(0)
+  private func store(_ files: [Hashed], of ledger: UploadLedger) async {
+    guard let first = files.first else { return }
+    let replies: [StoreReply]
     do {
-      // Check the name first: the owner checks it only after it has received the whole file.
-      _ = try FileName.last(in: item.path)
-      let reply = try await retrying {
-        // A retry sends the file from the start.
-        let earlier = sent.withLock { sent in
-          defer { sent = 0 }
-          return sent
-        }
-        progress { $0.bytesDone -= min($0.bytesDone, earlier) }
-        return try await target.store(item, labels: labels) { count in
-          sent.withLock { $0 += UInt64(count) }
-          progress { $0.bytesDone += UInt64(count) }
-        }
+      let deadline = Instant.now + patience
+      replies = try await backoff.run {
+        try await target.check(files.map(\.digest))
+      } shouldRetry: {
+        ($0 as? RPCError).map(RetryRules.isWorthRepeatingForPeople) == true
+          && Instant.now < deadline
       }
-      return (.stored(reply), sent.withLock { $0 })
     } catch {
-      var failure = CommandFailure(error, during: "storing \(printable(item.path))")
-      if failure.isNoImage {
-        return (
-          Self.notAnImage(item, "the file contains no picture"),
-          sent.withLock { $0 }
-        )
+      ledger.stop()
+      return ledger.finish(
+        first.index, .failed(CommandFailure(error, during: "checking which files are stored")))
+    }
+    var missing: [Int] = []
+    for (file, reply) in zip(files, replies) {
+      do {
+        if reply.existed {
+          ledger.finish(file.index, .alreadyStored(reply))
+        } else {
+          _ = try FileName.last(in: ledger.items[file.index].name)
+          missing.append(file.index)
+        }
+      } catch { ledger.finish(file.index, ledger.items[file.index].failed(error)) }
+    }
+    await withDiscardingTaskGroup { group in
+      for indices in streams(for: missing, of: ledger.items) {
+        group.addTask { await send(UploadStream(indices, of: ledger)) }
       }
-      if failure.isUndecodableImage {
-        failure.advice = "it was not stored; \(FolderRule.advice)"
-      }
-      return (.failed(failure), sent.withLock { $0 })
     }
   }
 
-  private func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
-    var failures = 0
-    return try await backoff.run(body) { error in
-      failures += 1
-      return failures < attempts
-        && (error as? RPCError).map(RetryRules.isWorthRepeatingForPeople) == true
+  /// The files of a folder share a stream, because they usually belong to one series.
+  private func streams(for indices: [Int], of items: [UploadItem]) -> [[Int]] {
+    var streams = [[Int]](repeating: [], count: concurrency)
+    let folders = Dictionary(grouping: indices) { items[$0].path.parentFolder }
+    for folder in folders.values.sorted(by: { $0[0] < $1[0] }) {
+      let shortest = streams.indices.min { streams[$0].count < streams[$1].count } ?? 0
+      streams[shortest] += folder
+    }
+    return streams.filter { !$0.isEmpty }
+  }
+
+  private func send(_ stream: UploadStream) async {
+    var deadline: Instant?
+    var remaining = stream.unanswered.count
+    do {
+      try await backoff.run {
+        try await stream.attempt(target)
+      } shouldRetry: { error in
+        let before = exchange(&remaining, with: stream.unanswered.count)
+        if remaining == 0 || Task.isCancelled { return false }
+        // A file that cannot be read, or the timeout of a long stream, ends only its call.
+        if remaining < before {
+          deadline = nil
+          return true
+        }
+        let end = deadline ?? .now + patience
+        deadline = end
+        return (error as? RPCError).map(RetryRules.isTransient) == true && .now < end
+      }
+    } catch {
+      if !stream.unanswered.isEmpty { stream.giveUp(error) }
     }
   }
 
-  private func count(_ result: UploadOutcome.Result, _ item: UploadItem, sent: UInt64) {
-    progress { state in
-      state.filesDone += 1
-      if case .failed = result { state.filesFailed += 1 }
-      // Count files that are not sent as done, so that the bar reaches 100%.
-      state.bytesDone += item.sizeBytes > sent ? item.sizeBytes - sent : 0
-    }
-  }
 }

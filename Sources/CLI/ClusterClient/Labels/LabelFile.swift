@@ -9,6 +9,10 @@ package struct LabelRow: Equatable, Sendable {
   /// "labels.csv line 7", or empty on the command line.
   package var origin = ""
   package var target: LabelTarget
+  /// If specified, the target stands for its subject of this level.
+  package var level = SubjectLevel.unspecified
+  /// The labels come from an export, so the owner does not rank their statement.
+  var isVerbatim = false
   /// A label without a value removes its key.
   package var labels: [Label]
   /// Not empty: the target must belong to a patient with one of these ids.
@@ -17,7 +21,29 @@ package struct LabelRow: Equatable, Sendable {
   package var skipped = ""
 
   package init(target: LabelTarget, labels: [Label]) {
-    (self.target, self.labels) = (target, labels)
+    self.target = target
+    self.labels = labels
+  }
+
+  /// The origin and the target, for messages.
+  package var place: String { (origin.isEmpty ? "" : "\(origin): ") + printable(target.text) }
+
+  /// The failure if nothing stored has the target's name.
+  var unmatched: CommandFailure {
+    let name = printable(target.text)
+    let study = patientIDs.isEmpty ? "study" : "study of the patient in PID-3"
+    let text =
+      switch target {
+      case .id(let subject): "this site has no \(subject.level.name) \(name)"
+      case .digest: "no stored file has the SHA-256 \(name)"
+      case .path(let path):
+        Runtime.disk.exists(path) ? "\(name) is not stored" : "there is no file \(name)"
+      case .uid: "no stored study, series or instance has the UID \(name)"
+      case .accession: "no stored \(study) has the accession number \(name)"
+      }
+    return CommandFailure(
+      .notFound, origin.isEmpty ? text : "\(origin): \(text)",
+      advice: "correct the name, or upload the files first; then run the command again")
   }
 }
 
@@ -36,7 +62,8 @@ package struct LabelFile {
     let start = content.drop { $0 <= 0x20 }
     guard ["MSH", "FHS", "BHS"].contains(where: { start.starts(with: $0.utf8) }) else {
       do throws(TableError) {
-        return try LabelTable(bytes, maximumCells: maximumCells).rows.map(file.row)
+        let table = try LabelTable(bytes, maximumCells: maximumCells)
+        return table.rows.map { file.row(of: $0, isVerbatim: table.isVerbatim) }
       } catch { throw file.failure(line: error.line, printable(error.rule)) }
     }
     do throws(HL7Error) {
@@ -59,14 +86,17 @@ package struct LabelFile {
     var row = LabelRow(
       target: .accession(result.accession),
       labels: labels.filter { !$0.value.isEmpty || $0.key == Label.report && result.withdraws })
-    (row.origin, row.patientIDs) = (origin(line: result.line), result.patientIDs)
+    row.origin = origin(line: result.line)
+    row.patientIDs = result.patientIDs
     row.skipped = result.skipped
     return row
   }
 
-  private func row(of written: LabelTable.Row) -> LabelRow {
+  private func row(of written: LabelTable.Row, isVerbatim: Bool) -> LabelRow {
     var row = LabelRow(target: written.target, labels: written.labels)
     row.origin = origin(line: written.line)
+    row.level = written.level
+    row.isVerbatim = isVerbatim
     if case .path(let text) = row.target, !text.hasPrefix("/"),
       case let beside = "\(path.parentFolder)/\(text)", Runtime.disk.exists(beside)
     {

@@ -1,85 +1,208 @@
 import Base
+import Enrollment
 import ImagePipeline
 import Messages
 import RPC
 import Terminal
 
-/// Sends labels to the owner's daemon.
+/// What has become of a ``LabelRow``.
+package struct LabelResult: Sendable {
+  /// The patients, studies, series or files that the row names, and those that have changed.
+  package var ids: [[UInt8]] = []
+  package var changedIDs: [[UInt8]] = []
+  /// The files that the labels reach.
+  package var files: UInt64 = 0
+  /// Not empty: what has not become as requested.
+  package var remark = ""
+  package var failure: CommandFailure?
+}
+
+/// Sends the labels of many rows to the owner, with few calls.
 package struct Labeller: Sendable {
-  private let owner: Remote
-
-  package init(_ owner: Remote) { self.owner = owner }
-
-  /// Returns the numbers of matching and of changed images. Throws a `CommandFailure` with the
-  /// status `notFound` if none matches.
-  package func apply(_ row: LabelRow) async throws -> LabelImagesReply {
-    let place = row.origin.isEmpty ? "" : "\(row.origin): "
-    let name = printable(row.target.text)
-    let (reply, missing): (LabelImagesReply, String)
-    do {
-      switch row.target {
-      case .id(let id):
-        reply = try await send(row, to: .fileID(id.bytes))
-        missing = "this owner has no image \(name)"
-      case .series(let id):
-        reply = try await send(row, to: .seriesOf(id.bytes))
-        missing = "this owner has no image \(name)"
-      case .path(let path):
-        reply = try await apply(row, toFilesAt: path)
-        missing = Runtime.disk.exists(path) ? "\(name) is not stored" : "there is no file \(name)"
-      case .uid(let uid):
-        reply = try await send(row, to: .uid(uid))
-        missing = "no stored study, series or instance has the UID \(name)"
-      case .accession(let number):
-        reply = try await send(row, to: .accession(number))
-        let study = row.patientIDs.isEmpty ? "study" : "study of the patient in PID-3"
-        missing = "no stored \(study) has the accession number \(name)"
-      }
-    } catch let error as RPCError {
-      throw CommandFailure(error, during: place + name)
-    }
-    guard reply.images > 0 else {
-      throw CommandFailure(
-        .notFound, place + missing,
-        advice: "correct the name, or upload the images first; then run the command again")
-    }
-    return reply
+  /// One subject of a row.
+  private struct Step {
+    let row: Int
+    var target: SubjectTarget
+    /// Another copy of the instance may be the stored one, such as that from a PACS.
+    var fallback: SubjectTarget?
+    /// The series gets the labels instead, if the row names all its files.
+    var prefersSeries = false
   }
 
-  private func apply(_ row: LabelRow, toFilesAt path: String) async throws -> LabelImagesReply {
-    guard Runtime.disk.exists(path) else { return LabelImagesReply() }
+  private let call: @Sendable (LabelRequest) async throws -> [TargetOutcome]
+
+  init(call: @escaping @Sendable (LabelRequest) async throws -> [TargetOutcome]) {
+    self.call = call
+  }
+
+  package init(_ owner: Remote) {
+    call = {
+      var request = $0
+      request.command = owner.cluster.command.bytes
+      return try await owner.change(
+        ImageOwnerMethods.setLabels, request, count: request.changes.count)
+    }
+  }
+
+  /// Returns a result for each row. Throws if a call fails, and before any change if two rows
+  /// contradict each other.
+  package func apply(_ rows: [LabelRow]) async throws -> [LabelResult] {
+    var results = rows.map { _ in LabelResult() }
+    var steps: [Step] = []
+    for (index, row) in rows.enumerated() where row.skipped.isEmpty {
+      try Task.checkCancellation()
+      do { steps += try Self.steps(of: row, at: index) } catch {
+        results[index].failure = CommandFailure(error, during: row.place)
+      }
+    }
+    steps = try await resolved(steps, of: rows)
+    try Self.refuseContradictions(steps, of: rows)
+    for (step, outcome) in zip(steps, try await send(steps, of: rows)) {
+      results[step.row].add(outcome, of: rows[step.row])
+    }
+    for (index, row) in rows.enumerated() where row.skipped.isEmpty && results[index].ids.isEmpty {
+      results[index].failure = results[index].failure ?? row.unmatched
+    }
+    return results
+  }
+
+  /// Labels stored files like those of a folder. Returns whether anything has changed.
+  package func apply(_ labels: [Label], toFiles ids: [[UInt8]]) async throws -> Bool {
+    let rows = [LabelRow(target: .path(""), labels: labels)]
+    let steps = ids.map { Step(row: 0, target: SubjectTarget(name: .id($0)), prefersSeries: true) }
+    let outcomes = try await send(resolved(steps, of: rows), of: rows)
+    if let failure = outcomes.compactMap(\.failure).first { throw failure.error }
+    return outcomes.contains(where: \.changed)
+  }
+
+  private static func steps(of row: LabelRow, at index: Int) throws -> [Step] {
+    guard case .path(let path) = row.target else {
+      let target = SubjectTarget(
+        name: row.target.name, widenedTo: row.level, patientIDs: row.patientIDs)
+      return [Step(row: index, target: target)]
+    }
+    guard Runtime.disk.exists(path) else { return [] }
     var collector = FileCollector(recursive: true)
     collector.add(path)
-    if let failure = collector.failures.first { throw CommandFailure(failure) }
-    var sum = LabelImagesReply()
-    for item in collector.items where try item.verdict() == .store {
-      var reply = try await send(row, to: .fileDigest(Runtime.disk.digest(of: item.path).digest))
-      // Another copy of the instance may be the stored one, such as that from a PACS.
-      if reply.images == 0, let copy = QuerySource.summary(ofFile: item.path),
-        !copy.instanceUID.isEmpty
-      {
-        var row = row
-        row.patientIDs = [copy.patient.id].filter { !$0.isEmpty }
-        reply = try await send(row, to: .uid(copy.instanceUID))
+    if let failure = collector.failures.first { throw failure }
+    let prefersSeries =
+      Runtime.disk.isDirectory(path) && row.level == .unspecified
+      && !row.labels.contains(where: \.hasPlace)
+    var steps: [Step] = []
+    var seen: Set<[UInt8]> = []
+    for item in collector.items {
+      let verdict = try item.verdict()
+      guard verdict != .unpack else {
+        throw CommandFailure(
+          .badInput, "\(row.place): \(printable(item.path)) is an archive or is compressed",
+          advice: "name its files by ids or UIDs, or upload it again with --label")
       }
-      sum.add(reply)
+      guard verdict == .store else { continue }
+      let digest = try item.verifiedDigest()
+      var step = Step(
+        row: index, target: SubjectTarget(name: .fileDigest(digest), widenedTo: row.level),
+        prefersSeries: prefersSeries)
+      var instance = digest
+      if let copy = QuerySource.summary(ofFile: item.path), !copy.instanceUID.isEmpty {
+        instance = Array("\(copy.seriesUID) \(copy.instanceUID)".utf8)
+        step.fallback = SubjectTarget(
+          name: .uid(copy.instanceUID), widenedTo: row.level,
+          patientIDs: [copy.patient.id].filter { !$0.isEmpty })
+      }
+      if seen.insert(instance).inserted { steps.append(step) }
     }
-    return sum
+    return steps
   }
 
-  private func send(_ row: LabelRow, to target: LabelImagesRequest.Target) async throws
-    -> LabelImagesReply
-  {
-    let request = LabelImagesRequest(target: target, labels: row.labels, patientIDs: row.patientIDs)
-    // A study can have thousands of files.
-    return try await owner.call(ImageOwnerMethods.labelImages, request, seconds: 600)
+  /// Replaces the names that stand for a wider subject by its id.
+  private func resolved(_ steps: [Step], of rows: [LabelRow]) async throws -> [Step] {
+    let asked = steps.indices.filter {
+      steps[$0].prefersSeries || ![.unspecified, .file].contains(steps[$0].target.widenedTo)
+    }
+    let questions = asked.map { index in
+      var step = steps[index]
+      if step.prefersSeries {
+        step.target.widenedTo = .series
+        step.fallback?.widenedTo = .series
+      }
+      return step
+    }
+    // A change without labels only names its subject.
+    let outcomes = try await send(
+      questions, of: rows.map { LabelRow(target: $0.target, labels: []) })
+    let answers = zip(asked, outcomes).filter { $1.failure == nil && $1.ids.count == 1 }
+    var resolved: [Step?] = steps
+    for ofRow in Dictionary(grouping: answers, by: { steps[$0.0].row }).values {
+      for (id, group) in Dictionary(grouping: ofRow, by: { $0.1.ids[0] }) {
+        let (first, outcome) = group[0]
+        if steps[first].prefersSeries, group.count < outcome.counts?.files ?? .max { continue }
+        for (index, _) in group { resolved[index] = nil }
+        resolved[first] = Step(row: steps[first].row, target: SubjectTarget(name: .id(id)))
+      }
+    }
+    return resolved.compactMap { $0 }
+  }
+
+  /// If two targets stand for one subject, the later row would silently replace the earlier one.
+  private static func refuseContradictions(_ steps: [Step], of rows: [LabelRow]) throws {
+    var earlier: [[String]: Int] = [:]
+    for step in steps {
+      guard case .id(let id) = step.target.name, let subject = Subject(id) else { continue }
+      let row = rows[step.row]
+      let origin = [Label.date, Label.source].map { row.labels[$0] ?? "" }
+      for key in Set(row.labels.map(\.key)).sorted() {
+        guard
+          let other = earlier.updateValue(step.row, forKey: [id.hex, key] + origin).map({ rows[$0] }
+          ),
+          other.target != row.target,
+          Set(other.labels.values(of: key)) != Set(row.labels.values(of: key))
+        else { continue }
+        throw CommandFailure(
+          .badInput,
+          "\(row.origin): \(other.origin) gives the same \(subject.level.name) "
+            + "another value of '\(key)'",
+          advice: "nothing was changed; correct one, or name the same target in both for two values"
+        )
+      }
+    }
+  }
+
+  private func send(_ steps: [Step], of rows: [LabelRow]) async throws -> [TargetOutcome] {
+    var outcomes = steps.map { _ in TargetOutcome() }
+    for verbatim in [true, false] {
+      let changes = steps.enumerated().filter { rows[$1.row].isVerbatim == verbatim }.map {
+        (index: $0, change: LabelChange(target: $1.target, labels: rows[$1.row].labels))
+      }
+      for part in changes.calls(sizeBytes: { $0.change.encoded().count }) {
+        let answers = try await call(LabelRequest(changes: part.map(\.change), verbatim: verbatim))
+        for (sent, answer) in zip(part, answers) { outcomes[sent.index] = answer }
+      }
+    }
+    let again = steps.indices.filter { outcomes[$0].isUnmatched }.compactMap { index in
+      steps[index].fallback.map { (index: index, step: Step(row: steps[index].row, target: $0)) }
+    }
+    if again.isEmpty { return outcomes }
+    for (sent, answer) in zip(again, try await send(again.map(\.step), of: rows)) {
+      outcomes[sent.index] = answer
+    }
+    return outcomes
   }
 }
 
-extension LabelImagesReply {
-  package mutating func add(_ other: LabelImagesReply) {
-    images = images.addingClamped(other.images)
-    changed = changed.addingClamped(other.changed)
-    outranked = outranked.addingClamped(other.outranked)
+extension TargetOutcome {
+  fileprivate var isUnmatched: Bool { failure?.error.reason == .notStored }
+}
+
+extension LabelResult {
+  fileprivate mutating func add(_ outcome: TargetOutcome, of row: LabelRow) {
+    if outcome.isUnmatched { return }
+    if let error = outcome.failure?.error {
+      failure = failure ?? CommandFailure(error, during: row.place)
+      return
+    }
+    ids += outcome.ids
+    if outcome.changed { changedIDs += outcome.ids }
+    files = files.addingClamped(outcome.counts?.files ?? 0)
+    if remark.isEmpty { remark = outcome.remark }
   }
 }

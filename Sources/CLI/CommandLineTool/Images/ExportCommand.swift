@@ -3,122 +3,165 @@ import Base
 import ClusterClient
 import ImagePipeline
 import Messages
-import RPC
 import Terminal
 
 struct ExportCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "export",
-    abstract: "Download the series of a list, or those that match.",
+    abstract: "Download cases with labels, or your whole site.",
     discussion: """
       Writes the originals as PATIENT/STUDY/SERIES/FILE, and manifest.csv with a row for each. \
       Withheld patients are left out. After an interruption, run it again: files with the same \
       content stay.
 
+      --all is for a site that leaves or moves. It writes all files of your site, also those of \
+      withheld patients, and labels.csv, objections.csv and lists.csv. 'sfmedir import' reads such \
+      a folder. It requires the roles uploader, reader and admin.
+
       EXAMPLE
         sfmedir export cohort/ --modality CT --text nodule
         sfmedir export teaching/ --list teaching
+        sfmedir export archive/ --all
 
-      JSON: a line {"type":"image"} for each file with image_id, path, and for a missing one \
-      error, advice, code, reason; then one {"type":"summary"} with exported, failed, withheld.
+      JSON: a line {"type":"image"} for each file with image_id, series_id, study_id, patient_id, \
+      path, and for a missing one error, advice, code, reason; then one {"type":"summary"} with \
+      exported, series, studies, patients, failed, withheld (files left out), and with --all \
+      omitted_list_entries.
 
-      Exit codes: 0; 1 some files are missing; 66 nothing matches.
+      Exit codes: 0; 1 some files or their labels are missing; 66 nothing matches.
       """)
 
   @Argument(help: "The folder to write.") var folder: String
+  @Argument(help: "Export these patients, studies, series or files.") var ids: [IDPrefix] = []
   @Option(help: ArgumentHelp("The cases of the list with this name or id.", valueName: "name"))
   var list: String?
-  @Flag(help: "All series that your site can open.") var all = false
+  @Flag(help: "All files, labels, objections and lists of your site.") var all = false
 
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
   @OptionGroup var connection: ConnectionOptions
 
+  private struct Plan {
+    /// The files of a series follow each other.
+    var files: [(row: CaseSummary, file: FileEntry)] = []
+    var listEntries: [CaseListEntry] = []
+    var withheld = 0
+    var tables: SiteTables?
+  }
+
   func validate() throws {
-    guard [all, list != nil, !filters.isEmpty].count(where: { $0 }) == 1 else {
-      throw ValidationError("give either filters, --list or --all")
+    guard [all, list != nil, !filters.isEmpty, !ids.isEmpty].count(where: { $0 }) == 1 else {
+      throw ValidationError("give either ids, filters, --list or --all")
     }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let user = try await connection.remote(.imageUser, output)
-    var (request, entries) = (
-      ListSeriesRequest(filter: try filters.filter(), withFiles: true), [CaseListEntry]()
-    )
+    let plan = try await all ? planSite(user) : planCases(user, output)
+    try OutputPaths.makeImageFolder(folder)
+    var manifest = ExportManifest(entries: plan.listEntries)
+    let names = plan.files.map { manifest.path(of: $0.file, in: $0.row) }
+    for parent in Set(names.map { "\(folder)/\($0)".parentFolder }) {
+      try Runtime.disk.createDirectories(parent, mode: 0o700)
+    }
+    var downloads = Downloads(
+      zip(plan.files, names).map { ($0.file.fileID, "\(folder)/\($1)") }, from: user)
+    var failures: [CommandFailure] = []
+    var written: [FileEntry] = []
+    try await downloads.run(on: output) { index, failure in
+      let (row, file) = plan.files[index]
+      var line: JSONObject = ["type": "image", "path": .string(names[index])]
+      CaseLine.add(ids: file.subjectIDs, to: &line)
+      if !file.problem.isEmpty { line["error"] = .string(file.problem) }
+      // Without its metadata, the manifest cannot state the digest that an import needs.
+      let problem = failure?.message ?? (file.metadata == nil ? file.problem : "")
+      manifest.add(file, in: row, path: names[index], problem: problem)
+      failure?.add(to: &line)
+      if let failure { failures.append(failure) } else { written.append(file) }
+      output.emit(line)
+    }
+    try plan.tables?.write(to: folder)
+    try Runtime.disk.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
+    output.fail(items: failures)
+    let status = ListCommand.reportProblems(of: written.filter { !$0.problem.isEmpty }, output)
+    report(plan, SubjectCounts(of: written.flatMap(\.subjectIDs)), failed: failures.count, output)
+    return failures.isEmpty ? status : .someFailed
+  }
+
+  private func planSite(_ user: Remote) async throws -> Plan {
+    for role in [Role.uploader, .reader, .admin] { try user.cluster.require(role) }
+    let owner = try user.cluster.remote(.imageOwner)
+    var files: [FileEntry] = []
+    try await owner.listFiles(ListEntriesRequest(withStoredLabels: true)) { files += $0 }
+    let objections = try await owner.stream(
+      ImageOwnerMethods.listObjections, Empty(), during: "listing the objections",
+      timeout: owner.timeouts.transfer(sizeBytes: 0)
+    ) { call in
+      var patients: [String] = []
+      while let next = try await call.receiveMessage() { patients += next.patients }
+      return patients
+    }
+    let lists = try await CaseLists.lists(GetListsRequest(ofSite: true), at: user)
+    var plan = Plan(tables: SiteTables(files, objections: objections, lists: lists))
+    for (_, series) in Dictionary(grouping: files, by: \.seriesID.hex).sorted(by: {
+      $0.key < $1.key
+    }) {
+      let row = CaseSummary(SeriesEntry(central: series.first { $0.metadata != nil } ?? series[0]))
+      plan.files += series.map { (row, $0) }
+    }
+    return plan
+  }
+
+  private func planCases(_ user: Remote, _ output: Output) async throws -> Plan {
+    var plan = Plan()
+    var request = ListSeriesRequest(filter: try filters.filter(), withFiles: true)
+    for id in ids { request.ids.append(try await IDCompletion(user)(id)) }
+    var unknown = Set(request.ids)
     if let list {
-      entries = try await CaseLists(at: user, for: list).only().entries
-      request.fileIDs = entries.map(\.fileID)
+      plan.listEntries = try await CaseLists(at: user, for: list).only().entries
+      request.ids = plan.listEntries.map(\.fileID)
     }
-    let listed = list != nil && entries.isEmpty ? [] : try await files(request, at: user)
-    let files = listed.filter { !$1.withheld }
-    let withheld = Set(listed.filter { $1.withheld }.map(\.1.fileID)).count
-    if withheld > 0 {
-      output.remark("left out: \(Units.count(withheld, "file")) of withheld patients")
+    var row = CaseSummary(SeriesEntry())
+    var seen: Set<[UInt8]> = []
+    if list == nil || !request.ids.isEmpty {
+      try await user.listSeries(request, wholeSeries: list != nil) { item in
+        if case .series(let series) = item { row = CaseSummary(series) }
+        guard case .file(let file) = item, seen.insert(file.fileID).inserted else { return }
+        unknown.subtract(file.subjectIDs)
+        if file.withheld { plan.withheld += 1 } else { plan.files.append((row, file)) }
+      }
     }
-    guard !files.isEmpty else {
+    if let id = unknown.first { throw CommandFailure.unknown(id.hex) }
+    if plan.withheld > 0 {
+      output.remark("left out: \(Units.count(plan.withheld, "file")) of withheld patients")
+    }
+    guard !plan.files.isEmpty else {
       throw CommandFailure(
         .notFound, "there is no such case, or its patient is withheld",
         advice: "'sfmedir ls' marks withheld series", code: "NOT_FOUND")
     }
-    try OutputPaths.makeImageFolder(folder)
-    var (manifest, exported, failures) = (ExportManifest(entries: entries), 0, [CommandFailure]())
-    var seen: Set<[UInt8]> = []
-    let planned = files.filter { seen.insert($1.fileID).inserted }.map {
-      (row: $0, file: $1, name: manifest.path(of: $1, in: $0))
-    }
-    for parent in Set(planned.map { "\(folder)/\($0.name)".parentFolder }) {
-      try Runtime.disk.createDirectories(parent, mode: 0o700)
-    }
-    var downloads = Downloads(planned.map { ($0.file.fileID, "\(folder)/\($0.name)") }, from: user)
-    for (row, file, name) in planned {
-      var line: JSONObject = [
-        "type": "image", "image_id": .string(file.fileID.hex), "path": .string(name),
-      ]
-      do {
-        try await downloads.fetch(file.fileID, to: "\(folder)/\(name)")
-        manifest.add(file, in: row, path: name, problem: "")
-        exported += 1
-      } catch {
-        let failure = CommandFailure(error, during: "downloading \(file.fileID.shortID)")
-        if failure.status == .interrupted
-          || failure.isUnanswered && failure.reason != .notEnoughShadows
-        {
-          throw failure
-        }
-        manifest.add(file, in: row, path: name, problem: failure.message)
-        failures.append(failure)
-        failure.add(to: &line)
-      }
-      output.emit(line)
-      try Task.checkCancellation()
-    }
-    try Runtime.disk.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
-    output.fail(items: failures)
-    output.emit([
-      "type": "summary", "exported": JSONValue(exported), "failed": JSONValue(failures.count),
-      "withheld": JSONValue(withheld),
-    ])
-    output.print(
-      "\(printable(folder)): \(Units.count(exported, "file")) and \(ExportManifest.fileName)")
-    return failures.isEmpty ? .success : .someFailed
+    return plan
   }
 
-  private func files(_ request: ListSeriesRequest, at user: Remote) async throws -> [(
-    CaseSummary, FileEntry
-  )] {
-    try await user.stream(
-      ImageUserMethods.listSeries, request, during: "listing the series",
-      timeout: user.timeouts.transfer(sizeBytes: .max)
-    ) { call in
-      var (row, files) = (CaseSummary(SeriesEntry()), [(CaseSummary, FileEntry)]())
-      while let reply = try await call.receiveMessage() {
-        for item in reply.items.compactMap(\.item) {
-          switch item {
-          case .series(let series): row = CaseSummary(series)
-          case .file(let file): files.append((row, file))
-          }
-        }
+  private func report(_ plan: Plan, _ counts: SubjectCounts, failed: Int, _ output: Output) {
+    var summary: JSONObject = [
+      "type": "summary", "exported": JSONValue(counts.files), "failed": JSONValue(failed),
+      "withheld": JSONValue(plan.withheld),
+    ]
+    counts.add(to: &summary)
+    if let omitted = plan.tables?.foreignEntries {
+      summary["omitted_list_entries"] = JSONValue(omitted)
+      if omitted > 0 {
+        output.remark(
+          "lists.csv omits \(Units.count(omitted, "case")) of other sites or of removed files; "
+            + "'sfmedir export --list' writes shared cases with their notes")
       }
-      return files
+    }
+    output.emit(summary)
+    let tables = all ? "tables of files, labels, objections and lists" : ExportManifest.fileName
+    output.print("\(printable(folder)): \(counts.text) and \(tables)")
+    if case let count = plan.files.count(where: \.file.withheld), count > 0 {
+      output.remark(
+        "the folder has \(Units.count(count, "file")) of withheld patients; do not pass it on")
     }
   }
 }

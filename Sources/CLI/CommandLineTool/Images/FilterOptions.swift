@@ -24,7 +24,7 @@ struct FilterOptions: ParsableArguments, Sendable {
   @Option(help: ArgumentHelp("A patient's id.", valueName: "id")) var patient: [String] = []
   @Option(help: ArgumentHelp("A study or series UID, or an accession number.", valueName: "uid"))
   var study: [String] = []
-  @Option(help: ArgumentHelp("An owner or a site.", valueName: "name")) var owner: [String] = []
+  @Option(help: ArgumentHelp("A site.", valueName: "name")) var site: [String] = []
   @Option(help: ArgumentHelp("A collection.", valueName: "name")) var collection: [String] = []
 
   var isEmpty: Bool { (try? filter()) == SeriesFilter() }
@@ -33,7 +33,7 @@ struct FilterOptions: ParsableArguments, Sendable {
 
   func filter() throws -> SeriesFilter {
     // An unset variable in a script must not select everything.
-    let lists = [text, label, modality, plane, bodyPart, sex, patient, study, owner, collection]
+    let lists = [text, label, modality, plane, bodyPart, sex, patient, study, site, collection]
     guard !lists.joined().contains("") else { throw ValidationError("a filter has an empty value") }
     let planes = Self.split(plane).map { $0.lowercased() }
     for name in planes where ImagePlane(rawValue: name) == nil {
@@ -50,7 +50,7 @@ struct FilterOptions: ParsableArguments, Sendable {
     }
     return SeriesFilter(
       modalities: Self.split(modality), planes: planes, bodyParts: Self.split(bodyPart),
-      sexes: sexes, owners: owner, collections: collection, patients: patient, names: study,
+      sexes: sexes, sites: site, collections: collection, patients: patient, names: study,
       labels: labels, ages: try age.map(Self.ages), since: try Self.date(since, of: "--since"),
       until: try Self.date(until, of: "--until"), text: text.joined(separator: " "))
   }

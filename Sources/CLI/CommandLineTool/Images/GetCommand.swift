@@ -8,65 +8,150 @@ import Terminal
 struct GetCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "get",
-    abstract: "Download an original, byte for byte as it was stored.",
+    abstract: "Download originals, byte for byte.",
     discussion: """
-      The file appears under its name only when it is complete and its SHA-256 has been verified.
-      Other sites than the owner's get DICOM files pseudonymised.
+      One file, or a series that has only one, is written to the path after -o. All else goes into \
+      a folder, where the files are named after their ids. A path that ends with / is always a \
+      folder. After an interruption, run the command again.
+
+      A file appears under its name only when it is complete and its SHA-256 has been verified. \
+      DICOM files of other sites are pseudonymised.
 
       EXAMPLE
-        sfmedir get 0f3a5c81d2e1 -o scan.dcm
+        sfmedir get ff3a5c81d2e1 -o scan.dcm
+        sfmedir get e07b19c4aa52 -o series/
+        sfmedir get --patient 4711 -o patient/
 
-      JSON: one line {"type":"image"} with image_id, owner, path, file_name, format, width, \
-      height, frames, file_bytes, file_sha256, modality, plane, patient, labels.
+      JSON: a line {"type":"image"} for each file with image_id, site, path, file_name, format, \
+      width, height, frames, file_bytes, file_sha256, modality, plane, patient, labels. For a \
+      folder also series_id, study_id, patient_id, status (downloaded, failed), error, advice, \
+      code, reason; then one {"type":"summary"} with downloaded, failed, series, studies, \
+      patients.
 
-      Exit codes: 0; 66 no such image; 69 too few slaves; 74 the file could not be written or \
-      exists.
+      Exit codes: 0; 1 some files are missing; 66 an id is unknown; 69 too few slaves; 74 the file \
+      could not be written or exists.
       """)
 
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
-
-  @Argument(help: IDPrefix.help) var id: IDPrefix
+  @OptionGroup var targets: Targets
 
   @Option(
-    name: [.customShort("o"), .long],
-    help: ArgumentHelp("Output file, or - for standard output.", valueName: "file"))
-  var output: String
+    name: [.customShort("o"), .customLong("out"), .customLong("output")],
+    help: ArgumentHelp("The file or folder to write, or - for standard output.", valueName: "path"))
+  var path: String
 
-  @Flag(help: "Replace an existing file.") var force = false
+  @Flag(help: "Replace existing files.") var force = false
 
   func validate() throws {
-    if output == "-", outputOptions.json {
+    try targets.requireOne()
+    if path == "-", outputOptions.json {
       throw ValidationError("-o - and --json cannot both use standard output")
     }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let path = self.output
-    if path != "-" {
-      if !force, Runtime.disk.exists(path) {
-        throw CommandFailure.taken(path, hasForce: true)
-      }
+    let isFolder = path != "-" && (path.hasSuffix("/") || Runtime.disk.isDirectory(path))
+    if path != "-", !isFolder {
+      if !force, Runtime.disk.exists(path) { throw CommandFailure.taken(path, hasForce: true) }
       try OutputPaths.check([path])
     }
     let user = try await connection.remote(.imageUser, output)
+    let named = try await targets.resolved(
+      by: IDCompletion(user, maximumAgeMilliseconds: age.milliseconds))
+    var only: Subject?
+    if !isFolder, named.count == 1, case .id(let id) = named[0].target.name { only = Subject(id) }
+    if case .file(let id) = only { return try await write(id.bytes, from: user, output) }
+    let files = try await files(of: named, at: user)
+    if files.count == 1, only?.level == .series || path == "-" {
+      return try await write(files[0].fileID, from: user, output)
+    }
+    guard path != "-" else {
+      throw CommandFailure(
+        .usage, "standard output takes one file, not \(files.count)",
+        advice: "name a folder, or a file from 'sfmedir ls --files'")
+    }
+    return try await write(files, from: user, output)
+  }
+
+  private func files(of targets: [Targets.Named], at user: Remote) async throws -> [FileEntry] {
+    var files: [FileEntry] = []
+    for named in targets {
+      var request = ListSeriesRequest(withFiles: true, maximumAgeMilliseconds: age.milliseconds)
+      switch named.target.name {
+      case .id(let id): request.ids = [id]
+      case .patient(let id): request.filter = SeriesFilter(patients: [id])
+      default: request.filter = SeriesFilter(names: [named.text])
+      }
+      let before = files.count
+      try await user.listSeries(request) { if case .file(let file) = $0 { files.append(file) } }
+      guard files.count > before else { throw CommandFailure.unknown(named.text) }
+    }
+    var seen: Set<[UInt8]> = []
+    return files.filter { seen.insert($0.fileID).inserted }
+  }
+
+  private func write(_ id: [UInt8], from user: Remote, _ output: Output) async throws -> ExitStatus
+  {
     do {
-      let id = try await IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)(id)
-      let request = GetFileRequest(fileID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
+      let request = GetFileRequest(fileID: id, maximumAgeMilliseconds: age.milliseconds)
       let header = try await user.download(
         request, to: path == "-" ? .standardOutput : .file(path, replacing: force))
-      var line: JSONObject = [
-        "type": "image", "image_id": .string(id.bytes.hex), "owner": .string(header.owner),
-        "path": .string(path),
-      ]
-      ImageLine.add(header.tags ?? FileMetadata(), to: &line)
-      output.emit(line)
+      output.emit(
+        Self.line(of: FileEntry(fileID: id, site: header.site, metadata: header.metadata), at: path)
+      )
       if path != "-" {
         output.print("\(printable(path)): \(Units.bytes(header.fileBytes)), SHA-256 verified")
       }
       return .success
     } catch let error as RPCError {
-      throw CommandFailure(error, during: "downloading \(id.digits)")
+      throw CommandFailure(error, during: "downloading \(targets.texts[0])")
     }
+  }
+
+  private func write(_ files: [FileEntry], from user: Remote, _ output: Output) async throws
+    -> ExitStatus
+  {
+    try OutputPaths.makeImageFolder(path)
+    let folder = path.hasSuffix("/") ? path : path + "/"
+    let planned = files.map { (id: $0.fileID, path: folder + Self.name(of: $0)) }
+    var downloads = Downloads(
+      planned, from: user, replacing: force, maximumAgeMilliseconds: age.milliseconds)
+    var failures: [CommandFailure] = []
+    var written: [[UInt8]] = []
+    try await downloads.run(on: output) { index, failure in
+      var line = Self.line(of: files[index], at: planned[index].path)
+      CaseLine.add(ids: files[index].subjectIDs, to: &line)
+      line["status"] = failure == nil ? "downloaded" : "failed"
+      failure?.add(to: &line)
+      if let failure { failures.append(failure) } else { written += files[index].subjectIDs }
+      output.emit(line)
+    }
+    output.fail(items: failures)
+    let counts = SubjectCounts(of: written)
+    var summary: JSONObject = [
+      "type": "summary", "downloaded": JSONValue(counts.files), "failed": JSONValue(failures.count),
+    ]
+    counts.add(to: &summary)
+    output.emit(summary)
+    if counts.files > 0 { output.print("\(printable(folder)): \(counts.text), SHA-256 verified") }
+    return failures.isEmpty ? .success : .someFailed
+  }
+
+  private static func name(of file: FileEntry) -> String {
+    let isCompressed = file.metadata?.fileName.lowercased().hasSuffix(".gz") == true
+    let endings = [
+      "png": "png", "jpeg": "jpeg", "tiff": "tiff", "nifti": isCompressed ? "nii.gz" : "nii",
+    ]
+    return "\(file.fileID.hex).\(endings[file.metadata?.format ?? ""] ?? "dcm")"
+  }
+
+  private static func line(of file: FileEntry, at path: String) -> JSONObject {
+    var line: JSONObject = [
+      "type": "image", "image_id": .string(file.fileID.hex), "site": .string(file.site),
+      "path": .string(path),
+    ]
+    CaseLine.add(file.metadata ?? FileMetadata(), to: &line)
+    return line
   }
 }

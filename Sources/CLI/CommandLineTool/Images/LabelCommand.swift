@@ -18,27 +18,32 @@ struct LabelCommand: ClusterCommand {
       sfmedir label --export <file>
       """,
     discussion: """
-      A target is a stored file or a folder of them, an id from 'sfmedir ls', the UID of a study, \
-      series or instance, or an accession number. An id stands for its whole series. Labels of a \
-      study also reach files that join it later.
+      A target is the id of a patient, study, series or file, a UID, an accession number, a stored \
+      file, or a folder of them. A folder stands for each series that it has completely, and else \
+      for its files. A label reaches all files below its target, also later ones, unless a \
+      narrower level has the same key. New values replace all values of their key.
 
-      In a CSV file, one column names the targets: path, id (of one file), uid, study_uid, \
-      series_uid, instance_uid or accession. Each other column is a key. An empty cell changes \
+      In a CSV file, one column names the targets: path, id, sha256, uid, study_uid, series_uid, \
+      instance_uid or accession. The columns level, frame and box work like the options. Each \
+      other column is a key. Several rows of one target give several values. An empty cell changes \
       nothing, and (none) removes the label. HL7 results set, correct and withdraw the labels \
       diagnosis and report. The latest statement wins.
 
       Labels stay at this site. Only a diagnosis of one word, such as C71.1, goes to the sites \
-      that may open the image. docs/formats/labels.md has the details.
+      that may open the series. docs/formats/labels.md has the details.
 
       EXAMPLE
         sfmedir label scans/case-17/ diagnosis=glioma grade=4
+        sfmedir label ef3a5c81d2e1 finding=nodule finding=effusion
+        sfmedir label ef3a5c81d2e1 --level patient smoker=yes
+        sfmedir label f80c11d7e95a finding=nodule --box 120,80,40,40
         sfmedir label A-0815 --remove grade
         sfmedir label --import labels.csv
 
       JSON: a line {"type":"label"} for each target with origin, target, status (changed, \
-      unchanged, skipped, unmatched, failed), images, changed_images, outranked_images, error, \
-      advice, code, reason; then one {"type":"summary"} with the number for each status. With \
-      --export only one {"type":"summary"} with path, images, patients.
+      unchanged, skipped, unmatched, failed), ids, files, remark, error, advice, code, reason; \
+      then one {"type":"summary"} with the number for each status, and command_id. With --export \
+      only one {"type":"summary"} with path, images, patients.
 
       Exit codes: 0; 1 some targets are unmatched or failed; 65 a file is invalid; 66 the only \
       target is unmatched.
@@ -50,7 +55,15 @@ struct LabelCommand: ClusterCommand {
   @Option(help: ArgumentHelp("Remove this key from all targets; repeatable.", valueName: "key"))
   var remove: [String] = []
 
-  @Flag(help: "An id stands for its file, not for its series.") var file = false
+  @Option(help: "Label each target's patient, study, series or file.") var level: SubjectLevel?
+
+  @Option(help: ArgumentHelp("The frame of a file that the labels mark, from 1.", valueName: "n"))
+  var frame: Int?
+
+  @Option(
+    help: ArgumentHelp(
+      "The part of a file that the labels mark, in pixels.", valueName: "x,y,width,height"))
+  var box: String?
 
   @Option(
     name: .customLong("import"), parsing: .upToNextOption,
@@ -59,15 +72,11 @@ struct LabelCommand: ClusterCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Write this owner's labelled pictures as CSV, for training. Withheld patients, reports, "
+      "Write your site's labelled pictures as CSV, for training. Withheld patients, reports, "
         + "and labels with the patient's name or id are left out.", valueName: "file"))
   var export: String?
 
   @OptionGroup var connection: ConnectionOptions
-
-  private enum Status: String, CaseIterable {
-    case changed, unchanged, skipped, unmatched, failed
-  }
 
   /// Throws `ValidationError` if a text is not key=value, or if the owner would refuse the labels.
   static func labels(_ texts: [String], removing keys: [String] = []) throws -> [Label] {
@@ -86,15 +95,30 @@ struct LabelCommand: ClusterCommand {
   private func isLabel(_ word: String) -> Bool { word.contains("=") && !Runtime.disk.exists(word) }
 
   private func givenLabels() throws -> [Label] {
-    try Self.labels(words.filter(isLabel), removing: remove)
+    try (1...1_000_000).check(frame, of: "--frame")
+    let region = box.flatMap(PictureRegion.init(text:))
+    if let box, region == nil {
+      throw ValidationError("--box must be X,Y,WIDTH,HEIGHT in pixels, not '\(box)'")
+    }
+    return try Self.labels(words.filter(isLabel), removing: remove).map {
+      $0.placed(frameNumber: UInt32(frame ?? 0), box: region)
+    }
   }
 
   func validate() throws {
-    let (labels, targets) = (try givenLabels(), words.filter { !isLabel($0) })
+    let labels = try givenLabels()
+    let targets = words.filter { !isLabel($0) }
     guard [export != nil, !imported.isEmpty, !targets.isEmpty].count(where: { $0 }) == 1,
       !targets.contains("")
     else { throw ValidationError("give either targets, --import or --export") }
-    guard export == nil || labels.isEmpty else { throw ValidationError("--export takes no labels") }
+    guard export == nil || labels.isEmpty && level == nil else {
+      throw ValidationError("--export takes no labels and no level")
+    }
+    guard
+      frame == nil && box == nil || labels.contains(where: \.hasPlace) && level ?? .file == .file
+    else {
+      throw ValidationError("--frame and --box need a file and a label such as finding=nodule")
+    }
     guard targets.isEmpty || !labels.isEmpty else {
       throw ValidationError("give labels as key=value, or --remove; 'sfmedir ls' shows the labels")
     }
@@ -110,8 +134,8 @@ struct LabelCommand: ClusterCommand {
       let target: LabelTarget =
         if Runtime.disk.exists(word) {
           .path(word)
-        } else if let id = FileID(hex: word) {
-          file ? .id(id) : .series(of: id)
+        } else if let subject = Subject([UInt8](hex: word) ?? []) {
+          .id(subject)
         } else if word.count(where: { $0 == "." }) > 1, DicomUID.isValid(word) {
           .uid(word)
         } else if ImageFormat.fileEndings.contains(where: { word.hasSuffix(".\($0)") }) {
@@ -123,26 +147,15 @@ struct LabelCommand: ClusterCommand {
     }
     for index in rows.indices where rows[index].skipped.isEmpty {
       rows[index].labels = rows[index].labels.filter { given[$0.key] == nil } + given
+      if let level, rows[index].level == .unspecified { rows[index].level = level }
       if rows[index].labels.isEmpty { rows[index].skipped = "the row has no label" }
     }
     return rows
   }
 
-  /// A word of as many digits as `ls` shows is an image's id if there is such an image. Otherwise
-  /// it is an accession number.
-  private func completed(_ row: LabelRow, _ complete: IDCompletion) async throws -> LabelRow {
-    guard imported.isEmpty, case .accession(let word) = row.target,
-      let prefix = IDPrefix(word)
-    else { return row }
-    do {
-      let id = try await complete(prefix)
-      return LabelRow(target: file ? .id(id) : .series(of: id), labels: row.labels)
-    } catch let error as RPCError where error.reason == .notStored { return row }
-  }
-
   func execute(_ output: Output) async throws -> ExitStatus {
     if let export { return try await write(export, output) }
-    let rows = try rows()
+    var rows = try rows()
     let skipped = rows.filter { !$0.skipped.isEmpty }
     for row in skipped.prefix(Self.namedSkips) {
       output.remark("\(row.origin): skipped, because \(row.skipped)")
@@ -153,65 +166,23 @@ struct LabelCommand: ClusterCommand {
         advice: "add a column such as diagnosis; HL7 results must be final or corrected")
     }
     let owner = try await connection.remote(.imageOwner, output)
-    let (labeller, complete) = (Labeller(owner), IDCompletion(owner))
-    var (counts, failures) = ([Status: Int](), [CommandFailure]())
-    var sum = LabelImagesReply()
-    for row in rows {
-      var line: JSONObject = [
-        "type": "label", "origin": .string(row.origin), "target": .string(row.target.text),
-      ]
-      let status: Status
-      guard row.skipped.isEmpty else {
-        (line["status"], line["error"]) = ("skipped", .string(row.skipped))
-        counts[.skipped, default: 0] += 1
-        output.emit(line)
-        continue
-      }
-      do {
-        let reply = try await labeller.apply(completed(row, complete))
-        status = reply.changed == 0 ? .unchanged : .changed
-        (line["images"], line["changed_images"]) = (
-          JSONValue(reply.images), JSONValue(reply.changed)
-        )
-        line["outranked_images"] = JSONValue(reply.outranked)
-        sum.add(reply)
-        if reply.outranked > 0 { output.remark(Self.remark(onOutranked: row)) }
-      } catch {
-        let failure = CommandFailure(error)
-        // Other failures would repeat with each row.
-        guard [.notFound, .badInput, .inputOutput].contains(failure.status) else {
-          output.fail(items: failures)
-          throw failure
-        }
-        status = failure.status == .notFound ? .unmatched : .failed
-        failure.add(to: &line)
-        failures.append(failure)
-      }
-      line["status"] = .string(status.rawValue)
-      counts[status, default: 0] += 1
-      output.emit(line)
+    for index in rows.indices where imported.isEmpty {
+      guard case .accession(let word) = rows[index].target,
+        let subject = try await Subject(IDCompletion(owner).id(beginning: word) ?? [])
+      else { continue }
+      rows[index].target = .id(subject)
     }
-    output.fail(items: failures)
-    var summary: JSONObject = ["type": "summary"]
-    for status in Status.allCases { summary[status.rawValue] = JSONValue(counts[status] ?? 0) }
-    output.emit(summary)
-    if rows.count == 1, let failure = failures.first { return failure.status }
-    let noun = imported.isEmpty ? "target" : "row"
-    output.print(
-      "\(Units.count(sum.changed, "file")) changed, "
-        + "\(sum.images - min(sum.images, sum.changed)) unchanged"
-        + (skipped.isEmpty ? "" : "; \(skipped.count) of \(Units.count(rows.count, noun)) skipped")
-        + (failures.isEmpty ? "" : "; \(failures.count) of \(Units.count(rows.count, noun)) failed")
-    )
-    return failures.isEmpty ? .success : .someFailed
+    let command = owner.cluster.command
+    do {
+      let report = LabelReport(rows: rows, results: try await Labeller(owner).apply(rows))
+      return report.print(noun: imported.isEmpty ? "target" : "row", as: command, to: output)
+    } catch let error as RPCError {
+      // Earlier calls may have changed labels, so the person needs the id.
+      throw CommandFailure(error, during: "setting labels as command \(command.bytes.shortID)")
+    }
   }
 
   private static let namedSkips = 20
-
-  private static func remark(onOutranked row: LabelRow) -> String {
-    (row.origin.isEmpty ? printable(row.target.text) : row.origin)
-      + ": the stored diagnosis stays, because it is later, another one, or a correction"
-  }
 
   private func write(_ path: String, _ output: Output) async throws -> ExitStatus {
     try OutputPaths.check([path])
@@ -219,46 +190,19 @@ struct LabelCommand: ClusterCommand {
     var unreadable: [FileEntry] = []
     try await connection.remote(.imageOwner, output).listFiles { page in
       unreadable += page.filter { !$0.problem.isEmpty }
-      for image in page { sheet.add(image) }
+      for file in page { sheet.add(file) }
     }
     try Runtime.disk.write(sheet.bytes, to: path)
-    let (images, patients) = (sheet.rows.count, sheet.groups.count)
+    let patients = sheet.groups.count
     output.emit([
-      "type": "summary", "path": .string(path), "images": JSONValue(images),
+      "type": "summary", "path": .string(path), "images": JSONValue(sheet.files),
       "patients": JSONValue(patients),
     ])
     output.print(
-      "\(printable(path)): \(Units.count(images, "picture")) of \(Units.count(patients, "patient"))"
+      "\(printable(path)): \(Units.count(sheet.files, "file")) of "
+        + Units.count(patients, "patient")
     )
-    if images > 0 { output.print("labels: \(printable(sheet.keys.joined(separator: ", ")))") }
+    if sheet.files > 0 { output.print("labels: \(printable(sheet.keys.joined(separator: ", ")))") }
     return ListCommand.reportProblems(of: unreadable, output)
-  }
-}
-
-/// The CSV file of `label --export`. The pictures of one patient have the same group.
-struct LabelSheet {
-  private(set) var rows: [(id: String, group: Int, labels: [Label])] = []
-  private(set) var groups: [String: Int] = [:]
-
-  mutating func add(_ image: FileEntry) {
-    guard !image.withheld, let tags = image.tags, tags.noCase.isEmpty else { return }
-    let omitted = [Label.patient, Label.study, Label.report, "group", "image_id"]
-    let labels = tags.labels.filter { !omitted.contains($0.key) && !tags.namesPatient($0.value) }
-    if labels.isEmpty { return }
-    let names = [tags.patient.name.joined(separator: " "), tags.labels["group"] ?? ""]
-    let patient = names.first { !$0.isEmpty } ?? image.fileID.hex
-    let group = groups[patient] ?? groups.count + 1
-    groups[patient] = group
-    rows.append((image.fileID.hex, group, labels))
-  }
-
-  var keys: [String] { Set(rows.flatMap { $0.labels.map(\.key) }).sorted() }
-
-  var bytes: [UInt8] {
-    let keys = keys
-    let lines =
-      [["image_id", "group"] + keys]
-      + rows.map { row in [row.id, "\(row.group)"] + keys.map { row.labels[$0] ?? "" } }
-    return lines.flatMap(CSVWriter.line)
   }
 }

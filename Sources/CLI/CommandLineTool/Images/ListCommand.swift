@@ -3,7 +3,6 @@ import Base
 import ClusterClient
 import ImagePipeline
 import Messages
-import RPC
 import Terminal
 
 struct ListCommand: ClusterCommand {
@@ -12,33 +11,36 @@ struct ListCommand: ClusterCommand {
     abstract: "List the stored series, or find some by their data.",
     discussion: """
       The latest studies come first. A file that belongs to no DICOM series is a series of its \
-      own. The id in a row is that of the central slice; 'query', 'get' and 'label' accept it. \
-      Readers see all that their site may open, and uploaders what it has stored.
+      own. Other commands accept the ids. The first digit of an id names its level: c patient, d \
+      study, e series, f file. --uids shows those of patients and studies. Readers see all that \
+      their site may open, and uploaders what it has stored.
 
       EXAMPLE
         sfmedir ls --modality CT --text nodule
         sfmedir ls --label diagnosis=glioma --age 40-59
         sfmedir ls --patient 4711 --files
-        sfmedir ls 0f3a5c81d2e1
+        sfmedir ls ef3a5c81d2e1 --files
 
-      JSON: all series, each as a line {"type":"series"} with central_image_id, owner, \
-      collections, files, slices, bytes, modality, plane, patient, labels, description, \
-      body_part, age, sex, study_date, accession, study_uid, series_uid, and then a line \
-      {"type":"image"} for each of its files with image_id, owner, file_name, format, width, \
-      height, frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
+      JSON: all series, each as a line {"type":"series"} with series_id, study_id, patient_id, \
+      image_id and central_image_id (both its central file), site, collections, files, slices, \
+      bytes, modality, plane, patient, labels, description, body_part, age, sex, study_date, \
+      accession, study_uid, series_uid, and then a line {"type":"image"} for each of its files \
+      with image_id, series_id, study_id, patient_id, site, file_name, format, width, height, \
+      frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
-      cannot be decrypted; dicom, pseudonymised, stays_at_site, damage and no_case if they apply; \
-      at last one {"type":"summary"} with series, images, bytes.
+      cannot be decrypted; places (labels with a frame or a box), dicom, pseudonymised, \
+      stays_at_site, damage and no_case if they apply; at last one {"type":"summary"} with \
+      patients, studies, series, images (the number of files), bytes.
 
       Exit codes: 0, also if no filter matches; 1 some records cannot be read; 66 an id is unknown.
       """)
 
-  @Argument(help: "Show only the series of these images.") var ids: [IDPrefix] = []
+  @Argument(help: "Show only these patients, studies, series or files.") var ids: [IDPrefix] = []
   @Flag(help: "Show all series, not only the latest \(shownSeries).") var all = false
   @Flag(help: "Show a row for each file.") var files = false
-  @Flag(help: "Show the accession numbers and the UIDs of studies and series.") var uids = false
+  @Flag(help: "Show the ids of patients and studies, accession numbers and UIDs.") var uids = false
   @Flag(help: "Show all 32 digits of the ids.") var fullIds = false
-  @Flag(help: "List this owner's removed files, which can still be restored.") var removed = false
+  @Flag(help: "List your site's removed files, which can still be restored.") var removed = false
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
@@ -47,9 +49,7 @@ struct ListCommand: ClusterCommand {
 
   func validate() throws {
     guard !removed || filters.isEmpty else { throw ValidationError("--removed takes no filters") }
-    guard ids.isEmpty || (filters.isEmpty && !removed) else {
-      throw ValidationError("ids exclude filters and --removed")
-    }
+    guard ids.isEmpty || filters.isEmpty else { throw ValidationError("ids exclude filters") }
     guard !uids || !(files || removed) else {
       throw ValidationError("--uids is for the list of series; --json has the UIDs of files")
     }
@@ -60,109 +60,115 @@ struct ListCommand: ClusterCommand {
     var series: [SeriesEntry] = []
     var files: [FileEntry] = []
     var unreadable: [FileEntry] = []
-    var unknownIDs: [[UInt8]] = []
-    var (seriesCount, fileCount, bytes, hasMore) = (0, 0, UInt64(0), false)
+    var subjects: Set<[UInt8]> = []
+    /// The files of the series whose files are not listed.
+    var furtherFiles: UInt64 = 0
+    var bytes: UInt64 = 0
+    var hasMore = false
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
     // A site that only stores has no catalogue.
-    let asksOwner =
-      removed || (filters.isEmpty && ids.isEmpty && cluster.configuration.imageUser == nil)
-    let listed = try await asksOwner ? listFiles(cluster, output) : listSeries(cluster, output)
-    output.emit([
-      "type": "summary", "series": JSONValue(listed.seriesCount),
-      "images": JSONValue(listed.fileCount), "bytes": JSONValue(listed.bytes),
-    ])
+    let asksOwner = removed || (filters.isEmpty && cluster.configuration.imageUsers.isEmpty)
+    let daemon = try cluster.remote(asksOwner ? .imageOwner : .imageUser)
+    let complete = IDCompletion(daemon, maximumAgeMilliseconds: age.milliseconds)
+    var named: [[UInt8]] = []
+    for id in ids { named.append(try await complete(id)) }
+    let listed =
+      try await asksOwner
+      ? listFiles(of: named, at: daemon, output) : listSeries(of: named, at: daemon, output)
+    var counts = SubjectCounts(of: listed.subjects)
+    counts.files = counts.files.addingClamped(listed.furtherFiles)
+    var summary: JSONObject = [
+      "type": "summary", "images": JSONValue(counts.files), "bytes": JSONValue(listed.bytes),
+    ]
+    counts.add(to: &summary)
+    output.emit(summary)
     let text = try filters.filter().text
     if !listed.files.isEmpty {
       output.print(Self.table(listed.files, fullIDs: fullIds))
     } else if !listed.series.isEmpty {
       output.print(Self.table(listed.series, searched: text, withUIDs: uids, fullIDs: fullIds))
     }
-    if listed.fileCount == 0, !filters.isEmpty {
+    if counts.files == 0, !filters.isEmpty {
       output.print("no series matches all filters; leave one out, or see 'sfmedir ls --all'")
     } else {
-      let series = asksOwner ? "" : "\(listed.seriesCount) series, "
-      output.print(
-        "\(series)\(Units.count(listed.fileCount, "file")), \(Units.bytes(listed.bytes))")
+      output.print("\(counts.text), \(Units.bytes(listed.bytes))")
     }
     if listed.hasMore { output.remark("there are more series; add filters, or --all") }
     let status = Self.reportProblems(of: listed.unreadable, output)
-    guard listed.unknownIDs.isEmpty else {
-      throw CommandFailure(
-        .notFound, "there is no image \(listed.unknownIDs.map(\.hex).joined(separator: ", "))",
-        code: "NOT_FOUND")
+    if !removed, let unknown = named.first(where: { !listed.subjects.contains($0) }) {
+      throw CommandFailure.unknown(unknown.hex)
     }
     return status
   }
 
-  private func listFiles(_ cluster: ClusterConnection, _ output: Output) async throws -> Listed {
+  private func listFiles(of ids: [[UInt8]], at owner: Remote, _ output: Output) async throws
+    -> Listed
+  {
     var listed = Listed()
-    let request = ListEntriesRequest(maximumAgeMilliseconds: age.milliseconds, removed: removed)
-    try await cluster.remote(.imageOwner).listFiles(request) {
-      for image in $0 {
-        add(image, to: &listed, output)
-        listed.fileCount += 1
-        listed.bytes = listed.bytes.addingClamped(image.tags?.fileBytes ?? 0)
+    let targets: [SubjectTarget?] = ids.isEmpty ? [nil] : ids.map { SubjectTarget(name: .id($0)) }
+    for target in targets {
+      let request = ListEntriesRequest(
+        maximumAgeMilliseconds: age.milliseconds, removed: removed, target: target)
+      try await owner.listFiles(request) { page in
+        for file in page { add(file, to: &listed, output) }
       }
     }
     return listed
   }
 
-  private func listSeries(_ cluster: ClusterConnection, _ output: Output) async throws -> Listed {
-    var request = ListSeriesRequest(
-      filter: try filters.filter(), limit: all || outputOptions.json ? 0 : Self.shownSeries,
-      withFiles: files || outputOptions.json, maximumAgeMilliseconds: age.milliseconds)
-    let (user, timeouts) = (try cluster.remote(.imageUser), cluster.timeouts)
-    let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
-    for id in ids { request.fileIDs.append(try await complete(id).bytes) }
-    // A complete list of a large archive takes minutes.
-    let timeout = request.limit == 0 ? timeouts.transfer(sizeBytes: .max) : timeouts.small
+  private func listSeries(of ids: [[UInt8]], at user: Remote, _ output: Output) async throws
+    -> Listed
+  {
+    let request = ListSeriesRequest(
+      filter: try filters.filter(),
+      limit: all || outputOptions.json || !ids.isEmpty ? 0 : Self.shownSeries,
+      withFiles: files || outputOptions.json || ids.contains { Subject($0)?.level == .file },
+      maximumAgeMilliseconds: age.milliseconds, ids: ids)
     var listed = Listed()
-    listed.unknownIDs = request.fileIDs
-    try await user.stream(
-      ImageUserMethods.listSeries, request, during: "listing the series", timeout: timeout
-    ) { call in
-      while let reply = try await call.receiveMessage() {
-        listed.hasMore = reply.next != 0
-        for item in reply.items.compactMap(\.item) {
-          switch item {
-          case .file(let image): add(image, to: &listed, output)
-          case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
-          }
-        }
+    let hasMore = try await user.listSeries(request) { item in
+      switch item {
+      case .file(let file): add(file, to: &listed, output)
+      case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
       }
     }
+    listed.hasMore = hasMore
     return listed
   }
 
-  private func add(_ image: FileEntry, to listed: inout Listed, _ output: Output) {
-    output.emit(Self.line(of: image))
-    if !outputOptions.json { listed.files.append(image) }
-    if !image.problem.isEmpty { listed.unreadable.append(image) }
+  private func add(_ file: FileEntry, to listed: inout Listed, _ output: Output) {
+    if listed.subjects.contains(file.fileID) { return }
+    output.emit(Self.line(of: file))
+    listed.subjects.formUnion(file.subjectIDs)
+    listed.bytes = listed.bytes.addingClamped(file.metadata?.fileBytes ?? 0)
+    if !outputOptions.json { listed.files.append(file) }
+    if !file.problem.isEmpty { listed.unreadable.append(file) }
   }
 
   private func add(_ series: SeriesEntry, hasFiles: Bool, to listed: inout Listed, _ output: Output)
   {
-    output.emit(ImageLine.line(of: series))
-    listed.unknownIDs.removeAll { $0 == series.central?.fileID }
-    listed.seriesCount += 1
-    listed.fileCount += Int(UInt32(clamping: series.files))
-    listed.bytes = listed.bytes.addingClamped(series.bytes)
+    let central = series.central ?? FileEntry()
+    if !central.seriesID.isEmpty, listed.subjects.contains(central.seriesID) { return }
+    output.emit(CaseLine.line(of: series))
+    listed.subjects.formUnion(central.subjectIDs.dropLast())
     if hasFiles { return }
+    listed.furtherFiles = listed.furtherFiles.addingClamped(series.files)
+    listed.bytes = listed.bytes.addingClamped(series.bytes)
     listed.series.append(series)
-    if let central = series.central, !central.problem.isEmpty { listed.unreadable.append(central) }
+    if !central.problem.isEmpty { listed.unreadable.append(central) }
   }
 
-  /// Reports the images whose records cannot be read or decrypted.
-  static func reportProblems(of images: [FileEntry], _ output: Output) -> ExitStatus {
-    var failures = images.filter { !$0.packIsUnreadable }.map { image in
+  /// Reports the files whose records cannot be read or decrypted.
+  static func reportProblems(of files: [FileEntry], _ output: Output) -> ExitStatus {
+    var failures = files.filter { !$0.isUnreadable }.map { file in
       CommandFailure(
-        .someFailed, "the record of \(image.fileID.hex) cannot be decrypted: \(image.problem)",
-        advice: "if 'sfmedir status' reports missing keys, see the runbook keys-missing")
+        .someFailed, "the record of \(file.fileID.hex) cannot be decrypted: \(file.problem)",
+        advice: "if 'sfmedir status' reports missing keys, see the runbook keys-missing; "
+          + "else 'sfmedir history' shows who has changed it")
     }
-    if case let count = images.count(where: \.packIsUnreadable), count > 0 {
+    if case let count = files.count(where: \.isUnreadable), count > 0 {
       failures.append(
         CommandFailure(
           .someFailed,
@@ -170,79 +176,82 @@ struct ListCommand: ClusterCommand {
           advice: "'sfmedir status' shows which slaves are away"))
     }
     output.fail(items: failures)
-    return images.isEmpty ? .success : .someFailed
+    return files.isEmpty ? .success : .someFailed
   }
 
-  static func line(of image: FileEntry) -> JSONObject {
-    var line: JSONObject = [
-      "type": "image", "image_id": .string(image.fileID.hex), "owner": .string(image.owner),
-    ]
-    ImageLine.add(image.tags ?? FileMetadata(), to: &line)
-    line["sealed_bytes"] = JSONValue(image.sealedBytes)
-    line["stored_at_milliseconds"] = JSONValue(image.storedAtMilliseconds)
-    line["collection"] = .string(image.collection)
-    line["withheld"] = .bool(image.withheld)
-    line["removed_at_milliseconds"] = JSONValue(image.removedAtMilliseconds)
-    if !image.problem.isEmpty { line["error"] = .string(image.problem) }
+  static func line(of file: FileEntry) -> JSONObject {
+    var line: JSONObject = ["type": "image"]
+    CaseLine.add(ids: file.subjectIDs, to: &line)
+    line["site"] = .string(file.site)
+    CaseLine.add(file.metadata ?? FileMetadata(), to: &line)
+    line["sealed_bytes"] = JSONValue(file.sealedBytes)
+    line["stored_at_milliseconds"] = JSONValue(file.storedAtMilliseconds)
+    line["collection"] = .string(file.collection)
+    line["withheld"] = .bool(file.withheld)
+    line["removed_at_milliseconds"] = JSONValue(file.removedAtMilliseconds)
+    if !file.problem.isEmpty { line["error"] = .string(file.problem) }
     return line
   }
 
   static func table(
     _ series: [SeriesEntry], searched text: String, withUIDs: Bool, fullIDs: Bool = false
   ) -> Table {
+    func shown(_ id: [UInt8]) -> String { fullIDs ? id.hex : id.shortID }
     // Within a day the catalogue has no useful order.
     func order(_ entry: SeriesEntry) -> (Int, String, String, String) {
-      let tags = entry.central?.tags ?? FileMetadata()
+      let metadata = entry.central?.metadata ?? FileMetadata()
       return (
-        -(Int(tags.dicom?.studyDate.prefix(8) ?? "") ?? 0), tags.shownPatient,
-        tags.dicom?.studyUid ?? "",
-        ImageLine.description(tags)
+        -(Int(metadata.dicom?.studyDate.prefix(8) ?? "") ?? 0), metadata.shownPatient,
+        metadata.dicom?.studyUid ?? "",
+        CaseLine.description(metadata)
       )
     }
     var table = Table([
       .init("id"), .init("date"), .init("modality"), .init("patient"), .init("series"),
-      .init("slices", .right), .init("collection"), .init("accession"), .init("study UID"),
+      .init("slices", .right), .init("collection"), .init("patient id"), .init("study id"),
+      .init("accession"), .init("study UID"),
       .init("series UID"), .init("labels", isCut: true),
     ])
     for (_, entry) in series.map({ (order($0), $0) }).sorted(by: { $0.0 < $1.0 }) {
-      let (image, tags) = (entry.central ?? FileEntry(), entry.central?.tags ?? FileMetadata())
-      let names = (withUIDs ? tags.dicom : nil) ?? DicomAttributes()
+      let file = entry.central ?? FileEntry()
+      let metadata = file.metadata ?? FileMetadata()
+      let names = (withUIDs ? metadata.dicom : nil) ?? DicomAttributes()
       table.add([
-        fullIDs ? image.fileID.hex : image.fileID.shortID, ImageLine.date(tags),
-        ImageLine.kind(tags), ImageLine.patient(tags),
-        shortened(ImageLine.description(tags, files: entry.files), to: 32),
+        shown(file.seriesID.isEmpty ? file.fileID : file.seriesID), CaseLine.date(metadata),
+        CaseLine.kind(metadata), CaseLine.patient(metadata),
+        shortened(CaseLine.description(metadata, files: entry.files), to: 32),
         entry.slices > 0 ? "\(entry.slices)" : "-",
-        place(of: image, in: entry.collections), names.accession, names.studyUid, names.seriesUid,
-        ImageLine.labels(entry.labels, searched: text),
+        place(of: file, in: entry.collections), withUIDs ? shown(file.patientID) : "",
+        withUIDs ? shown(file.studyID) : "", names.accession, names.studyUid, names.seriesUid,
+        CaseLine.labels(entry.labels, searched: text),
       ])
     }
     return table.withoutEmptyColumns
   }
 
-  static func table(_ images: [FileEntry], fullIDs: Bool = false) -> Table {
-    let areRemoved = images.contains { $0.removedAtMilliseconds > 0 }
+  static func table(_ files: [FileEntry], fullIDs: Bool = false) -> Table {
+    let areRemoved = files.contains { $0.removedAtMilliseconds > 0 }
     var table = Table([
       .init("id"), .init("file"), .init("modality"), .init("patient"), .init("size", .right),
       .init("collection"), .init(areRemoved ? "removed" : "stored"), .init("labels", isCut: true),
     ])
-    for image in images {
-      let tags = image.tags ?? FileMetadata()
+    for file in files {
+      let metadata = file.metadata ?? FileMetadata()
       table.add([
-        fullIDs ? image.fileID.hex : image.fileID.shortID, shortened(tags.fileName, to: 32),
-        ImageLine.kind(tags),
-        ImageLine.patient(tags), Units.bytes(tags.fileBytes),
-        place(of: image, in: [image.collection]),
+        fullIDs ? file.fileID.hex : file.fileID.shortID, shortened(metadata.fileName, to: 32),
+        CaseLine.kind(metadata),
+        CaseLine.patient(metadata), Units.bytes(metadata.fileBytes),
+        place(of: file, in: [file.collection]),
         Units.time(
-          milliseconds: areRemoved ? image.removedAtMilliseconds : image.storedAtMilliseconds),
-        (tags.noCase.isEmpty ? "" : "(no case: \(tags.noCase)) ") + tags.labels.text,
+          milliseconds: areRemoved ? file.removedAtMilliseconds : file.storedAtMilliseconds),
+        (metadata.noCase.isEmpty ? "" : "(no case: \(metadata.noCase)) ") + metadata.labels.text,
       ])
     }
     return table.withoutEmptyColumns
   }
 
-  /// A series with files in several collections may be withheld only in part.
-  private static func place(of image: FileEntry, in collections: [String]) -> String {
-    image.withheld && collections.count == 1
-      ? "(withheld)" : "\(image.owner):\(collections.joined(separator: ","))"
+  private static func place(of file: FileEntry, in collections: [String]) -> String {
+    file.withheld
+      ? "(withheld)" : "\(file.site):\(collections.joined(separator: ","))"
   }
 }

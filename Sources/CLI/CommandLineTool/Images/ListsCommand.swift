@@ -11,26 +11,28 @@ struct ListsCommand: ClusterCommand {
     abstract: "Show and change your lists of cases.",
     discussion: """
       These are the lists of the page. The first --add makes a list. The id of a list, which its \
-      link contains, also shows the list of another reader.
+      link contains, also shows the list of another reader. A series is saved by its central file. \
+      Adding a case again replaces its label and note.
 
       EXAMPLE
         sfmedir lists
-        sfmedir lists teaching --add 3f9c2a1b7d40 --label glioma --note "ring enhancement"
+        sfmedir lists teaching --add ef9c2a1b7d40 --label glioma --note "ring enhancement"
         sfmedir lists teaching
 
       JSON: for one list a line {"type":"entry"} for each case with image_id, frame_number, label, \
       note; then a line {"type":"list"} for each list with list_id, name, author, cases.
 
-      Exit codes: 0; 66 no such list or image.
+      Exit codes: 0; 66 no such list or id.
       """)
 
   @Argument(help: "The name or the id of a list.") var list: String?
-  @Option(help: ArgumentHelp("Add this image, or replace its entry.", valueName: "id")) var add:
+  @Option(help: ArgumentHelp("Add this file, or the series of this id.", valueName: "id")) var add:
     [IDPrefix] = []
   @Option(help: ArgumentHelp("The label of the added cases.", valueName: "text")) var label = ""
   @Option(help: ArgumentHelp("The note on the added cases.", valueName: "text")) var note = ""
-  @Option(help: ArgumentHelp("Take this image off the list.", valueName: "id")) var remove:
-    [IDPrefix] = []
+  @Option(
+    help: ArgumentHelp("Take this file, or the series of this id, off the list.", valueName: "id"))
+  var remove: [IDPrefix] = []
   @Flag(help: "Delete the list with its notes.") var delete = false
 
   @OptionGroup var connection: ConnectionOptions
@@ -58,7 +60,7 @@ struct ListsCommand: ClusterCommand {
       output.print("the list is deleted")
       return .success
     }
-    var table = Table([.init("id"), .init("label"), .init("note", isCut: true)])
+    var table = Table([.init("file id"), .init("label"), .init("note", isCut: true)])
     for entry in result.entries {
       output.emit("entry", entry)
       table.add([entry.fileID.shortID, entry.label, entry.note])
@@ -77,9 +79,9 @@ struct ListsCommand: ClusterCommand {
     let complete = IDCompletion(user)
     for prefix in add {
       request.put.append(
-        CaseListEntry(fileID: try await complete(prefix).bytes, label: label, note: note))
+        CaseListEntry(fileID: try await complete(prefix), label: label, note: note))
     }
-    for prefix in remove { request.remove.append(try await complete(prefix).bytes) }
+    for prefix in remove { request.remove.append(try await complete(prefix)) }
     return try await user.call(ImageUserMethods.changeList, request, during: "changing the list")
   }
 

@@ -12,10 +12,11 @@ struct QueryCommand: ClusterCommand {
     commandName: "query",
     abstract: "Find the cases that are most similar to a picture.",
     discussion: """
-      The query is a file, a folder with one DICOM series, an image id or the UID of a stored \
-      series. A series is compared by its central slice. Each result is a series at its most \
-      similar slice, by default of a different patient each. An id or a UID does not find its own \
-      patient; a file does, unless you add --other-patients.
+      The query is a file, a folder with one DICOM series, an id or the UID of a stored series. A \
+      series is compared by its central slice, a study by its largest series, and a patient by the \
+      latest study. Each result is a series at its most similar slice, by default of a different \
+      patient each. An id or a UID does not find its own patient; a file does, unless you add \
+      --other-patients.
 
       A DICOM query is compared only with its own modality and plane, and with pictures that state \
       none. The filters are those of 'sfmedir ls', and apply before the ranking.
@@ -44,17 +45,18 @@ struct QueryCommand: ClusterCommand {
         sfmedir query case.dcm --open
 
       JSON: a line {"type":"result"} for each result with rank, likeness and similarity (0 to 100; \
-      with --by-code: distance), image_id, owner, frame (from 0), slice (from 1), slices, \
-      modality, plane, patient, labels, file_name, format, width, height, frames, file_bytes, \
-      dicom, with --out path, and error if the original is missing; then one {"type":"summary"} \
-      with results, problems, remarks, own_kind, encoder, head, by_descriptors, ranked_images, \
-      stored_images, images_to_recode, images_to_embed, unreadable_pictures, index_problem, \
-      montage, seconds. With --open only one line {"type":"page"} with link, valid_seconds.
+      with --by-code: distance), image_id, series_id, study_id, patient_id, site, frame (from 0), \
+      slice (from 1), slices, modality, plane, patient, labels, file_name, format, width, height, \
+      frames, file_bytes, dicom, with --out path, and error if the original is missing; then one \
+      {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
+      ranked_images, stored_images, images_to_recode, images_to_embed, unreadable_pictures, \
+      index_problem, montage, seconds. With --open only one line {"type":"page"} with link, \
+      valid_seconds.
 
-      Exit codes: 0; 1 some originals are missing; 65 the query is not an image.
+      Exit codes: 0; 1 some originals are missing; 65 the query is no picture.
       """)
 
-  @Argument(help: "A \(ImageFormat.list) file, a folder, an image id or a series UID.")
+  @Argument(help: "A \(ImageFormat.list) file, a folder, an id or a series UID.")
   var query: String
 
   @Option(
@@ -145,12 +147,12 @@ struct QueryCommand: ClusterCommand {
     if let out { try OutputPaths.makeImageFolder(out) }
     try OutputPaths.check([montage], inputs: [source.name])
     let user = try await connection.remote(.imageUser, output)
-    if case .stored(.fileID) = source, let prefix = IDPrefix(query) {
+    if case .stored(.id) = source, let prefix = IDPrefix(query) {
       let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
-      source = .stored(.fileID(try await complete(prefix).bytes))
+      source = .stored(.id(try await complete(prefix)))
     }
     let header = QueryImagesHeader(
-      count: UInt32(count), withImages: out != nil, maximumAgeMilliseconds: age.milliseconds,
+      count: UInt32(count), withFiles: out != nil, maximumAgeMilliseconds: age.milliseconds,
       byCode: byCode, region: try chosenRegion(), everySeries: everySeries,
       filter: filters.isEmpty ? nil : try filters.filter(), anyKind: anyKind,
       frameNumber: UInt32(frame ?? 0), withPreviews: montage != nil, robust: robust,
@@ -183,7 +185,8 @@ struct QueryCommand: ClusterCommand {
     let result = answer.result
     let path = out.map { "\($0)/\(answer.safeName)" }
     let sink = try OriginalSink(
-      path.map { .file($0, replacing: false) } ?? .nowhere, tags: result.tags ?? FileMetadata(),
+      path.map { .file($0, replacing: false) } ?? .nowhere,
+      metadata: result.metadata ?? FileMetadata(),
       fileID: result.fileID)
     try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
     do {
@@ -201,7 +204,7 @@ struct QueryCommand: ClusterCommand {
     let problems = results.filter { $0.failure != nil }
     if results.isEmpty {
       output.print(
-        filters.isEmpty ? "no images found" : "no series matches all filters; leave one out")
+        filters.isEmpty ? "no cases found" : "no series matches all filters; leave one out")
     } else {
       output.print(QueryAnswer.table(results, searched: filters.text.joined(separator: " ")))
       output.print(QueryRemarks.note(querySummary))
@@ -218,15 +221,15 @@ struct QueryCommand: ClusterCommand {
       "problems": JSONValue(problems.count), "seconds": JSONValue(seconds),
       "remarks": .array(querySummary.remarks.map { .string(QueryRemarks.key($0)) }),
     ]
-    summary["images_to_recode"] = JSONValue(querySummary.imagesToRecode)
+    summary["images_to_recode"] = JSONValue(querySummary.filesToRecode)
     if !querySummary.byCode {
       summary["own_kind"] = .string(querySummary.ownKind?.kind ?? "")
       summary["encoder"] = .string(querySummary.encoder)
       summary["head"] = .string(querySummary.head?.key ?? "")
       summary["by_descriptors"] = .bool(querySummary.head?.byDescriptors ?? false)
-      summary["images_to_embed"] = JSONValue(querySummary.imagesToEmbed)
-      summary["ranked_images"] = JSONValue(querySummary.rankedImages)
-      summary["stored_images"] = JSONValue(querySummary.storedImages)
+      summary["images_to_embed"] = JSONValue(querySummary.filesToEmbed)
+      summary["ranked_images"] = JSONValue(querySummary.rankedFiles)
+      summary["stored_images"] = JSONValue(querySummary.storedFiles)
       summary["unreadable_pictures"] = JSONValue(querySummary.unreadablePictures)
       summary["index_problem"] = .string(querySummary.problem)
     }

@@ -9,15 +9,17 @@ extension CaseSheet {
   init(
     _ name: String, _ header: QueryImagesHeader, _ summary: QuerySummary, _ answers: [QueryAnswer]
   ) throws {
-    guard let picture = ShownImage(summary.preview), let tags = summary.query else {
+    guard let picture = ShownImage(summary.preview), let metadata = summary.query else {
       throw CommandFailure(.internalError, "the user's daemon sent no picture of the query")
     }
     var query = Card(
       image: picture, title: Self.caption([name]), note: "",
-      detail: Self.caption([ImageLine.kind(tags), ImageLine.patient(tags)]))
+      detail: Self.caption([CaseLine.kind(metadata), CaseLine.patient(metadata)]))
     query.band = "QUERY"
     // The region is in pixels of the whole picture.
-    func scaled(_ length: UInt32) -> Int { Int(length) * picture.width / max(1, Int(tags.width)) }
+    func scaled(_ length: UInt32) -> Int {
+      Int(length) * picture.width / max(1, Int(metadata.width))
+    }
     query.region = header.region.map {
       Region(x: scaled($0.x), y: scaled($0.y), width: scaled($0.width), height: scaled($0.height))
     }
@@ -34,15 +36,15 @@ extension CaseSheet {
   private static func card(of answer: QueryAnswer) -> Card {
     let diagnoses = answer.labels.filter { $0.key == Label.diagnosis }.map(\.value)
     let otherLabels = answer.labels.filter { $0.key != Label.diagnosis }.text
-    let description = ImageLine.description(answer.tags, files: answer.result.series?.files ?? 1)
+    let description = CaseLine.description(answer.metadata, files: answer.result.series?.files ?? 1)
     var card = Card(
       image: ShownImage(answer.result.preview),
       title: caption(answer.labels.isEmpty ? [description] : diagnoses + [otherLabels]),
       note: answer.comparison,
-      detail: caption([ImageLine.patient(answer.tags)]))
+      detail: caption([CaseLine.patient(answer.metadata)]))
     // Unlike the cases for a PACS, a result may belong to the query's patient.
     let slice = answer.slice.isEmpty ? "" : "slice \(answer.slice)"
-    card.band = "\(answer.result.rank).  " + caption([ImageLine.kind(answer.tags), slice])
+    card.band = "\(answer.result.rank).  " + caption([CaseLine.kind(answer.metadata), slice])
     card.placeholder = "Not available"
     return card
   }

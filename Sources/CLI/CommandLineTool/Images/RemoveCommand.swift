@@ -2,43 +2,43 @@ import ArgumentParser
 import Base
 import ClusterClient
 import Messages
-import RPC
 import Terminal
 
 struct RemoveCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "rm",
-    abstract: "Remove images, undo that, or erase them.",
+    abstract: "Remove patients, studies, series or files.",
     discussion: """
-      A removed image is hidden at once. It can be restored for 14 days (undo_days of the \
-      masters) and is erased then; 'sfmedir ls --removed' lists such images. Erasing sooner \
-      takes several officers and ends with a signed receipt.
+      Removed files are hidden at once. They can be restored for 14 days (undo_days of the \
+      masters) and are erased then; 'sfmedir ls --removed' lists them. Erasing sooner takes \
+      several officers and ends with a signed receipt. An officer who is no uploader must name \
+      files by their whole ids.
 
       EXAMPLE
-        sfmedir rm 0f3a5c81d2e1
-        sfmedir rm --undo 0f3a5c81d2e1
-        sfmedir rm --erase --wait 0f3a5c81d2e14b7790aa3c5e6f1d2b48
+        sfmedir rm ef3a5c81d2e1
+        sfmedir rm --undo ef3a5c81d2e1
+        sfmedir rm --erase --wait --patient 4711
 
-      JSON: a line {"type":"image"} for each id with image_id, status (removed, not_found, \
-      failed, not_tried), error, advice, code, reason; then one {"type":"summary"} with removed, \
-      failed, not_tried. With --undo: restored instead of removed. With --erase: one line as in \
-      'sfmedir admin erasure list'.
+      JSON: a line {"type":"image"} for each id with target, status (removed, unchanged, \
+      not_found, failed, not_tried), one of image_id, series_id, study_id and patient_id, files, \
+      remark, error, advice, code, reason; then one {"type":"summary"} with removed (files), \
+      series, studies, patients, failed, not_tried, command_id. With --undo: restored instead of \
+      removed. With --erase: a line as in 'sfmedir admin erasure list' for each 1000 files.
 
-      Exit codes: 0 all done; 1 some were not found or failed; 66 the only image was not found; \
-      69 or 75 no owner or no leader replied to the first call; 75 signatures are missing.
+      Exit codes: 0 all done; 1 some were not found or failed; 66 the only id was not found; 69 or \
+      75 no owner or no leader replied to the first call; 75 signatures are missing.
       """)
 
   @OptionGroup var connection: ConnectionOptions
+  @OptionGroup var targets: Targets
 
-  @Argument(help: "The images' ids. Except with --erase, their first 12 digits are enough.")
-  var ids: [IDPrefix] = []
-  @Flag(help: "Restore removed images, and records that a thief has overwritten.") var undo = false
-  @Flag(help: "As officers: erase images of your site for good, removed or not.") var erase = false
+  @Flag(help: "Restore a file, or what the last removal took from a series, study or patient.")
+  var undo = false
+  @Flag(help: "As officers: erase files of your site for good, removed or not.") var erase = false
   @Option(
-    help: ArgumentHelp(
-      "With --erase: revoke this owner and erase all its images and keys.", valueName: "name"))
-  var owner: MemberName?
-  @Flag(help: "With --erase: delete the shadows that no image has. 'sfmedir status' counts them.")
+    help: ArgumentHelp("With --erase: erase all files and keys of this site.", valueName: "site"))
+  var wholeSite: String?
+  @Flag(help: "With --erase: delete the shadows that no file has. 'sfmedir status' counts them.")
   var unknownShadows = false
   @OptionGroup var receipt: ReceiptOptions
 
@@ -46,47 +46,75 @@ struct RemoveCommand: ClusterCommand {
 
   func validate() throws {
     guard !(undo && erase) else { throw ValidationError("--undo and --erase exclude each other") }
-    guard erase || (owner == nil && !unknownShadows && !receipt.waits) else {
-      throw ValidationError("--owner, --unknown-shadows, --wait and --receipt require --erase")
+    guard erase || (wholeSite == nil && !unknownShadows && !receipt.waits) else {
+      throw ValidationError("--whole-site, --unknown-shadows, --wait and --receipt require --erase")
     }
-    guard [!ids.isEmpty, owner != nil, unknownShadows].count(where: { $0 }) == 1 else {
-      throw ValidationError(
-        erase ? "give either ids, --owner or --unknown-shadows" : "give at least one id")
-    }
-    guard !erase || ids.allSatisfy({ $0.whole != nil }) else {
-      throw ValidationError("--erase needs whole ids, which 'sfmedir ls --files --full-ids' shows")
+    guard wholeSite != "" else { throw ValidationError("--whole-site needs the name of a site") }
+    if !erase { try targets.requireOne() }
+    guard [!targets.texts.isEmpty, wholeSite != nil, unknownShadows].count(where: { $0 }) == 1
+    else {
+      throw ValidationError("give either ids, --whole-site or --unknown-shadows")
     }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    if erase {
-      let calls = try await connection.trustCalls(output)
-      let request = ErasureOrder(
-        fileIDs: ids.compactMap(\.whole?.bytes), owner: owner?.resolved(calls) ?? "",
-        unknownShadows: unknownShadows)
+    if erase { return try await orderErasure(output) }
+    let owner = try await connection.remote(.imageOwner, output)
+    let command = owner.cluster.command
+    let named = try await targets.resolved(by: IDCompletion(owner))
+    return try await (undo ? ChangeBatch.restore : .remove).run(named, as: command, output) {
+      let request = RemoveRequest(command: command.bytes, targets: $0, restores: undo)
+      return try await owner.change(ImageOwnerMethods.remove, request, count: $0.count)
+    }
+  }
+
+  private func orderErasure(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let requests =
+      targets.texts.isEmpty
+      ? [
+        ErasureOrder(
+          site: wholeSite ?? "", wholeSite: wholeSite != nil, unknownShadows: unknownShadows)
+      ]
+      : try await fileIDs(in: calls.cluster).calls().map { ErasureOrder(fileIDs: $0) }
+    if requests.count > 1 {
+      output.remark(
+        "these files take \(requests.count) erasures; officers sign one after the other")
+    }
+    var status = ExitStatus.success
+    for request in requests {
       let order = try await calls.call(
         TrustMethods.orderErasure, request, during: "ordering the erasure")
       if receipt.waits {
         output.remark("erasure \(order.number) is ordered, and continues if you interrupt this")
       }
-      return try await receipt.show(order.number, calls, output)
-    }
-    let daemon = try await connection.remote(.imageOwner, output)
-    var days: UInt32 = 0
-    let complete = IDCompletion(daemon)
-    let status = try await (undo ? ImageBatch.restore : .remove).run(ids, complete, output) { id in
-      let reply = try await daemon.call(
-        undo ? ImageOwnerMethods.restoreImage : ImageOwnerMethods.removeImage,
-        RemoveImageRequest(fileID: id))
-      guard reply.existed else {
-        throw RPCError(.notRemovable, "this owner has no such \(undo ? "removed " : "")image")
-      }
-      days = reply.undoDays
-      return max(1, reply.packedFiles)
-    }
-    if !undo, days > 0 {
-      output.print("'sfmedir rm --undo' restores an image within \(Units.count(days, "day"))")
+      var options = receipt
+      if requests.count > 1 { options.receipt = receipt.receipt.map { "\($0).\(order.number)" } }
+      if try await options.show(order.number, calls, output) != .success { status = .someFailed }
     }
     return status
+  }
+
+  /// The order is always the same, so that a repeated command finds the decision that was signed.
+  private func fileIDs(in cluster: ClusterConnection) async throws -> [[UInt8]] {
+    var ids: [[UInt8]] = []
+    var others = targets
+    others.words = []
+    for word in targets.words {
+      if let prefix = IDPrefix(word), prefix.whole != nil {
+        ids += try await cluster.fileIDs(of: prefix)
+      } else {
+        others.words.append(word)
+      }
+    }
+    if !others.texts.isEmpty {
+      try cluster.require(.uploader)
+      let owner = try cluster.remote(.imageOwner)
+      for named in try await others.resolved(by: IDCompletion(owner)) {
+        ids += try await owner.fileIDs(of: named.target)
+      }
+    }
+    var seen: Set<[UInt8]> = []
+    return ids.filter { seen.insert($0).inserted }
   }
 }

@@ -10,11 +10,12 @@ struct UploadCommand: ClusterCommand {
     commandName: "upload",
     abstract: "Store \(ImageFormat.list) files.",
     discussion: """
-      For a folder, uploads all files in it and below it. Follows links. Images that are \
-      already stored are not sent again, so you can simply repeat an interrupted upload.
+      For a folder, uploads all files in it and below it. Follows links. Files that are already \
+      stored are not sent again, so you can simply repeat an interrupted upload.
 
-      Unpack ZIP files and other archives first. On a patient's CD, which has a DICOMDIR, the \
-      viewer and the copies for browsers are left out.
+      ZIP and tar archives and compressed files are sent as they are. The owner's daemon unpacks \
+      them, and answers for each file. On a patient's CD, which has a DICOMDIR, the viewer and the \
+      copies for browsers are left out.
 
       Searches find a picture at once. They rank it better after the owner's daemon has embedded \
       it in the background; --wait waits for that.
@@ -23,13 +24,14 @@ struct UploadCommand: ClusterCommand {
         sfmedir upload scans/ --label cohort=2026-11
 
       JSON: a line {"type":"file"} for each file with path, status (stored, already_stored, \
-      duplicate, not_an_image, skipped, failed, not_tried), bytes, image_id, sealed_bytes, \
-      shadow_bytes, remarks (nearly_constant), duplicate_of, remark, error, advice, code, \
-      reason; then one {"type":"summary"} with files, stored, already_stored, duplicates, \
-      not_images, skipped, failed, not_tried, bytes, sealed_bytes, shadow_bytes, seconds.
+      duplicate, not_an_image, skipped, failed, not_tried), bytes, image_id, series_id, study_id, \
+      patient_id, sealed_bytes, shadow_bytes, remarks (nearly_constant), duplicate_of, remark, \
+      error, advice, code, reason; then one {"type":"summary"} with files, stored, already_stored, \
+      duplicates, not_images, skipped, failed, not_tried, bytes, sealed_bytes, shadow_bytes, \
+      seconds, patients, studies, series, command_id.
 
-      Exit codes: 0 all images are stored; 1 some files failed, are damaged or were not \
-      tried; 65 no file is an image.
+      Exit codes: 0 all pictures are stored; 1 some files failed, are damaged or were not tried; \
+      65 no file is a picture.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -40,18 +42,19 @@ struct UploadCommand: ClusterCommand {
   var recursive = true
 
   @Option(
-    help: ArgumentHelp("Give all files this label; repeatable.", valueName: "key=value"))
+    help: ArgumentHelp("Give the uploaded series this label; repeatable.", valueName: "key=value"))
   var label: [String] = []
 
-  @Option(name: [.customShort("j"), .long], help: "Number of concurrent uploads.")
-  var parallel = 4
+  @Option(name: [.customShort("j"), .long], help: "The number of folders that are sent at once.")
+  var parallel = Self.defaultStreams
+  static let defaultStreams = 2
 
   @Option(
     help: ArgumentHelp(
-      "The collection for new images (default: the owner's rules, else 'default').",
+      "The collection for new series (default: the owner's rules, else 'default').",
       valueName: "name")) var collection: String?
 
-  @Flag(help: "Return only when the owner has embedded all its images.") var wait = false
+  @Flag(help: "Return only when the owner has embedded all files of the site.") var wait = false
 
   func validate() throws {
     guard !paths.isEmpty else { throw ValidationError("give at least one file or folder") }
@@ -73,33 +76,39 @@ struct UploadCommand: ClusterCommand {
     progress.start()
     let uploader = Uploader(
       target: ImageOwnerTarget(owner, collection: collection ?? ""),
-      concurrency: parallel, labels: labels, progress: { progress.update($0) })
-    let outcomes = await uploader.run(collector.items) { output.emit(UploadReport.line(of: $0)) }
+      concurrency: parallel, progress: { progress.update($0) })
+    var items = collector.items
+    for index in items.indices { items[index].labels = labels }
+    let outcomes = await uploader.run(items) { output.emit(UploadReport.line(of: $0)) }
     await progress.finish()
     let report = UploadReport(
       outcomes: outcomes, unreadable: collector.failures, skipped: collector.skipped,
       seconds: progress.current.elapsedSeconds)
-    report.print(to: output)
-    for outcome in outcomes where !labels.isEmpty {
-      guard case .alreadyStored(let bytes) = outcome.result, let id = FileID(bytes) else {
-        continue
-      }
-      _ = try await Labeller(owner).apply(LabelRow(target: .id(id), labels: labels))
-    }
-    if !labels.isEmpty, report.alreadyStored > 0 {
-      output.remark("files that were already stored have the labels too")
-    }
+    report.print(as: owner.cluster.command, to: output)
+    let unlabelled = labels.isEmpty ? [] : Self.filesToLabel(outcomes)
+    let hasLabelled = try await Labeller(owner).apply(labels, toFiles: unlabelled)
+    if hasLabelled { output.remark("files that were already stored have the labels too") }
+    if hasLabelled || report.stored > 0 { output.printUndo(of: owner.cluster.command) }
     if collection != nil, report.alreadyStored > 0 {
       output.remark(
-        "images that were already stored stay where they are; see 'sfmedir admin collection move'")
+        "series that were already stored stay where they are; see 'sfmedir admin collection move'")
     }
     if report.allStored, report.storedNothing {
       throw CommandFailure(
         .badInput,
-        "nothing was stored: \(printable(paths.joined(separator: ", "))) has no image to store",
+        "nothing was stored: \(printable(paths.joined(separator: ", "))) has no picture to store",
         advice: "supported are \(ImageFormat.list) files; --json says why each file was skipped")
     }
     if wait { try await EmbeddingWait(owner: owner, output: output).run() }
     return report.allStored ? .success : report.onlyFailure?.status ?? .someFailed
+  }
+
+  /// The stored files of each series that has a file which was not sent, and so has no labels yet.
+  private static func filesToLabel(_ outcomes: [UploadOutcome]) -> [[UInt8]] {
+    var series: Set<[UInt8]> = []
+    for case .alreadyStored(let reply) in outcomes.map(\.result) { series.insert(reply.seriesID) }
+    var seen: Set<[UInt8]> = []
+    return outcomes.compactMap(\.stored).filter { series.contains($0.seriesID) }.map(\.fileID)
+      .filter { seen.insert($0).inserted }
   }
 }

@@ -12,8 +12,8 @@ struct UploadReport {
   private(set) var notImages = 0
   private(set) var failures: [(path: String, failure: CommandFailure)] = []
   private(set) var notTried = 0
-  /// Objects that the owner never stores. They count as skipped.
-  private var dropped = 0
+  /// Files that the owner has left out on purpose. They count as skipped.
+  private(set) var dropped = 0
   /// Files that were stored with damage.
   private var damaged = 0
   /// The pictures among `notImages` that lie beside a DICOMDIR.
@@ -26,6 +26,8 @@ struct UploadReport {
   private let unreadable: [DiskError]
   private let skipped: [SkippedFile]
   private let fileCount: Int
+  /// What the stored files belong to, also those that were stored before.
+  private let counts: SubjectCounts
   private let seconds: Double
 
   init(
@@ -37,6 +39,7 @@ struct UploadReport {
     self.seconds = seconds
     fileCount = outcomes.count + unreadable.count
     failures = unreadable.map { ($0.path, CommandFailure($0)) }
+    counts = SubjectCounts(of: outcomes.compactMap(\.stored).flatMap(\.subjectIDs))
     var notes: [String] = []
     for outcome in outcomes {
       if case .stored(let reply) = outcome.result, let note = Self.note(on: reply) {
@@ -47,7 +50,7 @@ struct UploadReport {
       }
       switch outcome.result {
       case .stored(let reply) where !reply.dropped.isEmpty: dropped += 1
-      // The image was stored by an earlier attempt whose reply was lost, or by someone else in the
+      // The file was stored by an earlier attempt whose reply was lost, or by someone else in the
       // meantime.
       case .stored(let reply) where reply.existed: alreadyStored += 1
       case .stored(let reply):
@@ -69,7 +72,7 @@ struct UploadReport {
     remarks = notes + remarks
   }
 
-  /// Whether all images are stored intact. Other files do not matter.
+  /// Whether all pictures are stored intact. Other files do not matter.
   var allStored: Bool { failures.isEmpty && notTried == 0 && damaged == 0 }
   /// Files that were stored already count.
   var storedNothing: Bool { stored + alreadyStored == 0 }
@@ -78,20 +81,20 @@ struct UploadReport {
   var onlyFailure: CommandFailure? { fileCount == 1 ? failures.first?.failure : nil }
 
   /// What a person would not expect of a successful upload.
-  private static func note(on reply: StoreImageReply) -> String? {
+  private static func note(on reply: StoreReply) -> String? {
     var notes: [String] = []
     if !reply.dropped.isEmpty { notes.append("skipped: \(reply.dropped)") }
     if let damage = reply.damageNote {
       notes.append(damage)
-    } else if let tags = reply.tags, !tags.noCase.isEmpty {
-      notes.append("stored, but searches do not find it: \(tags.noCase)")
+    } else if let metadata = reply.metadata, !metadata.noCase.isEmpty {
+      notes.append("stored, but searches do not find it: \(metadata.noCase)")
     }
     if !reply.staysAtSite.isEmpty {
       notes.append("it stays in the collection 'default': \(reply.staysAtSite)")
     }
     if !reply.removedIDs.isEmpty {
       notes.append(
-        "it replaces or rejects \(Units.count(reply.removedIDs.count, "image")) (ls --removed)")
+        "it replaces or rejects \(Units.count(reply.removedIDs.count, "file")) (ls --removed)")
     }
     return notes.isEmpty ? nil : notes.joined(separator: "; ")
   }
@@ -107,14 +110,14 @@ struct UploadReport {
       line["remark"] = .string(reply.dropped)
     case .stored(let reply):
       line["status"] = reply.existed ? "already_stored" : "stored"
-      line["image_id"] = .string(reply.fileID.hex)
+      CaseLine.add(ids: reply.subjectIDs, to: &line)
       line["sealed_bytes"] = JSONValue(reply.sealedBytes)
       line["shadow_bytes"] = JSONValue(reply.shadowBytes)
       line["remarks"] = .array(reply.remarks.map { .string(QueryRemarks.key($0)) })
       if let note = Self.note(on: reply) { line["remark"] = .string(note) }
-    case .alreadyStored(let fileID):
+    case .alreadyStored(let reply):
       line["status"] = "already_stored"
-      line["image_id"] = .string(fileID.hex)
+      CaseLine.add(ids: reply.subjectIDs, to: &line)
     case .duplicate(let path):
       line["status"] = "duplicate"
       line["duplicate_of"] = .string(path)
@@ -132,7 +135,7 @@ struct UploadReport {
     failure.add(to: &line)
   }
 
-  func print(to output: Output) {
+  func print(as command: CommandID, to output: Output) {
     for error in unreadable {
       var line: JSONObject = ["type": "file", "path": .string(error.path)]
       Self.add(CommandFailure(error), to: &line)
@@ -144,7 +147,7 @@ struct UploadReport {
         "remark": .string(file.reason.rawValue),
       ])
     }
-    output.emit(summaryLine)
+    output.emit(summaryLine(of: command))
     output.fail(items: failures.map(\.failure))
     for remark in remarks.prefix(Self.shownRemarks) { output.remark(printable(remark)) }
     if remarks.count > Self.shownRemarks {
@@ -158,23 +161,26 @@ struct UploadReport {
     let folders = skipped.count { $0.reason == .folder }
     if folders > 0 { output.remark("\(Units.count(folders, "subfolder")) skipped") }
     output.print(summary)
+    if counts.files > 0 { output.print("in the archive: \(counts.text)") }
     if notTried > 0 {
-      output.print("run the command again to upload the rest; stored images are not sent again")
+      output.print("run the command again to upload the rest; stored files are not sent again")
     }
   }
 
   private static let shownRemarks = 10
 
-  var summaryLine: JSONObject {
-    [
+  func summaryLine(of command: CommandID) -> JSONObject {
+    var line: JSONObject = [
       "type": "summary", "files": JSONValue(fileCount), "stored": JSONValue(stored),
       "already_stored": JSONValue(alreadyStored), "duplicates": JSONValue(duplicates),
       "not_images": JSONValue(notImages), "skipped": JSONValue(skipped.count + dropped),
       "failed": JSONValue(failures.count), "not_tried": JSONValue(notTried),
       "bytes": JSONValue(bytes),
       "sealed_bytes": JSONValue(sealedBytes), "shadow_bytes": JSONValue(shadowBytes),
-      "seconds": JSONValue(seconds),
+      "seconds": JSONValue(seconds), "command_id": .string(command.description),
     ]
+    counts.add(to: &line)
+    return line
   }
 
   var summary: String {
@@ -183,7 +189,7 @@ struct UploadReport {
     if alreadyStored > 0 { parts.append("\(alreadyStored) already stored") }
     if duplicates > 0 { parts.append("\(duplicates) duplicates") }
     if dropped > 0 { parts.append("\(dropped) skipped") }
-    if notImages > 0 { parts.append("\(notImages) not images") }
+    if notImages > 0 { parts.append("\(notImages) without a picture") }
     if !failures.isEmpty { parts.append("\(failures.count) failed") }
     if notTried > 0 { parts.append("\(notTried) not tried") }
     var text = "\(Units.count(fileCount, "file")): \(parts.joined(separator: ", "))"

@@ -255,7 +255,7 @@ struct PacsSyncCommand: ClusterCommand {
     var found: [Int: Instances] = [:]
     try await cluster.remote(.imageOwner).listFiles { page in
       for image in page {
-        guard let tags = image.tags?.dicom, let day = CalendarDay(tags.studyDate)?.number,
+        guard let tags = image.metadata?.dicom, let day = CalendarDay(tags.studyDate)?.number,
           days.contains(day)
         else { continue }
         found[day, default: [:]][tags.instanceUid] = (tags.studyUid, image.fileID.hex)

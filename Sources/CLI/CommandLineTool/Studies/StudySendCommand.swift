@@ -8,7 +8,7 @@ import Terminal
 struct StudySendCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "send",
-    abstract: "Send a study, or all studies, to a PACS.",
+    abstract: "Send patients, studies, series or files to a PACS.",
     discussion: """
       The gateway reads each instance back from the PACS and compares it with the original. After \
       an interruption, the same command continues. Requires the roles uploader and reader.
@@ -16,14 +16,14 @@ struct StudySendCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin study send --all --to PACS
 
-      JSON: a line {"type":"image"} for each sent image with image_id, status (same_bytes, \
+      JSON: a line {"type":"image"} for each sent file with image_id, status (same_bytes, \
       same_values, failed), error, advice, code, reason; then one {"type":"summary"} with \
       same_bytes, same_values, proven_earlier, failed, not_tried.
       """)
 
   @OptionGroup var connection: ConnectionOptions
-  @Argument(help: "The Study Instance UID.") var study: String?
-  @Flag(help: "Send all DICOM objects of this owner.") var all = false
+  @OptionGroup var targets: Targets
+  @Flag(help: "Send all DICOM files of your site.") var all = false
   @Option(help: ArgumentHelp("The title of a PACS that the gateway knows.", valueName: "title"))
   var to: String
   @Flag(help: "Also send what an interrupted run has proven.") var restart = false
@@ -31,8 +31,8 @@ struct StudySendCommand: ClusterCommand {
   private static let concurrency = 3
 
   func validate() throws {
-    guard all == (study == nil), study != "", !to.isEmpty else {
-      throw ValidationError("give either a study's UID or --all, and a title after --to")
+    guard all == targets.texts.isEmpty, !to.isEmpty else {
+      throw ValidationError("give either ids, UIDs, --patient or --all, and a title after --to")
     }
   }
 
@@ -40,19 +40,8 @@ struct StudySendCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     try cluster.require(.reader)
     let sender = try InstanceSender(cluster, to: to)
-    var sizes: [[UInt8]: UInt64] = [:]
-    try await cluster.remote(.imageOwner).listFiles(ListEntriesRequest(studyUid: study ?? "")) {
-      page in
-      // An image with unreadable tags may be an instance, so it must count as a failure.
-      for image in page where image.tags?.dicom != nil || !image.problem.isEmpty {
-        sizes[image.fileID] = min(image.tags?.fileBytes ?? 0, 1 << 32)
-      }
-    }
-    guard !sizes.isEmpty else {
-      throw CommandFailure(
-        .notFound, "this owner has no such study", advice: "'sfmedir ls --uids' shows the studies")
-    }
-    var progress = try sender.progress(ofStudy: study ?? "", restart: restart)
+    let sizes = try await sizes(at: cluster.remote(.imageOwner))
+    var progress = try sender.progress(of: targets.texts.joined(separator: " "), restart: restart)
     var waiting = sizes.keys.filter { !progress.proven.contains($0) }[...]
     var tally = Tally(earlier: sizes.count - waiting.count)
     if tally.earlier > 0 {
@@ -84,7 +73,8 @@ struct StudySendCommand: ClusterCommand {
         let line = tally.add(id, result)
         output.emit(line)
         display.update {
-          ($0.filesDone, $0.filesFailed) = ($0.filesDone + 1, tally.failures.count)
+          $0.filesDone += 1
+          $0.filesFailed = tally.failures.count
           $0.bytesDone += sizes[id, default: 0]
         }
       }
@@ -94,6 +84,29 @@ struct StudySendCommand: ClusterCommand {
     // A later run must not trust these proofs: the PACS may have lost the instances again.
     if tally.outagesInARow == 0, waiting.isEmpty { try progress.remove() }
     return tally.report(notTried: waiting.count, output)
+  }
+
+  /// The sizes of the selected DICOM files, by their ids.
+  private func sizes(at owner: Remote) async throws -> [[UInt8]: UInt64] {
+    var sizes: [[UInt8]: UInt64] = [:]
+    let selected: [Targets.Named?] =
+      all ? [nil] : try await targets.resolved(by: IDCompletion(owner))
+    for named in selected {
+      var isFound = false
+      try await owner.listFiles(ListEntriesRequest(target: named?.target)) { page in
+        // A file with unreadable metadata may be an instance, so it must count as a failure.
+        for file in page where file.metadata?.dicom != nil || !file.problem.isEmpty {
+          sizes[file.fileID] = min(file.metadata?.fileBytes ?? 0, 1 << 32)
+          isFound = true
+        }
+      }
+      guard isFound else {
+        throw CommandFailure(
+          .notFound, "\(printable(named?.text ?? "this site")) has no DICOM file",
+          advice: "'sfmedir ls --uids' shows the studies")
+      }
+    }
+    return sizes
   }
 
   private struct Tally {

@@ -48,7 +48,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
   package init(_ error: RPCError, during action: String) {
     message = "\(action): \(error.message)"
     advice = Self.advice(for: error)
-    // Retrying does not help: the image stays too large.
+    // Retrying does not help: the file stays too large.
     status = error.reason == .fileTooLarge ? .badInput : ExitStatus(error.code)
     code = error.code.description
     reason = error.reason
@@ -66,8 +66,6 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     return failure
   }
 
-  /// The file contains no image, as opposed to a damaged or unsupported one.
-  package var isNoImage: Bool { reason == .notAnImage }
   /// The file contains an image that cannot be decoded.
   package var isUndecodableImage: Bool { reason == .undecodableImage }
 
@@ -135,7 +133,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
       return
         "the certificates do not match; check 'cluster', the addresses and the identity in "
         + "the configuration"
-    case .notFound: return "'sfmedir ls --all --files' lists the stored images"
+    case .notFound: return "'sfmedir ls' shows what is stored; an id needs at least 12 digits"
     case .dataLoss: return "check the daemons' logs before you try again"
     case .unknown, .internalError: return "the called daemon's log has the details"
     case .unimplemented:

@@ -65,7 +65,7 @@ package enum Units {
     return "\(date) \(two(parts.tm_hour)):\(two(parts.tm_min)):\(two(parts.tm_sec))Z"
   }
 
-  /// "3 images", "1 image".
+  /// "3 files", "1 file".
   package static func count(
     _ number: some BinaryInteger, _ singular: String, _ plural: String? = nil
   ) -> String {
@@ -78,7 +78,7 @@ package enum Units {
 }
 
 /// Replaces control and format characters, so that foreign text, such as a file name from another
-/// owner's tags, cannot control the terminal.
+/// site's metadata, cannot control the terminal.
 package func printable(_ text: String) -> String {
   var result = ""
   for scalar in text.unicodeScalars {

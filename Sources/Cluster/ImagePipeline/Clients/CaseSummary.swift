@@ -1,6 +1,5 @@
 import Base
 import Messages
-import RPC
 
 /// A series as the HTTP API and exports describe it, by its central file.
 package struct CaseSummary: Sendable {
@@ -27,13 +26,9 @@ package struct CaseSummary: Sendable {
     return "\(digits.prefix(4))-\(digits.dropFirst(4).prefix(2))-\(digits.suffix(2))"
   }
 
-  /// If the files have several values of a key, that of this file counts.
+  /// The labels of the central file, and further keys of its series, without reports.
   package var labels: JSONObject {
-    var object = JSONObject()
-    for label in metadata.labels + series.labels
-    where label.key != Label.report && object[label.key] == nil {
-      object.append(new: label.key, .string(label.value))
-    }
-    return object
+    let further = series.labels.filter { metadata.labels[$0.key] == nil }
+    return (metadata.labels + further).filter { $0.key != Label.report }.json
   }
 }

@@ -4,11 +4,15 @@ import Messages
 /// The layout of an export, patient/study/series/file, and its manifest.csv.
 package struct ExportManifest {
   package static let fileName = "manifest.csv"
-  private static let columns = [
+  package static let columns = [
     "path", "id", "sha256", "case", "site", "patient", "study_uid", "series_uid", "date",
-    "modality",
-    "body_part", "diagnosis", "labels", "list_label", "list_note", "problem",
+    "modality", "body_part", "diagnosis", "labels", "list_label", "list_note", "problem",
+    "file_name", labelColumn,
   ]
+  /// Has the labels of a file with their levels and places, which an import reads.
+  package static let labelColumn = "stored_labels"
+  /// The labels of four levels, with every byte escaped.
+  private static let maximumLabelBytes = 4 * 6 * (64 << 10)
 
   /// The text of the manifest.
   package private(set) var bytes = CSVWriter.line(columns)
@@ -27,10 +31,9 @@ package struct ExportManifest {
 
   /// A relative path that no other file has. The files of a series must follow each other.
   package mutating func path(of file: FileEntry, in row: CaseSummary) -> String {
-    if taken.series != row.file.fileID { taken = (row.file.fileID, []) }
-    let (folder, name) = (
-      Self.folder(of: row), Self.safe(file.metadata?.fileName ?? "", or: file.fileID.hex)
-    )
+    if taken.series != row.file.seriesID { taken = (row.file.seriesID, []) }
+    let folder = Self.folder(of: row)
+    let name = Self.safe(file.metadata?.fileName ?? "", or: file.fileID.hex)
     let isNew = taken.paths.insert(name.lowercased()).inserted
     return isNew ? "\(folder)/\(name)" : "\(folder)/\(file.fileID.hex)-\(name)"
   }
@@ -38,7 +41,18 @@ package struct ExportManifest {
   /// - Parameter problem: why the file is missing, or empty.
   package mutating func add(_ file: FileEntry, in row: CaseSummary, path: String, problem: String) {
     added.insert(file.fileID)
-    bytes += CSVWriter.line(cells(of: file, in: row, path: problem.isEmpty ? path : "") + [problem])
+    let cells = cells(of: file, in: row, path: problem.isEmpty ? path : "", problem: problem)
+    bytes += CSVWriter.line(cells.map(ExactCell.cell))
+  }
+
+  /// Reads a cell of ``labelColumn``.
+  package static func storedLabels(in cell: String) -> [Label]? {
+    guard cell.utf8.count <= maximumLabelBytes,
+      case .array(let items)? = try? JSONValue(parsing: cell),
+      items.count <= SubjectLevel.all.count * Label.maximumCount
+    else { return nil }
+    let labels = items.compactMap(Label.init(stored:))
+    return labels.count == items.count ? labels : nil
   }
 
   /// A name that is harmless on every system. Texts that differ keep different names.
@@ -59,7 +73,8 @@ package struct ExportManifest {
   }
 
   private static func folder(of row: CaseSummary) -> String {
-    let (dicom, id) = (row.dicom, Array(row.file.fileID.prefix(6)).hex)
+    let dicom = row.dicom
+    let id = Array(row.file.seriesID.prefix(6)).hex
     let study =
       dicom.studyUid.isEmpty ? "" : Array(sha256(Array(dicom.studyUid.utf8)).prefix(4)).hex
     let parts = [
@@ -69,17 +84,23 @@ package struct ExportManifest {
     return parts.map { $0.filter { !$0.isEmpty }.joined(separator: "-") }.joined(separator: "/")
   }
 
-  private func cells(of file: FileEntry, in row: CaseSummary, path: String) -> [String] {
+  private func cells(of file: FileEntry, in row: CaseSummary, path: String, problem: String)
+    -> [String]
+  {
     let dicom = row.dicom
-    let labels = CaseSummary(SeriesEntry(central: file)).labels
+    let metadata = file.metadata ?? FileMetadata()
+    let given = metadata.labels.filter { $0.key != Label.report }
+    // The export of a site also has the labels that a narrower level overrides.
+    let labels = ([.unspecified] + SubjectLevel.all).reduce([Label]()) { wider, level in
+      wider.overridden(by: given.filter { $0.level == level })
+    }
+    let stored = JSONValue.array(given.filter { $0.level != .unspecified }.map { .object($0.json) })
     let entry = notes[file.fileID] ?? notes[row.file.fileID]
     return [
-      path, file.fileID.hex, file.metadata?.fileDigest.hex ?? "", row.file.fileID.hex, row.site,
-      row.patient,
+      path, file.fileID.hex, metadata.fileDigest.hex, row.file.seriesID.hex, row.site, row.patient,
       dicom.studyUid, dicom.seriesUid, row.date, dicom.modality, dicom.bodyPart,
-      labels.string(Label.diagnosis) ?? "", labels.line, entry?.label ?? "",
-      entry?.note ?? "",
+      labels.values(of: Label.diagnosis).joined(separator: ", "), labels.json.line,
+      entry?.label ?? "", entry?.note ?? "", problem, metadata.fileName, stored.text,
     ]
   }
-
 }

@@ -5,6 +5,8 @@ import Messages
 package enum FolderRule {
   package enum Verdict: Equatable, Sendable {
     case store
+    /// The file is an archive or is compressed. Clients send it, and the owner unpacks it.
+    case unpack
     /// The file is no picture of a patient. The text says why.
     case skip(String)
     /// The file is or may contain a picture that cannot be stored, so the upload must fail.
@@ -54,8 +56,7 @@ package enum FolderRule {
     if format != nil { return .store }
     let isMarked = archiveMarks.contains { start.dropFirst($0.offset).starts(with: $0.bytes) }
     if isMarked || ends(with: archiveEndings), !ends(with: packedDocuments) {
-      return .refuse(
-        "the file is an archive or is compressed", advice: "unpack it, and upload its files")
+      return .unpack
     }
     if start.isEmpty { return .refuse("\(ImageError.empty)", advice: "copy it again") }
     let unknown = "\(ImageError.unrecognisedFormat)"

@@ -3,134 +3,126 @@ import Messages
 
 /// Reads a table of labels, for all clients (docs/formats/labels.md).
 package struct LabelTable {
+  /// All lines of one target. Each further statement with its own date or source is another row.
   package struct Row: Sendable {
+    /// The first of these lines.
     package let line: Int
     package let target: LabelTarget
+    /// If specified, the target stands for its subject of this level.
+    package let level: SubjectLevel
     /// A label without a value removes its key.
-    package let labels: [Label]
+    package var labels: [Label]
   }
 
-  package private(set) var rows: [Row] = []
-  private let columns: [String]
-  /// The indices of the columns that name a target, the most specific first.
-  private let naming: [Int]
-  private let labelling: [Int]
+  private struct Place: Hashable {
+    let target: LabelTarget
+    let level: SubjectLevel
+    /// The date and the source of a statement. Empty for the target's first row.
+    var origin: [String] = []
+  }
 
-  /// An empty cell changes nothing, because most sheets have gaps.
-  private static let removal = "(none)"
-  private static let targetColumns = [
-    "image_id", "id", "instance_uid", "sopinstanceuid", "path", "series_of", "uid", "series_uid",
-    "seriesinstanceuid", "study_uid", "studyinstanceuid", "accession", "accession_number",
-    "accessionnumber",
-  ]
+  /// The columns of labels.csv in the export of a site.
+  package static let exactColumns = ["sha256", "level", "key", "value", "frame", "box"]
+
+  package private(set) var rows: [Row] = []
+  /// The table has labels as they were stored, so the owner must not rank its statements.
+  package let isVerbatim: Bool
+  private var rowIndices: [Place: Int] = [:]
+  /// For each label of each row, the line that has given it.
+  private var labelLines: [[Int]] = []
+
+  /// The title of the column that has the values of a key.
+  package static func column(for key: String) -> String { LabelColumns.title(for: key) }
 
   /// Throws if any row is wrong or contradicts another one.
   ///
   /// - Parameter maximumCells: bounds the memory. Targets and labels count.
   package init(_ bytes: [UInt8], maximumCells: Int) throws(TableError) {
     var reader = try CSVReader(bytes)
-    let header = reader.next()
-    let columns = header?.fields.map(Label.key(from:)) ?? []
-    // An export numbers its patients in "group". Spreadsheets and pandas write nameless columns.
-    let ignored =
-      Self.targetColumns + (columns.starts(with: ["image_id", "group"]) ? ["", "group"] : [""])
-    self.columns = columns
-    naming = Self.targetColumns.compactMap(columns.firstIndex)
-    labelling = columns.indices.filter { !ignored.contains(columns[$0]) }
-    guard !naming.isEmpty else {
-      throw TableError(
-        line: header?.line ?? 1,
-        "no column names the images; call one path, id, uid, study_uid, series_uid or accession")
-    }
-    if let twice = naming.first(where: { columns.lastIndex(of: columns[$0]) != $0 }) {
-      throw TableError(line: header?.line ?? 1, "the column \(columns[twice]) occurs twice")
-    }
+    let columns = try LabelColumns(reader.next())
+    isVerbatim = columns.layout != .sheet
     var cells = 0
     for line in reader {
-      guard let row = try row(line) else { continue }
-      cells += 1 + row.labels.count
-      guard cells <= maximumCells else {
-        throw TableError(line: line.line, "a table may have \(maximumCells) cells; split it")
-      }
-      rows.append(row)
-    }
-    try refuseContradictions()
-  }
-
-  /// Returns nil for a row of empty cells.
-  private func row(_ line: CSVReader.Row) throws(TableError) -> Row? {
-    guard line.fields.count == columns.count else {
-      throw TableError(line: line.line, "the row needs \(columns.count) fields and closed quotes")
-    }
-    let cells = line.fields.map(Self.trimmed)
-    if cells.allSatisfy(\.isEmpty) { return nil }
-    guard let column = naming.first(where: { !cells[$0].isEmpty }) else {
-      throw TableError(line: line.line, "the row names no image")
-    }
-    let labels = labelling.filter { !cells[$0].isEmpty }.map {
-      cells[$0] == Self.removal
-        ? Label(key: columns[$0]) : Label(writtenKey: columns[$0], value: cells[$0])
-    }
-    do throws(PipelineError) { try labels.check() } catch {
-      throw TableError(line: line.line, "\(error)")
-    }
-    guard let target = Self.target(cells[column], in: columns[column]) else {
-      throw TableError(
-        line: line.line,
-        "an id has 32 hexadecimal digits, which 'sfmedir ls --full-ids' shows; if the column "
-          + "'\(columns[column])' is a label, rename it")
-    }
-    return Row(line: line.line, target: target, labels: labels)
-  }
-
-  /// A key has one value, so the later of two rows would replace the earlier one.
-  private func refuseContradictions() throws(TableError) {
-    let groups = Dictionary(grouping: rows, by: \.target).values.filter { $0.count > 1 }
-    for group in groups.sorted(by: { $0[1].line < $1[1].line }) {
-      var known: [[String]: (value: String, line: Int)] = [:]
-      for row in group {
-        for label in row.labels {
-          // Statements with different dates or sources are a history, which the owner ranks.
-          let origin = Statement.keys.contains(label.key) ? [Label.date, Label.source] : []
-          let name = [label.key] + origin.map { row.labels[$0] ?? "" }
-          let earlier = known.updateValue((label.value, row.line), forKey: name)
-          guard let earlier, earlier.value != label.value else { continue }
-          throw TableError(
-            line: row.line,
-            "line \(earlier.line) gives the same target another value of '\(label.key)'; "
-              + "write all values into one cell")
+      for row in try columns.rows(of: line) {
+        cells += 1 + row.labels.count
+        guard cells <= maximumCells else {
+          throw TableError(line: line.line, "a table may have \(maximumCells) cells; split it")
         }
+        try merge(row)
       }
     }
   }
 
-  private static func target(_ text: String, in column: String) -> LabelTarget? {
-    if column == "path" { return .path(String(text.trimmingPrefix("./"))) }
-    if column.hasSuffix("uid") { return .uid(text) }
-    if column.hasPrefix("accession") { return .accession(text) }
-    return FileID(hex: text).map { column == "series_of" ? .series(of: $0) : .id($0) }
+  private mutating func merge(_ row: Row) throws(TableError) {
+    let place = Place(target: row.target, level: row.level)
+    // Statements with different dates or sources are a history, which the owner ranks.
+    var dated = place
+    if !isVerbatim { dated.origin = [Label.date, Label.source].map { row.labels[$0] ?? "" } }
+    if rowIndices[place] == nil { rowIndices[dated] = index(of: place, line: row.line) }
+    var changed: Set<Int> = []
+    for label in row.labels {
+      let isStated = Statement.keys.contains(label.key) || label.key == Label.report
+      let index = index(of: isStated ? dated : place, line: row.line)
+      if rows[index].labels.contains(label) { continue }
+      try add(label, line: row.line, toRow: index)
+      changed.insert(index)
+    }
+    for index in changed {
+      do throws(PipelineError) { try rows[index].labels.check() } catch {
+        throw TableError(line: row.line, "\(error)")
+      }
+    }
   }
 
-  private static func trimmed(_ text: String) -> String {
-    var rest = text.drop(while: \.isWhitespace)
-    while rest.last?.isWhitespace == true { rest.removeLast() }
-    return String(rest)
+  private mutating func index(of place: Place, line: Int) -> Int {
+    if let known = rowIndices[place] { return known }
+    rowIndices[place] = rows.count
+    rows.append(Row(line: line, target: place.target, level: place.level, labels: []))
+    labelLines.append([])
+    return rows.count - 1
+  }
+
+  private mutating func add(_ label: Label, line: Int, toRow index: Int) throws(TableError) {
+    if let earlier = rows[index].labels.firstIndex(where: { $0.key == label.key }) {
+      let removes = label.value.isEmpty || rows[index].labels[earlier].value.isEmpty
+      guard !removes, !Label.singleValued.contains(label.key) else {
+        throw TableError(
+          line: line,
+          "line \(labelLines[index][earlier]) gives the same target another value of "
+            + "'\(label.key)', which \(removes ? "one of them removes" : "can have only one")")
+      }
+    }
+    rows[index].labels.append(label)
+    labelLines[index].append(line)
   }
 }
 
-/// What a person has named as the object of labels.
+/// What a person has named as the subject of labels.
 package enum LabelTarget: Hashable, Sendable {
   case path(String)
-  case id(FileID)
-  case series(of: FileID)
+  case id(Subject)
+  /// The SHA-256 of a file.
+  case digest([UInt8])
   case uid(String)
   case accession(String)
 
   /// For messages.
   package var text: String {
     switch self {
-    case .id(let id), .series(let id): id.description
+    case .id(let subject): subject.bytes.hex
+    case .digest(let digest): digest.hex
     case .path(let text), .uid(let text), .accession(let text): text
+    }
+  }
+
+  /// The name for the owner. A path has none, because only the client can read its files.
+  package var name: SubjectTarget.Name? {
+    switch self {
+    case .path: nil
+    case .id(let subject): .id(subject.bytes)
+    case .digest(let digest): .fileDigest(digest)
+    case .uid(let uid): .uid(uid)
+    case .accession(let number): .accession(number)
     }
   }
 }

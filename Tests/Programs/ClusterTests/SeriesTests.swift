@@ -5,8 +5,8 @@ import TestScheduling
 import TestSupport
 import Testing
 
-/// Series in packs, with real daemons.
-@Suite(.calls) struct PackedSeriesTests {
+/// Series of many files, with real daemons.
+@Suite(.calls) struct SeriesTests {
   /// Returns the paths and ids of the first series, in the order of its slices.
   private func upload(to cluster: TestCluster, series count: Int) async throws -> [(
     path: String, id: String
@@ -64,7 +64,7 @@ import Testing
       try await cluster.lines(of: ["admin", "collection", "move", "research"] + ids)
       try await admin.lines("rm", ids[7])
       #expect(try await cluster.get(ids[7], like: files[7].path).status == 66)
-      try await cluster.require(["sfmedir admin study get 1.2.1 --out study"])
+      try await cluster.require(["sfmedir get 1.2.1 --out study"])
       #expect(try SystemDisk().listDirectory(cluster.directory.path("study")).count == 29)
       for (path, id) in files where id != ids[7] {
         #expect(try contents(of: cluster.directory.path("study/\(id).dcm")) == contents(of: path))
@@ -73,25 +73,26 @@ import Testing
     }
   }
 
-  @Test func commandsCountEachFileOfAPackAndNameItsSeries() async throws {
+  @Test func commandsCountEachFileOfASeries() async throws {
     try await TestCluster.run(slaves: 3) { cluster in
       let files = try await upload(to: cluster, series: 1)
       for slave in ["scs-1", "scs-2"] { try await cluster.kill(slave) }
       try await cluster.waitForRun(["admin", "endangered", "--lost"], status: 1)
       let lost = try await cluster.run(["admin", "endangered", "--lost"]).lines
       #expect(lost.count == 2 && lost.last?["lost"]?.number == 30)
-      let pack = try #require(lost.first?["image_id"]?.text)
-      #expect(try await cluster.require(["sfmedir ls \(pack)"]).contains("ID-1"))
-      #expect(try await cluster.run(["ls", String(pack.reversed())]).status == 66)
+      let series = try #require(lost.first?["series_id"]?.text)
+      #expect(try await cluster.require(["sfmedir ls \(series)"]).contains("ID-1"))
+      #expect(
+        try await cluster.run(["ls", "e" + String(series.dropFirst().reversed())]).status == 66)
       let listed = try await cluster.follow(["sfmedir ls --files"])
       #expect(listed.text.contains("the details of 30 files are missing"), "\(listed.text)")
       for slave in ["scs-1", "scs-2"] { try await cluster.restart(slave) }
       let steps = [
-        ("rm \(files[3].id)", "1 image removed"), ("rm \(pack)", "29 images removed"),
-        ("rm --undo \(pack)", "29 images restored"),
+        ("rm \(files[3].id)", "1 file removed"), ("rm \(series)", "1 series, 29 files removed"),
+        ("rm --undo \(series)", "1 series, 29 files restored"),
         ("admin collection add research", ""),
-        ("admin collection move research \(pack)", "29 images moved"),
-        ("rm --erase --wait \(pack)", "(30 images, "), ("admin erasure list", "30 images"),
+        ("admin collection move research \(series)", "1 series, 29 files moved"),
+        ("rm --erase --wait \(series)", files[3].id), ("admin erasure list", "30 files"),
       ]
       for (command, expected) in steps {
         let text = try await cluster.require(["sfmedir \(command)"])
@@ -133,7 +134,7 @@ import Testing
       try await loseMastersAndKeyStore(of: cluster)
       #expect(try await cluster.admin.ids("ls", "--files").count == 29)
       let why = try await cluster.require(["sfmedir admin why \(files[12].id) --verify"])
-      #expect(why.contains("image \(files[12].id) of mo-1, in a pack of 29 slices"))
+      #expect(why.contains(files[12].id) && why.contains("29 files"))
       try await cluster.require(["sfmedir status"])
     }
   }

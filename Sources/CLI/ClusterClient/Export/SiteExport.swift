@@ -1,0 +1,155 @@
+import Base
+import Glibc
+import ImagePipeline
+import Messages
+import Terminal
+
+/// The folder that `export --all` has written, read and checked for an import.
+package struct SiteExport {
+  package private(set) var items: [UploadItem] = []
+  /// Files that the manifest names, but the folder lacks.
+  package private(set) var missing: [CommandFailure] = []
+  package private(set) var labels: [LabelRow] = []
+  package private(set) var withheldPatients: [String] = []
+  package private(set) var withheldDigests: [[UInt8]] = []
+  /// Their entries have the SHA-256 of a file in place of its id.
+  package private(set) var lists: [CaseList] = []
+  private let folder: String
+
+  /// A manifest has about 600 bytes for each file.
+  private static let maximumTableBytes = 4 << 30
+
+  /// Throws if a table is missing or wrong, or if a path leaves the folder.
+  package init(folder: String) throws {
+    self.folder = try Self.realPath(folder)
+    let path = "\(folder)/\(SiteTables.labelFile)"
+    labels = try LabelFile.rows(of: bytes(of: SiteTables.labelFile), path: path)
+    guard labels.allSatisfy(\.isVerbatim) else {
+      throw Self.failure(
+        path, "its columns must be \(LabelTable.exactColumns.joined(separator: ","))")
+    }
+    try read(ExportManifest.fileName, ExportManifest.columns) { try $0.addFile($1) }
+    try read(SiteTables.objectionFile, SiteTables.objectionColumns) { export, row in
+      if !row["patient"].isEmpty { export.withheldPatients.append(row["patient"]) }
+      if !row["sha256"].isEmpty { export.withheldDigests.append(try row.hex("sha256", bytes: 32)) }
+    }
+    try read(SiteTables.listFile, SiteTables.listColumns) { try $0.addListEntry($1) }
+  }
+
+  private struct Row {
+    let origin: String
+    let cells: [String: String]
+
+    subscript(column: String) -> String { ExactCell.text(of: cells[column] ?? "") }
+
+    func hex(_ column: String, bytes count: Int) throws -> [UInt8] {
+      guard let bytes = [UInt8](hex: self[column]), bytes.count == count else {
+        throw failure(origin, "'\(column)' must be \(2 * count) hexadecimal digits")
+      }
+      return bytes
+    }
+  }
+
+  private mutating func addFile(_ row: Row) throws {
+    let path = row["path"]
+    guard !path.isEmpty else {
+      return missing.append(
+        CommandFailure(
+          .notFound, "\(row.origin): the export lacks this file: \(row["problem"])",
+          advice: "run the export again, and then the import"))
+    }
+    let leaves = Self.failure(row.origin, "the path '\(path)' leaves the folder")
+    if path.hasPrefix("/") || path.pathParts.contains("..") || path.utf8.contains(0) {
+      throw leaves
+    }
+    do {
+      let real = try Self.realPath("\(folder)/\(path)")
+      guard real.pathParts.starts(with: folder.pathParts) else { throw leaves }
+      var status = stat()
+      guard stat(real, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
+        throw DiskError(.read, real, code: EINVAL)
+      }
+      var item = UploadItem(path: real, sizeBytes: UInt64(status.st_size))
+      item.name = row["file_name"]
+      item.expectedDigest = try row.hex("sha256", bytes: 32)
+      item.labels = try Self.placingLabels(in: row)
+      items.append(item)
+    } catch let error as DiskError {
+      missing.append(CommandFailure(error, during: row.origin))
+    }
+  }
+
+  /// The labels that decide which patient and study a file without DICOM attributes joins. An
+  /// upload gives them to the series, so those of wider levels wait for labels.csv.
+  private static func placingLabels(in row: Row) throws -> [Label] {
+    guard let stored = ExportManifest.storedLabels(in: row[ExportManifest.labelColumn]) else {
+      throw failure(row.origin, "\(ExportManifest.labelColumn) is no list of labels")
+    }
+    var labels = stored.filter {
+      [Label.patient, Label.study].contains($0.key) && $0.level == .series
+    }
+    if stored[Label.patient] == nil, row["study_uid"].isEmpty,
+      let patient = JSONObject(parsing: Array(row["labels"].utf8))?.string(Label.patient)
+    {
+      labels.append(Label(key: Label.patient, value: patient))
+    }
+    return labels.map { $0.at(.unspecified) }
+  }
+
+  private mutating func addListEntry(_ row: Row) throws {
+    let id = try row.hex("list", bytes: 16)
+    if lists.last?.listID != id {
+      lists.append(CaseList(listID: id, name: row["name"], author: row["author"]))
+    }
+    if row["sha256"].isEmpty { return }
+    guard let frame = UInt32(row["frame"].isEmpty ? "0" : row["frame"]) else {
+      throw Self.failure(row.origin, "'frame' must be a number")
+    }
+    lists[lists.count - 1].entries.append(
+      CaseListEntry(
+        fileID: try row.hex("sha256", bytes: 32), frameNumber: frame, label: row["label"],
+        note: row["note"]))
+  }
+
+  private mutating func read(
+    _ name: String, _ columns: [String], _ take: (inout Self, Row) throws -> Void
+  ) throws {
+    do {
+      var reader = try CSVReader(bytes(of: name))
+      guard reader.next()?.fields == columns else {
+        throw TableError(line: 1, "the columns must be \(columns.joined(separator: ","))")
+      }
+      for row in reader {
+        guard row.fields.count == columns.count else {
+          throw TableError(
+            line: row.line, "the row needs \(columns.count) fields and closed quotes")
+        }
+        let cells = Dictionary(uniqueKeysWithValues: zip(columns, row.fields))
+        try take(&self, Row(origin: "\(name) line \(row.line)", cells: cells))
+      }
+    } catch let error as TableError {
+      throw Self.failure("\(name) line \(error.line)", error.rule)
+    }
+  }
+
+  private func bytes(of name: String) throws -> [UInt8] {
+    guard Runtime.disk.exists("\(folder)/\(name)") else {
+      throw CommandFailure(
+        .badInput, "\(printable(folder)) has no \(name), so it is no export of a whole site",
+        advice:
+          "write one with 'sfmedir export FOLDER --all'; for other folders use 'sfmedir upload'")
+    }
+    return try Runtime.disk.read("\(folder)/\(name)", maximumBytes: Self.maximumTableBytes)
+  }
+
+  private static func realPath(_ path: String) throws(DiskError) -> String {
+    guard let real = realpath(path, nil) else { throw DiskError(.read, path) }
+    defer { free(real) }
+    return String(cString: real)
+  }
+
+  private static func failure(_ origin: String, _ rule: String) -> CommandFailure {
+    CommandFailure(
+      .badInput, printable("\(origin): \(rule)"), advice: "nothing was imported; correct the file")
+  }
+}

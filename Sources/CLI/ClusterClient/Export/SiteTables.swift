@@ -1,0 +1,85 @@
+import Base
+import ImagePipeline
+import Messages
+
+/// The tables of a site's export (docs/formats/export.md).
+///
+/// They name subjects only by the SHA-256 of files and are sorted, so that equal archives in
+/// different clusters have equal tables.
+package struct SiteTables {
+  static let labelFile = "labels.csv"
+  static let objectionFile = "objections.csv"
+  static let listFile = "lists.csv"
+  static let objectionColumns = ["patient", "sha256"]
+  static let listColumns = ["list", "author", "name", "sha256", "frame", "label", "note"]
+
+  /// Sorted by their digests.
+  private let files: [(entry: FileEntry, metadata: FileMetadata)]
+  private let digests: [[UInt8]: String]
+  private let objections: Set<String>
+  private let lists: [CaseList]
+
+  /// - Parameters:
+  ///   - entries: all files of the site, with their stored labels.
+  ///   - objections: the Patient IDs of withheld patients.
+  package init(_ entries: [FileEntry], objections: [String], lists: [CaseList]) {
+    files = entries.compactMap { entry in entry.metadata.map { (entry, $0) } }
+      .sorted { $0.1.fileDigest.lexicographicallyPrecedes($1.1.fileDigest) }
+    digests = Dictionary(files.map { ($0.entry.fileID, $0.metadata.fileDigest.hex) }) { $1 }
+    self.objections = Set(objections)
+    self.lists = lists.sorted { $0.listID.lexicographicallyPrecedes($1.listID) }
+  }
+
+  /// The entries of lists whose files are not in the export, such as cases of other sites.
+  package var foreignEntries: Int {
+    lists.flatMap(\.entries).count { digests[$0.fileID] == nil }
+  }
+
+  package func write(to folder: String) throws {
+    let tables = [
+      Self.labelFile: [LabelTable.exactColumns] + labelRows,
+      Self.objectionFile: [Self.objectionColumns] + objectionRows,
+      Self.listFile: [Self.listColumns] + listRows,
+    ]
+    for (name, rows) in tables {
+      let bytes = rows.flatMap { CSVWriter.line($0.map(ExactCell.cell)) }
+      try Runtime.disk.write(bytes, to: "\(folder)/\(name)")
+    }
+  }
+
+  /// The file with the lowest digest names its patient, its study and its series.
+  private var labelRows: [[String]] {
+    var written: Set<[UInt8]> = []
+    var rows: [[String]] = []
+    for (entry, metadata) in files where entry.problem.isEmpty {
+      for (level, id) in zip(SubjectLevel.all, entry.subjectIDs) where written.insert(id).inserted {
+        rows += metadata.labels.filter { $0.level == level }.sorted { $0.key < $1.key }.map {
+          [metadata.fileDigest.hex, level.name, $0.key, $0.value] + $0.placeCells
+        }
+      }
+    }
+    return rows
+  }
+
+  /// A file is named only if no Patient ID covers it.
+  private var objectionRows: [[String]] {
+    let unnamed = files.filter {
+      $0.entry.withheld && objections.isDisjoint(with: $0.metadata.patientIDs.prefix(1))
+    }
+    return objections.sorted().map { [$0, ""] } + unnamed.map { ["", $0.metadata.fileDigest.hex] }
+  }
+
+  /// An empty list has one row without a file.
+  private var listRows: [[String]] {
+    lists.flatMap { list -> [[String]] in
+      let entries = list.entries.compactMap { entry in
+        digests[entry.fileID].map {
+          [$0, entry.frameNumber == 0 ? "" : "\(entry.frameNumber)", entry.label, entry.note]
+        }
+      }
+      return (entries.isEmpty ? [["", "", "", ""]] : entries).map {
+        [list.listID.hex, list.author, list.name] + $0
+      }
+    }
+  }
+}

@@ -1,0 +1,115 @@
+import Base
+import ImagePipeline
+import Messages
+import Terminal
+
+/// Formats what is known about files and series, for tables and JSON.
+package enum CaseLine {
+  package static func add(_ metadata: FileMetadata, to line: inout JSONObject) {
+    line["file_name"] = .string(metadata.fileName)
+    line["format"] = .string(metadata.format)
+    line["width"] = JSONValue(metadata.width)
+    line["height"] = JSONValue(metadata.height)
+    line["frames"] = JSONValue(metadata.frames)
+    line["file_bytes"] = JSONValue(metadata.fileBytes)
+    line["file_sha256"] = .string(metadata.fileDigest.hex)
+    addCase(metadata, labels: metadata.labels, to: &line)
+    if case let places = metadata.labels.filter(\.hasPlace), !places.isEmpty {
+      line["places"] = .array(places.map { .object($0.json) })
+    }
+    if let dicom = metadata.dicom { line["dicom"] = .object(JSONObject(of: dicom)) }
+    if !metadata.damage.isEmpty { line["damage"] = .string(metadata.damage) }
+    if metadata.pseudonymised { line["pseudonymised"] = .bool(true) }
+    if !metadata.staysAtSite.isEmpty { line["stays_at_site"] = .string(metadata.staysAtSite) }
+    if !metadata.noCase.isEmpty { line["no_case"] = .string(metadata.noCase) }
+  }
+
+  package static func line(of series: SeriesEntry) -> JSONObject {
+    let central = series.central ?? FileEntry()
+    let metadata = central.metadata ?? FileMetadata()
+    let dicom = metadata.dicom ?? DicomAttributes()
+    var line: JSONObject = [
+      "type": "series", "central_image_id": .string(central.fileID.hex),
+      "site": .string(central.site),
+      "collections": JSONValue(series.collections),
+      "files": JSONValue(series.files), "slices": JSONValue(series.slices),
+      "bytes": JSONValue(series.bytes),
+    ]
+    add(ids: central.subjectIDs, to: &line)
+    addCase(metadata, labels: series.labels, to: &line)
+    let texts: KeyValuePairs<String, String> = [
+      "description": description(metadata, files: series.files), "body_part": dicom.bodyPart,
+      "age": dicom.age,
+      "sex": dicom.sex, "study_date": dicom.studyDate, "accession": dicom.accession,
+      "study_uid": dicom.studyUid, "series_uid": dicom.seriesUid,
+    ]
+    for (key, text) in texts { line[key] = .string(text) }
+    return line
+  }
+
+  private static func addCase(_ metadata: FileMetadata, labels: [Label], to line: inout JSONObject)
+  {
+    line["modality"] = .string(metadata.dicom?.modality ?? "")
+    line["plane"] = .string(metadata.dicom?.plane ?? "")
+    line["patient"] = .string(metadata.shownPatient)
+    line["labels"] = .object(labels.json)
+  }
+
+  /// Adds the ids of a patient, a study, a series and a file, given in this order.
+  package static func add(ids: [[UInt8]], to line: inout JSONObject) {
+    for (level, id) in zip(SubjectLevel.all, ids).reversed() {
+      line[key(of: level)] = .string(id.hex)
+    }
+  }
+
+  /// The JSON key of an id of this level.
+  package static func key(of level: SubjectLevel) -> String {
+    level == .file ? "image_id" : "\(level.name)_id"
+  }
+
+  /// "CT axial", or the format of a file that states no modality.
+  package static func kind(_ metadata: FileMetadata) -> String {
+    let kind = metadata.dicom?.kind ?? ""
+    return kind.isEmpty ? metadata.format : shortened(kind, to: 16)
+  }
+
+  /// "4711, 54 y F"
+  package static func patient(_ metadata: FileMetadata) -> String {
+    [cutAtEnd(metadata.shownPatient, to: 64), metadata.dicom?.ageAndSex ?? ""].filter {
+      !$0.isEmpty
+    }
+    .joined(separator: ", ")
+  }
+
+  /// The description of the series or the study, or else the name of its only file.
+  package static func description(_ metadata: FileMetadata, files: UInt64 = 1) -> String {
+    let texts = [metadata.dicom?.seriesDescription, metadata.dicom?.studyDescription]
+    return texts.compactMap { $0 }.first { !$0.isEmpty }
+      ?? (files > 1 ? metadata.dicom?.bodyPart ?? "" : metadata.fileName)
+  }
+
+  /// YYYY-MM-DD, or empty.
+  package static func date(_ metadata: FileMetadata) -> String {
+    guard let date = metadata.dicom?.studyDate, date.count == 8 else { return "" }
+    return "\(date.prefix(4))-\(date.dropFirst(4).prefix(2))-\(date.suffix(2))"
+  }
+
+  /// The labels, and the part of the report around the first of the searched words that it has.
+  package static func labels(_ labels: [Label], searched text: String) -> String {
+    let report = (labels[Label.report] ?? "").split(whereSeparator: \.isWhitespace)
+    // The catalogue also finds other endings of a word.
+    let stems: [String] = text.lowercased().split(whereSeparator: \.isWhitespace).map {
+      String($0.prefix(max(4, $0.count - 2)))
+    }
+    let found = report.firstIndex { word in stems.contains { word.lowercased().hasPrefix($0) } }
+    guard let found else {
+      return labels.text.isEmpty && !report.isEmpty ? "(report)" : labels.text
+    }
+    let start = max(0, found - 4)
+    let end = min(report.count, found + 5)
+    let quote =
+      (start > 0 ? "..." : "") + report[start..<end].joined(separator: " ")
+      + (end < report.count ? "..." : "")
+    return "\"\(quote)\" \(labels.text)"
+  }
+}

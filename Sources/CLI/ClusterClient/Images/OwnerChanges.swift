@@ -1,0 +1,43 @@
+import Base
+import Messages
+import RPC
+import Terminal
+
+extension Array {
+  /// Splits the elements into parts that fit one call to the owner.
+  package func calls(sizeBytes: (Element) -> Int = { _ in 0 }) -> [[Element]] {
+    var parts: [[Element]] = []
+    var room = 0
+    for element in self {
+      let size = sizeBytes(element)
+      if parts.last?.count ?? .max >= RowLimits.targets || size > room {
+        parts.append([])
+        room = 700_000
+      }
+      parts[parts.count - 1].append(element)
+      room -= size
+    }
+    return parts
+  }
+}
+
+extension Remote {
+  /// Makes a call that changes rows. Returns an outcome for each of its `count` targets.
+  package func change<Request>(
+    _ method: Method<Request, ChangeReply>, _ request: Request, count: Int
+  ) async throws -> [TargetOutcome] {
+    // A patient can have thousands of files.
+    let outcomes = try await call(method, request, seconds: 600).outcomes
+    guard outcomes.count == count else {
+      throw RPCError(.internalError, "expected \(count) results, got \(outcomes.count)")
+    }
+    return outcomes
+  }
+}
+
+extension Output {
+  /// Says how to take back a command that has changed something.
+  package func printUndo(of command: CommandID) {
+    print("to take this back: sfmedir undo \(command.bytes.shortID)")
+  }
+}

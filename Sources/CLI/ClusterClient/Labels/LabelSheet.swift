@@ -1,0 +1,70 @@
+import Base
+import ImagePipeline
+import Messages
+
+/// The CSV file of `label --export`: for each picture a row for each level and place with labels.
+package struct LabelSheet {
+  private struct Row {
+    /// The cells before the labels.
+    let start: [String]
+    var values: [String: String]
+  }
+
+  package private(set) var files = 0
+  /// The pictures of one patient have the same group.
+  package private(set) var groups: [String: Int] = [:]
+  private var rows: [Row] = []
+
+  private static let columns = ["image_id", "group", "sha256", "level", "frame", "box"]
+
+  package init() {}
+
+  package mutating func add(_ file: FileEntry) {
+    guard !file.withheld, let metadata = file.metadata, metadata.noCase.isEmpty else { return }
+    let omitted = [Label.patient, Label.study, Label.report, "group"]
+    let labels = metadata.labels.filter {
+      !omitted.contains($0.key) && !metadata.namesPatient($0.value)
+    }
+    if labels.isEmpty { return }
+    let names = [metadata.patient.name.joined(separator: " "), metadata.labels["group"] ?? ""]
+    let patient = names.first { !$0.isEmpty } ?? file.fileID.hex
+    let group = groups[patient] ?? groups.count + 1
+    groups[patient] = group
+    files += 1
+    for level in SubjectLevel.all {
+      let start = [file.fileID.hex, "\(group)", metadata.fileDigest.hex, level.name]
+      rows += Self.rows(of: labels.filter { $0.level == level }, after: start)
+    }
+  }
+
+  /// Each row repeats date and source, so that several diagnoses stay one statement.
+  private static func rows(of labels: [Label], after cells: [String]) -> [Row] {
+    let single = labels.filter { Label.singleValued.contains($0.key) }
+    let common = Dictionary(single.map { ($0.key, $0.value) }) { $1 }
+    var rows: [Row] = []
+    var latest: [String: Int] = [:]
+    for label in labels where common[label.key] == nil {
+      let start = cells + label.placeCells
+      // The values of a key keep their order.
+      let free = rows.dropFirst(latest[label.key, default: -1] + 1).firstIndex { $0.start == start }
+      if free == nil { rows.append(Row(start: start, values: common)) }
+      let index = free ?? rows.count - 1
+      rows[index].values[label.key] = label.value
+      latest[label.key] = index
+    }
+    return rows.isEmpty && !common.isEmpty ? [Row(start: cells + ["", ""], values: common)] : rows
+  }
+
+  package var keys: [String] { Set(rows.flatMap(\.values.keys)).sorted() }
+
+  package var bytes: [UInt8] {
+    let keys = keys
+    return CSVWriter.line(Self.columns + keys.map(LabelTable.column))
+      + rows.flatMap { row in CSVWriter.line(row.start + keys.map { row.values[$0] ?? "" }) }
+  }
+}
+
+extension Label {
+  /// The cells of the columns `frame` and `box`.
+  var placeCells: [String] { [frameNumber == 0 ? "" : "\(frameNumber)", box?.text ?? ""] }
+}

@@ -1,0 +1,91 @@
+import Base
+import ClusterClient
+import Messages
+import RPC
+import Terminal
+
+/// Shows changes grouped by their command, the oldest first.
+struct ChangeTable {
+  private let commands: [[HistoryEntry]]
+
+  private static let shownCommands = 30
+  private static let shownChanges = 5
+
+  init(_ entries: [HistoryEntry]) {
+    commands = Dictionary(grouping: entries.indices) { entries[$0].command }.values
+      .sorted { $0[0] < $1[0] }.map { $0.map { entries[$0] } }
+  }
+
+  /// For example "12 changes of 2 commands".
+  var summary: String {
+    "\(Units.count(commands.joined().count, "change")) of \(Units.count(commands.count, "command"))"
+  }
+
+  /// - Parameter isWhole: false shows only the first changes of the latest commands.
+  func table(isWhole: Bool) -> Table {
+    var table = Table([.init("time"), .init("command"), .init("by"), .init("of"), .init("change")])
+    let shown = commands.suffix(isWhole ? .max : Self.shownCommands)
+    if shown.count < commands.count {
+      table.add([
+        "", "", "", "",
+        "(\(Units.count(commands.count - shown.count, "earlier command")); see --all)",
+      ])
+    }
+    for entries in shown {
+      let first = entries[0]
+      var start = [
+        Units.time(milliseconds: first.timeMilliseconds), first.command.shortID, first.person,
+      ]
+      let count =
+        isWhole || entries.count <= Self.shownChanges + 1 ? entries.count : Self.shownChanges
+      for entry in entries.prefix(count) {
+        let subject = Subject(entry.subject).map { "\($0.level.name) \($0.bytes.shortID)" }
+        let change = cutAtEnd(entry.change, to: isWhole ? .max : 100)
+        table.add(
+          start + [
+            subject ?? "", entry.obstacle.isEmpty ? change : "\(change) (\(entry.obstacle))",
+          ])
+        start = ["", "", ""]
+      }
+      if count < entries.count {
+        table.add(start + ["", "(\(entries.count - count) more; see --all)"])
+      }
+    }
+    return table.withoutEmptyColumns
+  }
+}
+
+extension HistoryEntry {
+  var line: JSONObject {
+    let actions: [RowAction: String] = [
+      .store: "store", .label: "label", .remove: "remove", .restore: "restore", .move: "move",
+      .withhold: "withhold", .release: "release", .undo: "undo", .rewrap: "rewrap", .edit: "edit",
+    ]
+    return [
+      "type": "change", "command_id": .string(command.hex), "person": .string(person),
+      "time_milliseconds": JSONValue(timeMilliseconds), "action": .string(actions[action] ?? ""),
+      "level": .string(Subject(subject)?.level.name ?? ""), "id": .string(subject.hex),
+      "change": .string(change),
+    ]
+  }
+}
+
+extension Remote {
+  /// Joins the replies of `History` or `Undo`.
+  func changes<Request>(
+    _ method: Method<Request, HistoryReply>, _ request: Request, during action: String
+  )
+    async throws -> HistoryReply
+  {
+    try await stream(method, request, during: action, timeout: timeouts.transfer(sizeBytes: .max)) {
+      call in
+      var whole = try await call.receiveHeader()
+      while let next = try await call.receiveMessage() {
+        whole.entries += next.entries
+        if !next.plan.isEmpty { whole.plan = next.plan }
+        if !next.command.isEmpty { whole.command = next.command }
+      }
+      return whole
+    }
+  }
+}

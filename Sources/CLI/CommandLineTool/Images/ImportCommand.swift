@@ -1,0 +1,143 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Enrollment
+import ImagePipeline
+import Messages
+import RPC
+import Terminal
+
+struct ImportCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "import",
+    abstract: "Take in a folder that 'export --all' has written.",
+    discussion: """
+      Records the objections, then stores the files under their original names, with their labels \
+      and lists. Each file must have the SHA-256 that the manifest states. Nothing is shared: new \
+      series go to the collection 'default'. After an interruption, run it again. It requires the \
+      role uploader, and for lists also reader and admin.
+
+      EXAMPLE
+        sfmedir import archive/
+
+      JSON: the lines of 'sfmedir upload'; a line {"type":"problem"} with error, advice, code, \
+      reason for each missing file and each row that has failed; then one {"type":"import"} with \
+      labels, objections, lists, problems, command_id.
+
+      Exit codes: 0; 1 some files or rows failed; 65 a table is invalid, and nothing was imported.
+      """)
+
+  @Argument(help: "The folder of the export.") var folder: String
+  @OptionGroup var connection: ConnectionOptions
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let export = try SiteExport(folder: folder)
+    let cluster = try await connection.connect(output)
+    for role in export.lists.isEmpty ? [Role.uploader] : [.uploader, .reader, .admin] {
+      try cluster.require(role)
+    }
+    let owner = try cluster.remote(.imageOwner)
+    // No file of a patient who has objected may be stored without the objection.
+    if let failure = try await withhold(export.withheldPatients.map { .patient($0) }, at: owner)
+      .first
+    {
+      throw failure
+    }
+    let progress = ProgressReporter(output: output)
+    progress.start()
+    let uploader = Uploader(
+      target: ImageOwnerTarget(owner, collection: "default"),
+      concurrency: UploadCommand.defaultStreams,
+      verdict: { _ in .store }, progress: { progress.update($0) })
+    let outcomes = await uploader.run(export.items) { output.emit(UploadReport.line(of: $0)) }
+    await progress.finish()
+    let report = UploadReport(
+      outcomes: outcomes, unreadable: [], seconds: progress.current.elapsedSeconds)
+    report.print(as: cluster.command, to: output)
+    var problems = export.missing
+    problems += try await withhold(export.withheldDigests.map { .fileDigest($0) }, at: owner)
+    guard report.notTried == 0 else { return .someFailed }
+    // A study must have joined its patient before that patient gets labels.
+    for namesPatient in [true, false] {
+      let rows = export.labels.filter { ($0.labels[Label.patient] != nil) == namesPatient }
+      problems += try await Labeller(owner).apply(rows).compactMap(\.failure)
+    }
+    problems += try await add(export.lists, of: outcomes, to: cluster)
+    self.report(export, problems, as: cluster.command, output)
+    if report.stored > 0 { output.printUndo(of: cluster.command) }
+    return report.allStored && report.dropped == 0 && problems.isEmpty ? .success : .someFailed
+  }
+
+  private func withhold(_ names: [SubjectTarget.Name], at owner: Remote) async throws
+    -> [CommandFailure]
+  {
+    var failures: [ItemFailure] = []
+    for targets in names.map({ SubjectTarget(name: $0) }).calls(sizeBytes: { $0.encoded().count }) {
+      let request = WithholdRequest(
+        command: owner.cluster.command.bytes, targets: targets, withheld: true)
+      failures += try await owner.change(ImageOwnerMethods.withhold, request, count: targets.count)
+        .compactMap(\.failure)
+    }
+    return failures.map { CommandFailure($0.error, during: "recording an objection") }
+  }
+
+  private func add(_ lists: [CaseList], of outcomes: [UploadOutcome], to cluster: ClusterConnection)
+    async throws -> [CommandFailure]
+  {
+    var ids: [[UInt8]: [UInt8]] = [:]
+    for outcome in outcomes {
+      if let digest = outcome.item.expectedDigest, let reply = outcome.stored {
+        ids[digest] = reply.fileID
+      }
+    }
+    var failures: [CommandFailure] = []
+    for list in lists {
+      let name = printable("the list '\(list.name)' of \(list.author)")
+      let entries = list.entries.compactMap { entry in
+        ids[entry.fileID].map {
+          CaseListEntry(
+            fileID: $0, frameNumber: entry.frameNumber, label: entry.label, note: entry.note)
+        }
+      }
+      if entries.count < list.entries.count {
+        failures.append(CommandFailure(.notFound, "\(name) lacks the files that are not stored"))
+      }
+      let request = ChangeListRequest(
+        listID: list.listID, create: true, name: list.name, put: entries, author: list.author)
+      do {
+        _ = try await cluster.remote(.imageUser).call(
+          ImageUserMethods.changeList, request, seconds: 600)
+      } catch {
+        let failure = CommandFailure(error, during: "making \(name)")
+        if failure.isUnanswered { throw failure }
+        failures.append(failure)
+      }
+    }
+    return failures
+  }
+
+  private func report(
+    _ export: SiteExport, _ problems: [CommandFailure], as command: CommandID, _ output: Output
+  ) {
+    for problem in problems {
+      var line: JSONObject = ["type": "problem"]
+      problem.add(to: &line)
+      output.emit(line)
+    }
+    output.fail(items: problems)
+    let labels = export.labels.reduce(0) { $0 + $1.labels.count }
+    let objections = export.withheldPatients.count + export.withheldDigests.count
+    output.emit([
+      "type": "import", "labels": JSONValue(labels), "objections": JSONValue(objections),
+      "lists": JSONValue(export.lists.count), "problems": JSONValue(problems.count),
+      "command_id": .string(command.description),
+    ])
+    let parts = [
+      Units.count(labels, "label"), Units.count(objections, "objection"),
+      Units.count(export.lists.count, "list"),
+    ]
+    output.print(
+      parts.joined(separator: ", ")
+        + (problems.isEmpty ? " imported" : " read; \(problems.count) failed"))
+  }
+}

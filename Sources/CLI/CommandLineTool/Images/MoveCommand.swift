@@ -1,0 +1,38 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Messages
+import Terminal
+
+struct CollectionMoveCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "move",
+    abstract: "Move series of your site to a collection.",
+    discussion: """
+      A series moves as a whole, and later files follow it. The id of a patient or a study moves \
+      all its series. The command names what must stay at this site, and then exits with 1.
+
+      EXAMPLE
+        sfmedir admin collection move research ef3a5c81d2e1
+
+      JSON: the lines of 'sfmedir rm', with moved instead of removed.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: "The collection's name.") var collection: String
+  @OptionGroup var targets: Targets
+
+  func validate() throws { try targets.requireOne() }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let owner = try await connection.remote(.imageOwner, output)
+    let command = owner.cluster.command
+    return try await ChangeBatch.move.run(
+      targets.resolved(by: IDCompletion(owner)), as: command, output
+    ) {
+      let request = MoveRequest(command: command.bytes, targets: $0, collection: collection)
+      return try await owner.change(ImageOwnerMethods.move, request, count: $0.count)
+    }
+  }
+}

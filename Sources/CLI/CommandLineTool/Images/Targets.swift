@@ -1,0 +1,59 @@
+import ArgumentParser
+import ClusterClient
+import ImagePipeline
+import Messages
+import Terminal
+
+/// The patients, studies, series or files that a person has named.
+struct Targets: ParsableArguments, Sendable {
+  struct Named {
+    /// As it was typed.
+    let text: String
+    let target: SubjectTarget
+  }
+
+  @Argument(
+    help: ArgumentHelp(
+      "The id of a patient, study, series or file (12 digits are enough), a UID, or an accession "
+        + "number.", valueName: "id"))
+  var words: [String] = []
+  @Option(
+    help: ArgumentHelp("A DICOM Patient ID, or a value of the label 'patient'.", valueName: "id"))
+  var patient: [String] = []
+
+  var texts: [String] { words + patient }
+
+  func validate() throws {
+    // An unset variable in a script must not select everything.
+    guard !texts.contains("") else { throw ValidationError("an id is empty") }
+  }
+
+  func requireOne() throws {
+    guard !texts.isEmpty else { throw ValidationError("give at least one id, a UID, or --patient") }
+  }
+
+  func resolved(by complete: IDCompletion) async throws -> [Named] {
+    var named: [Named] = []
+    for word in words {
+      let name = try await complete.id(beginning: word).map(SubjectTarget.Name.id) ?? .uid(word)
+      named.append(Named(text: word, target: SubjectTarget(name: name)))
+    }
+    return named + patient.map { Named(text: $0, target: SubjectTarget(name: .patient($0))) }
+  }
+}
+
+extension SubjectLevel: ExpressibleByArgument {
+  public init?(argument: String) { self.init(name: argument) }
+}
+
+extension CommandFailure {
+  /// Nothing that the person may see has this name.
+  static func unknown(_ name: String) -> CommandFailure {
+    var failure = CommandFailure(
+      .notFound, "there is no patient, study, series or file '\(printable(name))'",
+      advice: "'sfmedir ls --uids' shows ids and UIDs; an id needs at least 12 digits",
+      code: "NOT_FOUND")
+    failure.reason = .notStored
+    return failure
+  }
+}

@@ -1,0 +1,67 @@
+import Base
+import Glibc
+import ImagePipeline
+import Messages
+import Terminal
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import ClusterClient
+
+@Suite(.computes) struct SiteExportTests {
+  private let scratch: TemporaryDirectory
+
+  init() throws { scratch = try TemporaryDirectory() }
+
+  /// Exports one file whose name, label, objection and note are the text, and reads the folder.
+  private func exported(_ text: String = "a", path: String = "f") throws -> SiteExport {
+    let labels = [
+      Label(key: "k", value: text, level: .study),
+      Label(key: "patient", value: "P", level: .series),
+    ]
+    let file = FileEntry(
+      fileID: [4], metadata: FileMetadata(fileName: text, fileDigest: sha256([7]), labels: labels),
+      withheld: true, seriesID: [3], studyID: [2], patientID: [1])
+    var manifest = ExportManifest()
+    manifest.add(file, in: CaseSummary(SeriesEntry(central: file)), path: path, problem: "")
+    try scratch.write("out/f", [7])
+    try scratch.write("out/manifest.csv", manifest.bytes)
+    let list = CaseList(
+      listID: Array(sha256([]).prefix(16)), entries: [CaseListEntry(fileID: [4], note: text)])
+    try SiteTables([file], objections: [text], lists: [list]).write(to: scratch.path("out"))
+    return try SiteExport(folder: scratch.path("out"))
+  }
+
+  @Test(arguments: [
+    " a ", "(none)", "a\r\nb\n", "\u{1B}x", "=1+1", "'-x", "json:\"a\"", "007", "\"肺;\t",
+  ])
+  func valuesSurviveExactly(text: String) throws {
+    let export = try exported(text)
+    #expect(export.items.map(\.name) == [text])
+    #expect(export.items.first?.labels == [Label(key: "patient", value: "P")])
+    #expect(export.labels.map(\.level) == [.study, .series])
+    #expect(export.labels.first?.labels == [Label(key: "k", value: text)])
+    #expect(export.withheldPatients == [text] && export.withheldDigests == [sha256([7])])
+    #expect(export.lists.first?.entries == [CaseListEntry(fileID: sha256([7]), note: text)])
+    let manifest = try LabelFile.rows(of: Array(scratch.text("out/manifest.csv").utf8), path: "m")
+    #expect(manifest.map(\.labels) == export.labels.map(\.labels))
+  }
+
+  @Test(arguments: ["../secret", "/etc/passwd", "link"]) func noPathLeavesTheFolder(path: String)
+    throws
+  {
+    try scratch.write("out/f", [7])
+    try #require(symlink(scratch.write("secret", [7]), scratch.path("out/link")) == 0)
+    let failure = #expect(throws: CommandFailure.self) { try exported(path: path) }
+    #expect(failure?.message == "manifest.csv line 2: the path '\(path)' leaves the folder")
+  }
+
+  @Test func missingAndChangedFilesAreNoticed() throws {
+    #expect(try exported(path: "gone").missing.map(\.status) == [.notFound])
+    let item = try #require(exported().items.first)
+    try scratch.write("out/f", [8])
+    let failure = #expect(throws: CommandFailure.self) { try item.verifiedDigest() }
+    #expect(failure?.code == "DIGEST_MISMATCH")
+  }
+}
