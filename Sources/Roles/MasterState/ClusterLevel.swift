@@ -14,10 +14,10 @@ extension LogCommand {
   /// The level that introduced the command.
   package var level: UInt32 {
     switch command {
-    case nil, .beginUpload, .commitUpload, .abortUpload, .deleteImage, .shadowsCollected,
+    case nil, .beginUpload, .commitUpload, .abortUpload, .commitRows, .shadowsCollected,
       .beginMove, .commitMove, .abortMove, .setSlaveCondition, .addSlave, .removeSlave, .setQuota,
-      .keepInventory, .acceptState, .raiseLevel, .restoreImage, .eraseFiles, .resealImage,
-      .resealThreshold, .setWithheld, .forgetSuperseded, .setCodes, .tick:
+      .keepInventory, .acceptState, .raiseLevel, .eraseFiles,
+      .resealThreshold, .forgetHistory, .setCodes, .tick:
       1
     }
   }

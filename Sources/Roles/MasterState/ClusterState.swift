@@ -11,7 +11,7 @@ import SQLite
 /// The state machine and its search index, on a thread of their own.
 package actor ClusterState: ReplicatedStateMachine {
   package struct Hit: Sendable {
-    package var record: ObjectRecord
+    package var id: ObjectID
     package var distance: Int
   }
 
@@ -27,7 +27,6 @@ package actor ClusterState: ReplicatedStateMachine {
 
   private static let markInterval: UInt64 = 64
   private static let maximumMarks = 128
-  private static let readAtOnce = 100
   private var index = SearchIndex()
   /// Changes when another state is installed, which ends the filling of the old index.
   private var indexGeneration = 0
@@ -40,8 +39,8 @@ package actor ClusterState: ReplicatedStateMachine {
   }
   package nonisolated var taskExecutor: (any TaskExecutor)? { queue }
 
-  /// - Parameter indexedAtOnce: Images that are read in one step to fill the index. Everything else
-  ///   waits during a step, and a pack has up to 32 codes.
+  /// - Parameter indexedAtOnce: Objects that are read in one step to fill the index. Everything else
+  ///   waits during a step, and an object has up to 32 codes.
   package init(
     path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 64,
     highestLevel: UInt32 = ClusterLevel.highest, audit: (any AuditTrail)? = nil
@@ -54,7 +53,7 @@ package actor ClusterState: ReplicatedStateMachine {
 
   // MARK: Search index
 
-  /// Reads the codes of all images into the index. Only searches wait for it; after an error they
+  /// Reads the codes of all objects into the index. Only searches wait for it; after an error they
   /// fail until the next attempt.
   ///
   /// - Returns: False if another state was installed, which fills its own index.
@@ -68,15 +67,22 @@ package actor ClusterState: ReplicatedStateMachine {
     return await indexGeneration == generation
   }
 
-  /// Reads the next images into the index. Returns false if nothing is left to do for this state.
+  /// Reads the next objects into the index. Returns false if nothing is left to do for this state.
   func fillMore(_ generation: Int? = nil) throws -> Bool {
     guard generation ?? indexGeneration == indexGeneration, let after = index.filledThrough else {
       return false
     }
-    index.fill(try machine.imageTable.recordsForIndex(after: after, limit: indexedAtOnce))
+    let entries = try machine.objectTable.entries(after: after, limit: indexedAtOnce)
+    for entry in entries { try addToIndex(entry) }
+    index.fill(through: entries.last?.id)
     indexFailure = nil
     if index.isWhole { resumeSearches() }
     return !index.isWhole
+  }
+
+  private func addToIndex(_ entry: ObjectEntry) throws {
+    let codes = try machine.pictureTable.visiblePictures(of: entry).compactMap(\.code)
+    index.insert(try RecordRules.objectID(entry.id), codes: codes, in: entry.collection)
   }
 
   private func endFilling(_ error: any Error, _ generation: Int) {
@@ -98,7 +104,7 @@ package actor ClusterState: ReplicatedStateMachine {
 
   /// Sets the membership of a state that has none yet to the one at the start of its log.
   package func adopt(_ membership: Membership) throws {
-    if try machine.base().membership.members.isEmpty { try machine.keep(membership) }
+    if try machine.base().membership.voters.isEmpty { try machine.keep(membership) }
   }
 
   package func apply(_ entries: [Entry], first: Index) throws -> [LogOutcome?] {
@@ -147,43 +153,18 @@ package actor ClusterState: ReplicatedStateMachine {
   private func apply(_ steps: [StateMachine.Step], first: UInt64) throws -> [LogOutcome?] {
     try machine.apply(steps, first: first).map { applied in
       if audit != nil, let event = applied.erased { erasures.append(event) }
-      if let id = ObjectID(applied.replaced) { index.remove(id) }
-      for change in applied.changes {
-        switch change {
-        case .stored(let record): index.insert(record)
-        case .resealed(let record):
-          if let id = ObjectID(record.objectID) { index.remove(id) }
-          index.insert(record)
-        case .deleted(let id): if let id = ObjectID(id) { index.remove(id) }
-        }
+      for id in applied.changed {
+        index.remove(try RecordRules.objectID(id))
+        if let entry = try machine.objectTable.entry(id) { try addToIndex(entry) }
       }
       return applied.outcome
     }
   }
 
-  package func contains(_ ids: [[UInt8]], owner: String) async throws -> [Bool] {
-    var answers: [Bool] = []
-    for id in ids {
-      if answers.count % Self.readAtOnce == Self.readAtOnce - 1 { await Task.yield() }
-      answers.append(try machine.imageTable.contains(id, owner: owner))
-    }
-    return answers
-  }
-
   package func lastEpoch(of id: [UInt8]) throws -> UInt32 {
     try machine.uploadTable.lastEpoch(of: id)
   }
-  package func image(_ id: [UInt8]) throws -> StoredObject? { try machine.imageTable.image(id) }
-
-  package func records(
-    after id: [UInt8], limit: Int, _ selection: RecordSelection = RecordSelection()
-  ) async throws -> (records: [ObjectRecord], more: Bool) {
-    var page = RecordPage(scannedThrough: id)
-    while try machine.imageTable.addRecords(to: &page, limit: limit, selection) {
-      await Task.yield()
-    }
-    return (page.records, page.more)
-  }
+  package func object(_ id: [UInt8]) throws -> StoredObject? { try machine.objectTable.object(id) }
 
   package func pendingUploads() throws -> [PendingUpload] {
     try machine.uploadTable.pendingUploads()
@@ -221,11 +202,11 @@ package actor ClusterState: ReplicatedStateMachine {
     if mark.index > 0, [0, ObjectID.byteCount].contains(listed.count),
       let page = try machine.changeLog.changePage(
         at: listed.isEmpty
-          ? .changes(since: mark, through: last.index) : .images(after: listed, since: mark))
+          ? .changes(since: mark, through: last.index) : .objects(after: listed, since: mark))
     {
       return (page, false)
     }
-    return (try changes(at: .images(after: [], since: last)), true)
+    return (try changes(at: .objects(after: [], since: last)), true)
   }
 
   /// Throws UNAVAILABLE if the changes after the cursor are no longer kept because the reader was
@@ -243,10 +224,6 @@ package actor ClusterState: ReplicatedStateMachine {
   package func mark() throws -> MasterMark { try machine.mark() }
   package func lacks(_ mark: MasterMark) throws -> Bool { try machine.lacks(mark) }
   package func inventory() throws -> SignedInventory? { try machine.keyTable.inventory() }
-
-  package func regions(of ids: ArraySlice<[UInt8]>) throws -> (found: [[UInt8]], lookedUp: Int) {
-    try machine.imageTable.regions(of: ids)
-  }
 
   // MARK: Repair
 
@@ -281,16 +258,16 @@ package actor ClusterState: ReplicatedStateMachine {
   }
 
   package func objectIDs(after id: [UInt8], limit: Int) throws -> [[UInt8]] {
-    try machine.imageTable.objectIDs(after: id, limit: limit)
+    try machine.objectTable.entries(after: id, limit: limit).map(\.id)
   }
 
-  /// The slaves on which images have shadows, whether or not they are members.
+  /// The slaves on which objects have shadows, whether or not they are voters.
   package func holders() throws -> [String] { try machine.placementTable.holders() }
 
   package func decisions() throws -> [String: SlaveDecision] { try machine.slaveTable.decisions() }
   package func roster() throws -> SlaveRoster { try machine.slaveTable.roster() }
   package func level() throws -> UInt32 { try machine.level() }
-  package func owners() throws -> [SiteUsage] { try machine.ownerTable.owners() }
+  package func sites() throws -> [SiteUsage] { try machine.siteTable.sites() }
 
   package func checkpoint() throws -> Index {
     let index = try machine.appliedIndex()
@@ -339,7 +316,7 @@ package actor ClusterState: ReplicatedStateMachine {
     guard try open(file).base().position == base.position else {
       throw DatabaseError(code: 0, description: "the snapshot is not at position \(base.position)")
     }
-    try noteImages(missingIn: file)
+    try noteFiles(missingIn: file)
     // Move the write-ahead log into the old state file and delete it before the rename. Otherwise
     // SQLite would apply it to the new file.
     try machine.checkpoint()
@@ -364,30 +341,28 @@ package actor ClusterState: ReplicatedStateMachine {
     Task(executorPreference: queue) { [weak self] in _ = try? await self?.fillIndex() }
   }
 
-  /// A snapshot cannot be verified. So a master reports the images that it loses by one.
-  private func noteImages(missingIn snapshot: String) throws {
+  /// A snapshot cannot be verified. So a master reports the files that it loses by one.
+  private func noteFiles(missingIn snapshot: String) throws {
     guard audit != nil else { return }
     try machine.commit()
     try machine.database.query("ATTACH ? AS snapshot", [.text(snapshot)])
     defer { try? machine.database.execute("DETACH snapshot") }
     let gone = try machine.database.all(
       """
-      SELECT object_id, removed_at FROM pictures
-      WHERE object_id NOT IN (SELECT object_id FROM snapshot.pictures)
-      UNION ALL SELECT object_id, removed_at FROM files f WHERE salt != x'' AND NOT EXISTS (
-        SELECT 1 FROM snapshot.files g WHERE substr(g.object_id, 1, 6) = substr(f.object_id, 1, 6)
-        AND g.object_id = f.object_id AND g.salt = f.salt)
+      SELECT file_id, removed_at FROM files f WHERE salt != x'' AND NOT EXISTS (
+        SELECT 1 FROM snapshot.files g WHERE substr(g.file_id, 1, 6) = substr(f.file_id, 1, 6)
+        AND g.file_id = f.file_id AND g.salt = f.salt)
       """, []
     ) { (id: $0.blob(0), wasRemoved: $0.integer(1) > 0) }
     guard !gone.isEmpty else { return }
     erasures.append(
       AuditEvent(
-        action: "erased", images: gone.map(\.id),
-        detail: "\(gone.count) images are missing in another master's snapshot",
+        action: "erased", files: gone.map(\.id),
+        detail: "\(gone.count) files are missing in another master's snapshot",
         isAlarm: gone.contains { !$0.wasRemoved }))
   }
 
-  /// Returns the nearest images over all given codes, ordered by distance, then by id. After a
+  /// Returns the nearest objects over all given codes, ordered by distance, then by id. After a
   /// start it waits until the index is filled.
   package func search(
     _ codes: [MaskedCode], count: Int, in isOpen: @Sendable (CollectionName) -> Bool
@@ -413,15 +388,6 @@ package actor ClusterState: ReplicatedStateMachine {
     }
     let nearest = best.sorted { $0.value == $1.value ? $0.key < $1.key : $0.value < $1.value }
       .prefix(count)
-    var hits: [Hit] = []
-    for (number, (id, distance)) in nearest.enumerated() {
-      if number % Self.readAtOnce == Self.readAtOnce - 1 { await Task.yield() }
-      // The image may have been removed or moved meanwhile.
-      guard let image = try machine.imageTable.image(id.bytes), !image.record.isRemoved,
-        isOpen(image.record.collectionName)
-      else { continue }
-      hits.append(Hit(record: image.record, distance: distance))
-    }
-    return hits
+    return nearest.map { Hit(id: $0.key, distance: $0.value) }
   }
 }

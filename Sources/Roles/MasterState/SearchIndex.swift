@@ -4,7 +4,7 @@ import HammingIndex
 import Keys
 import Messages
 
-/// Finds the stored images whose codes are nearest to a given one.
+/// Finds the stored objects whose codes are nearest to a given one.
 ///
 /// After a start it is filled from the state, page by page in the order of ids, while commands
 /// change both. It can be searched once the initial fill is complete.
@@ -25,8 +25,8 @@ struct SearchIndex {
     }
   }
 
-  /// An image may have several codes in a space, one for each picture. The n-th code is in the n-th
-  /// index, so that no index has an image twice. An image that is missing in one index is missing
+  /// An object may have several codes in a space, one for each picture. The n-th code is in the n-th
+  /// index, so that no index has an object twice. An object that is missing in one index is missing
   /// in all later ones.
   private var indices: [Space: [HammingIndex<ObjectID>]] = [:]
   /// The fill has reached this id; nil if it is complete.
@@ -34,11 +34,8 @@ struct SearchIndex {
 
   var isWhole: Bool { filledThrough == nil }
 
-  /// - Parameter records: The records after `filledThrough`; empty at the end of the state.
-  mutating func fill(_ records: [ObjectRecord]) {
-    for record in records { insert(record) }
-    filledThrough = records.last?.objectID
-  }
+  /// - Parameter id: the last object that the fill has inserted; nil at the end of the state.
+  mutating func fill(through id: [UInt8]?) { filledThrough = id }
 
   mutating func remove(_ id: ObjectID) {
     // Iterate over a copy of the keys: a second reference to the dictionary would copy every index.
@@ -52,14 +49,11 @@ struct SearchIndex {
     }
   }
 
-  /// Adds an image. If the fill has not reached the image yet, it reads the current record later.
-  mutating func insert(_ record: ObjectRecord) {
-    guard let id = ObjectID(record.objectID) else {
-      preconditionFailure("a committed image id has \(record.objectID.count) bytes")
-    }
+  /// Adds an object. If the fill has not reached the object yet, it reads the current record later.
+  mutating func insert(_ id: ObjectID, codes: [MaskedCode], in collection: CollectionName) {
     var counts: [Space: Int] = [:]
-    for code in record.visiblePictures.compactMap(\.code) {
-      let space = Space(code, in: record.collectionName)
+    for code in codes {
+      let space = Space(code, in: collection)
       let number = counts[space, default: 0]
       counts[space] = number + 1
       if number == indices[space, default: []].count {
@@ -73,7 +67,7 @@ struct SearchIndex {
     }
   }
 
-  /// Merges the images nearest to one code into `best`, which holds each smallest distance.
+  /// Merges the objects nearest to one code into `best`, which holds each smallest distance.
   func addNearest(
     to code: MaskedCode, count: Int, in isOpen: (CollectionName) -> Bool,
     to best: inout [ObjectID: Int]

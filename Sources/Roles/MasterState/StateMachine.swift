@@ -13,7 +13,7 @@ import SQLite
 /// ``ClusterState`` uses it.
 package struct StateMachine: StateTable {
   package let database: Database
-  /// How many changes of images are stored for readers. It must be the same on all masters.
+  /// How many changes of objects are stored for readers. It must be the same on all masters.
   package let keptChanges: Int
   /// See ``ClusterLevel/highest``.
   package let highestLevel: UInt32
@@ -100,9 +100,9 @@ package struct StateMachine: StateTable {
       let entry = sha256(EntryCodec.encode([step.entry]))
       hash = sha256(hash + entry + (decided?.encoded() ?? []))
       history = sha256(history + entry)
-      for change in applied.changes {
+      for id in applied.changed.inOrder {
         try changeLog.keep(
-          change, replacing: applied.replaced,
+          id,
           at: ChangeMark(index: index, history: Array(history.prefix(8))))
       }
       results.append(applied)
@@ -159,22 +159,33 @@ package struct StateMachine: StateTable {
     guard RecordRules.isPlausible(command), try permits(command) else {
       return Applied(outcome: LogOutcome(.invalidArgument, "invalid command"))
     }
+    do {
+      let applied = try perform(command)
+      try objectTable.refresh(applied.changed)
+      return applied
+    } catch let refusal as RPCError {
+      return Applied(outcome: LogOutcome(refusal.code, refusal.message, reason: refusal.reason))
+    } catch {
+      throw error as? DatabaseError ?? DatabaseError(code: 0, description: "\(error)")
+    }
+  }
+
+  /// Throws an `RPCError` to refuse the command. No object or row may have changed by then.
+  private func perform(_ command: LogCommand) throws -> Applied {
     let time = command.proposedAtMilliseconds
     var outcome = LogOutcome()
     switch command.command {
     case .beginUpload(let begin): outcome = try uploadTable.apply(begin, at: time)
     case .commitUpload(let commit): return try uploadTable.apply(commit, at: time)
     case .abortUpload(let abort): try uploadTable.discard(abort.objectID, epoch: abort.epoch)
-    case .deleteImage(let delete):
-      return try records.setRemoval(of: delete.objectID, owner: delete.owner, to: max(1, time))
-    case .restoreImage(let restore): return try records.apply(restore, at: time)
+    case .commitRows(let rows):
+      return try CheckedCommit(rows.commit ?? RowCommit(), of: rows.site, at: time, in: database)
+        .apply()
     case .eraseFiles(let erase): return try erasureTable.apply(erase)
     case .tick: break
-    case .resealImage(let reseal): return try records.apply(reseal, at: time)
-    case .setCodes(let set): return try records.apply(set, at: time)
-    case .forgetSuperseded(let forget): try supersededTable.forgetSuperseded(forget.objectIDs)
-    case .resealThreshold(let reseal): try records.apply(reseal)
-    case .setWithheld(let set): try records.apply(set)
+    case .setCodes(let set): return try pictureTable.apply(set)
+    case .forgetHistory(let forget): try rowHistory.apply(forget)
+    case .resealThreshold(let reseal): try objectTable.apply(reseal)
     case .shadowsCollected(let collected): try placementTable.apply(collected)
     case .beginMove(let begin): outcome = try moveTable.apply(begin)
     case .commitMove(let commit): outcome = try moveTable.apply(commit)
@@ -184,7 +195,7 @@ package struct StateMachine: StateTable {
     case .addSlave(let add): outcome = try slaveTable.apply(add)
     case .removeSlave(let remove): outcome = try slaveTable.apply(remove)
     case .raiseLevel(let raise): try apply(raise)
-    case .setQuota(let quota): try ownerTable.apply(quota)
+    case .setQuota(let quota): try siteTable.apply(quota)
     case .keepInventory(let keep): try keyTable.apply(keep)
     case .acceptState(let accept): try apply(accept)
     case nil: outcome = LogOutcome(.invalidArgument, "unknown command")
@@ -192,27 +203,32 @@ package struct StateMachine: StateTable {
     return Applied(outcome: outcome)
   }
 
-  /// Whether an image, an upload or a move has this shadow.
-  package func isInUse(_ name: [UInt8], on slave: String) throws(DatabaseError) -> Bool {
-    try placementTable.knows(name, on: slave, countsGarbage: false)
+  /// The names of an object's shadows that the slave must delete.
+  package func garbage(of id: [UInt8], on slave: String) throws(DatabaseError) -> [[UInt8]] {
+    try database.all(
+      "SELECT name FROM garbage WHERE object_id = ? AND +slave = ?", [.blob(id), .text(slave)]
+    ) { $0.blob(0) }
   }
 
   package func counts() throws(DatabaseError) -> StateCounts {
     var counts = StateCounts()
     try database.query(
       """
-      SELECT (SELECT coalesce(sum(images), 0) FROM owners),
-        (SELECT coalesce(sum(bytes), 0) FROM owners), (SELECT count(*) FROM uploads),
+      SELECT (SELECT coalesce(sum(files), 0) FROM sites),
+        (SELECT coalesce(sum(bytes), 0) FROM sites), (SELECT count(*) FROM uploads),
         (SELECT count(*) FROM garbage WHERE slave NOT IN
           (SELECT slave FROM slaves WHERE condition = ?))
       """, [.integer(Int64(SlaveCondition.lost.rawValue))]
     ) { (row) throws(DatabaseError) in
       counts = StateCounts(
-        images: UInt64(row.integer(0)), imageBytes: UInt64(row.integer(1)),
+        files: UInt64(row.integer(0)), fileBytes: UInt64(row.integer(1)),
         pendingUploads: UInt64(row.integer(2)), pendingDeletions: UInt64(row.integer(3)))
     }
-    counts.removedImages = counts.images - (try imageTable.imageCounts().values.reduce(0, +))
-    counts.images -= counts.removedImages
+    counts.removedFiles = counts.files - (try objectTable.fileCounts().values.reduce(0, +))
+    counts.files -= counts.removedFiles
+    counts.patients = UInt64(try database.meta(SubjectLevel.patient.name))
+    counts.studies = UInt64(try database.meta(SubjectLevel.study.name))
+    counts.series = UInt64(try database.meta(SubjectLevel.series.name))
     counts.shadows = UInt64(try database.meta("shadows"))
     return counts
   }

@@ -6,7 +6,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 15
+  static let version: Int64 = 16
 
   init(_ database: Database) { self.database = database }
 
@@ -30,51 +30,69 @@ struct StateSchema {
 
   private static let tables = """
     -- Large rows are in tables with row ids, because others waste most of an overflow page.
-    -- Records without their pictures. The search index and readers of changes need only the
-    -- pictures, whose rows are a quarter as long as a whole record.
-    CREATE TABLE images (
-      object_id BLOB PRIMARY KEY, owner TEXT NOT NULL, epoch INTEGER NOT NULL,
-      record BLOB NOT NULL, encrypted_threshold BLOB NOT NULL, sealed_bytes INTEGER NOT NULL
+    -- An ObjectEntry. The columns from study on follow from its rows, files and pictures.
+    CREATE TABLE objects (
+      number INTEGER PRIMARY KEY, object_id BLOB NOT NULL UNIQUE, site TEXT NOT NULL,
+      epoch INTEGER NOT NULL, encrypted_threshold BLOB NOT NULL, sealed_bytes INTEGER NOT NULL,
+      stored_at INTEGER NOT NULL, series BLOB NOT NULL, tokens BLOB NOT NULL, study BLOB NOT NULL,
+      patient BLOB NOT NULL, consents BLOB NOT NULL, withheld INTEGER NOT NULL, share TEXT NOT NULL,
+      kept INTEGER NOT NULL, visible INTEGER NOT NULL, coding BLOB NOT NULL
     );
-    -- removed_at is 0 unless the image is hidden and waits for its erasure.
-    CREATE TABLE pictures (
-      object_id BLOB PRIMARY KEY, removed_at INTEGER NOT NULL, record BLOB NOT NULL
-    );
-    CREATE INDEX pictures_by_removal ON pictures (removed_at) WHERE removed_at > 0;
-    -- Only images that have regions.
-    CREATE TABLE regions (object_id BLOB PRIMARY KEY, regions BLOB NOT NULL);
-    -- What pseudonymisation has removed from a file. Lists do not read it.
-    CREATE TABLE remainders (object_id BLOB NOT NULL UNIQUE, remainder BLOB NOT NULL);
-    -- The files of packs. There are hundreds of millions, so their indexes have only the first
-    -- bytes. A file that is gone has no salt and no instance token.
-    CREATE TABLE packs (number INTEGER PRIMARY KEY, object_id BLOB NOT NULL UNIQUE);
+    CREATE INDEX objects_by_series ON objects (site, series);
+    CREATE INDEX objects_by_coding ON objects (site, coding, object_id)
+      WHERE visible > 0 AND coding != x'';
+    -- Three parts of an ObjectRecord. A fetch reads only the first, the search index the second.
+    CREATE TABLE records (object INTEGER PRIMARY KEY, record BLOB NOT NULL);
+    CREATE TABLE pictures (object INTEGER PRIMARY KEY, coding BLOB NOT NULL, record BLOB NOT NULL);
+    CREATE TABLE regions (object INTEGER PRIMARY KEY, record BLOB NOT NULL);
+    -- There are hundreds of millions of files, so their indexes have only the first bytes. A file
+    -- that is gone has no salt and no instance token.
     CREATE TABLE files (
-      pack INTEGER NOT NULL, number INTEGER NOT NULL, object_id BLOB NOT NULL,
+      object INTEGER NOT NULL, number INTEGER NOT NULL, file_id BLOB NOT NULL,
       instance BLOB NOT NULL, salt BLOB NOT NULL, removed_at INTEGER NOT NULL,
-      erased INTEGER NOT NULL, PRIMARY KEY (pack, number)
+      erased INTEGER NOT NULL, PRIMARY KEY (object, number)
     ) WITHOUT ROWID;
-    CREATE INDEX files_by_id ON files (substr(object_id, 1, 6));
+    CREATE INDEX files_by_id ON files (substr(file_id, 1, 6));
     CREATE INDEX files_by_instance ON files (substr(instance, 1, 6));
     CREATE INDEX files_by_removal ON files (removed_at) WHERE removed_at > 0 AND salt != x'';
-    -- The tokens of each record, removed ones too. purpose is a TokenPurpose.
-    CREATE TABLE tokens (
-      token BLOB NOT NULL, purpose INTEGER NOT NULL, object_id BLOB NOT NULL,
-      PRIMARY KEY (token, purpose, object_id)
+    -- All kept versions, as SealedRow. replaced_at is 0 for the present one.
+    CREATE TABLE rows (
+      number INTEGER PRIMARY KEY, site TEXT NOT NULL, kind INTEGER NOT NULL, id BLOB NOT NULL,
+      version INTEGER NOT NULL, parent BLOB NOT NULL, command BLOB NOT NULL,
+      key_version INTEGER NOT NULL, written_at INTEGER NOT NULL, replaced_at INTEGER NOT NULL,
+      body BLOB NOT NULL, UNIQUE (site, kind, id, version)
+    );
+    CREATE INDEX rows_by_parent ON rows (site, kind, parent) WHERE parent != x'';
+    CREATE INDEX rows_by_command ON rows (site, command, written_at);
+    CREATE INDEX rows_by_time ON rows (site, written_at);
+    CREATE INDEX history_by_time ON rows (replaced_at) WHERE replaced_at > 0;
+    CREATE INDEX history_by_key ON rows (site, key_version) WHERE replaced_at > 0;
+    -- The objects and visible files that an id or a token covers in each series.
+    CREATE TABLE names (
+      site TEXT NOT NULL, name BLOB NOT NULL, series BLOB NOT NULL, study BLOB NOT NULL,
+      patient BLOB NOT NULL, objects INTEGER NOT NULL, files INTEGER NOT NULL,
+      PRIMARY KEY (site, name, series, study, patient)
     ) WITHOUT ROWID;
-    -- The last epoch that was used, and the log index at which the image was last stored or
-    -- deleted. A row outlives its image, so that an epoch is never used twice.
+    -- The instances that rejection notes name.
+    CREATE TABLE rejections (
+      site TEXT NOT NULL, instance BLOB NOT NULL, object INTEGER NOT NULL,
+      PRIMARY KEY (site, instance, object)
+    ) WITHOUT ROWID;
+    CREATE INDEX rejections_by_object ON rejections (object);
+    -- The last epoch that was used, the log index of the last change, and the commit that stored
+    -- the object with its CommitReply. A row outlives its object, so that nothing is used twice.
     CREATE TABLE epochs (
-      object_id BLOB PRIMARY KEY, epoch INTEGER NOT NULL, changed INTEGER NOT NULL
+      object_id BLOB PRIMARY KEY, epoch INTEGER NOT NULL, changed INTEGER NOT NULL,
+      request BLOB NOT NULL, reply BLOB NOT NULL
     ) WITHOUT ROWID;
-    -- Images that were stored or deleted. history is the start of the hash of all entries so far.
-    -- replaced is the image that the same entry has removed, or empty.
+    -- Objects that have changed. history is the start of the hash of all entries so far.
     CREATE TABLE changes (
       log_index INTEGER NOT NULL, object_id BLOB NOT NULL, history BLOB NOT NULL,
-      replaced BLOB NOT NULL, PRIMARY KEY (log_index, object_id)
+      PRIMARY KEY (log_index, object_id)
     ) WITHOUT ROWID;
     CREATE TABLE uploads (
       object_id BLOB NOT NULL, epoch INTEGER NOT NULL, begun_at INTEGER NOT NULL,
-      owner TEXT NOT NULL, sealed_bytes INTEGER NOT NULL, files INTEGER NOT NULL,
+      site TEXT NOT NULL, sealed_bytes INTEGER NOT NULL, files INTEGER NOT NULL,
       PRIMARY KEY (object_id, epoch)
     ) WITHOUT ROWID;
     CREATE TABLE placements (
@@ -87,12 +105,12 @@ struct StateSchema {
       object_id BLOB NOT NULL, epoch INTEGER NOT NULL, shadow INTEGER NOT NULL,
       slave TEXT NOT NULL, name BLOB NOT NULL, PRIMARY KEY (object_id, epoch, shadow)
     ) WITHOUT ROWID;
-    -- Shadows to delete. Until one is deleted, its slave gets no other shadow of the same image.
+    -- Shadows to delete. Until one is deleted, its slave gets no other shadow of the same object.
     CREATE TABLE garbage (
       slave TEXT NOT NULL, name BLOB NOT NULL, object_id BLOB NOT NULL, epoch INTEGER NOT NULL,
       shadow INTEGER NOT NULL, PRIMARY KEY (slave, name)
     ) WITHOUT ROWID;
-    CREATE INDEX garbage_by_image ON garbage (object_id, epoch);
+    CREATE INDEX garbage_by_object ON garbage (object_id, epoch);
     -- All slaves, as SlaveEntry. A removed one has an empty entry, so that a master's file cannot
     -- add it again. configured is the last entry that came from a file, or empty.
     CREATE TABLE roster (
@@ -102,48 +120,45 @@ struct StateSchema {
     CREATE TABLE slaves (
       slave TEXT PRIMARY KEY, condition INTEGER NOT NULL, replacement TEXT NOT NULL
     ) WITHOUT ROWID;
-    -- Totals of each owner, updated with every change so that nothing has to count images. The
-    -- quotas are maximum (bytes) and maximum_images; 0 means no limit.
-    CREATE TABLE owners (
-      owner TEXT PRIMARY KEY, images INTEGER NOT NULL, bytes INTEGER NOT NULL,
-      maximum INTEGER NOT NULL, maximum_images INTEGER NOT NULL
+    -- Totals of each site, updated with every change so that nothing has to count files. The
+    -- quotas are maximum (bytes) and maximum_files; 0 means no limit.
+    CREATE TABLE sites (
+      site TEXT PRIMARY KEY, files INTEGER NOT NULL, bytes INTEGER NOT NULL,
+      maximum INTEGER NOT NULL, maximum_files INTEGER NOT NULL
     ) WITHOUT ROWID;
-    -- The number of images in each collection that are not removed.
+    -- The number of files in each collection that are not removed.
     CREATE TABLE collections (
-      owner TEXT NOT NULL, name TEXT NOT NULL, images INTEGER NOT NULL, PRIMARY KEY (owner, name)
+      site TEXT NOT NULL, share TEXT NOT NULL, files INTEGER NOT NULL, PRIMARY KEY (site, share)
     ) WITHOUT ROWID;
-    -- The number of images with each Coding that are not removed. No row has 0.
+    -- The number of files with each Coding that are not removed. No row has 0.
     CREATE TABLE codings (
-      owner TEXT NOT NULL, coding BLOB NOT NULL, images INTEGER NOT NULL,
-      PRIMARY KEY (owner, coding)
+      site TEXT NOT NULL, coding BLOB NOT NULL, files INTEGER NOT NULL,
+      PRIMARY KEY (site, coding)
     ) WITHOUT ROWID;
-    -- How many records of each owner need a version of a key.
+    -- How many objects and present rows of each site need a version of a key.
     CREATE TABLE key_usage (
-      kind INTEGER NOT NULL, scope TEXT NOT NULL, version INTEGER NOT NULL, owner TEXT NOT NULL,
-      records INTEGER NOT NULL, PRIMARY KEY (kind, scope, version, owner)
+      kind INTEGER NOT NULL, scope TEXT NOT NULL, version INTEGER NOT NULL, site TEXT NOT NULL,
+      records INTEGER NOT NULL, PRIMARY KEY (kind, scope, version, site)
     ) WITHOUT ROWID;
     -- Versions under which no new record is accepted.
     CREATE TABLE closed_keys (
       kind INTEGER NOT NULL, scope TEXT NOT NULL, version INTEGER NOT NULL,
       PRIMARY KEY (kind, scope, version)
     ) WITHOUT ROWID;
-    -- Records as they were before their owner resealed them, with the keys that they need.
-    CREATE TABLE superseded (
-      object_id BLOB NOT NULL UNIQUE, resealed_at INTEGER NOT NULL, scope TEXT NOT NULL,
-      version INTEGER NOT NULL, index_version INTEGER NOT NULL, site_scope TEXT NOT NULL,
-      site_version INTEGER NOT NULL, record BLOB NOT NULL
-    );
-    CREATE INDEX superseded_by_time ON superseded (resealed_at);
-    CREATE INDEX superseded_by_key ON superseded (scope, version);
-    CREATE INDEX superseded_by_site_key ON superseded (site_scope, site_version);
-    CREATE INDEX superseded_by_index_key ON superseded (index_version);
-    CREATE TABLE withheld (
-      owner TEXT NOT NULL, patient BLOB NOT NULL, PRIMARY KEY (owner, patient)
+    -- The effects of each caller's commits, as CommitReply.
+    CREATE TABLE budgets (
+      site TEXT NOT NULL, caller BLOB NOT NULL, since INTEGER NOT NULL, sums BLOB NOT NULL,
+      PRIMARY KEY (site, caller)
     ) WITHOUT ROWID;
-    -- The images that each order of officers has erased. stored_id is the image's pack, or itself.
+    CREATE INDEX budgets_by_time ON budgets (since);
+    -- The ids and instance tokens of the files that officers have erased.
+    CREATE TABLE tombstones (
+      site TEXT NOT NULL, name BLOB NOT NULL, is_instance INTEGER NOT NULL, PRIMARY KEY (site, name)
+    ) WITHOUT ROWID;
+    -- The copies that each order has erased.
     CREATE TABLE erasures (
-      number INTEGER NOT NULL, stored_id BLOB NOT NULL, object_id BLOB NOT NULL,
-      PRIMARY KEY (number, stored_id, object_id)
+      number INTEGER NOT NULL, object_id BLOB NOT NULL, file_id BLOB NOT NULL,
+      PRIMARY KEY (number, object_id, file_id)
     ) WITHOUT ROWID;
     -- The orders whose records are all erased, as ErasureOrder.
     CREATE TABLE orders (number INTEGER PRIMARY KEY, body BLOB NOT NULL);
@@ -158,7 +173,21 @@ struct StateSchema {
     """
 }
 
+extension DatabaseValue {
+  static func number(_ value: some BinaryInteger) -> Self { .integer(Int64(clamping: value)) }
+}
+
 extension Database {
+  /// Decodes the first column of the first row.
+  func message<Stored: WireMessage>(_ sql: String, _ values: [DatabaseValue]) throws -> Stored? {
+    try first(sql, values) { $0.blob(0) }.map {
+      guard let message = try? Stored(decoding: $0) else {
+        throw DatabaseError(code: 0, description: "a stored \(Stored.self) cannot be decoded")
+      }
+      return message
+    }
+  }
+
   /// A counter of the whole state; 0 if it is not set.
   func meta(_ key: String) throws(DatabaseError) -> Int64 {
     try first("SELECT value FROM meta WHERE key = ?", [.text(key)]) { $0.integer(0) } ?? 0

@@ -1,12 +1,23 @@
 import Messages
 import RPC
 
-/// A stored image.
+/// A stored object.
 package struct StoredObject: Sendable, Equatable {
+  /// Without pictures and rows. Its files are only the erased ones.
   package var record: ObjectRecord
   package var epoch: UInt32
   package var encryptedThreshold: [UInt8]
   package var placements: [ShadowPlacement]
+
+  /// The parts that have a file's description and its content.
+  package func parts(ofFile number: UInt32) -> (description: Int, content: Int) {
+    (Int(number), Int(record.fileCount + number))
+  }
+
+  /// Where a file's content begins in the encrypted object.
+  package func contentOffset(ofFile number: UInt32) -> Int {
+    Int(record.partBytes[..<parts(ofFile: number).content].reduce(0, +))
+  }
 
   package var places: [ObjectSharing.Place] {
     placements.map { ObjectSharing.Place(index: $0.index, slave: $0.slave, name: $0.name) }
@@ -23,10 +34,13 @@ package struct PendingUpload: Hashable, Sendable {
 }
 
 package struct StateCounts: Sendable, Equatable {
-  package var images: UInt64 = 0
-  package var removedImages: UInt64 = 0
-  /// Includes removed images.
-  package var imageBytes: UInt64 = 0
+  package var patients: UInt64 = 0
+  package var studies: UInt64 = 0
+  package var series: UInt64 = 0
+  package var files: UInt64 = 0
+  package var removedFiles: UInt64 = 0
+  /// Includes removed files.
+  package var fileBytes: UInt64 = 0
   /// Includes the shadows of pending uploads.
   package var shadows: UInt64 = 0
   package var pendingUploads: UInt64 = 0
@@ -48,14 +62,14 @@ package struct PendingMove: Hashable, Sendable {
   }
 }
 
-/// A shadow of a stored image on one slave.
+/// A shadow of a stored object on one slave.
 package struct PlacedShadow: Hashable, Sendable {
   package var objectID: [UInt8]
   package var index: UInt32
   package var name: [UInt8]
 }
 
-/// The facts about an image that `ObjectHealth` needs.
+/// The facts about an object that `ObjectHealth` needs.
 package struct ObjectSharing: Sendable {
   package struct Place: Hashable, Sendable {
     package var index: UInt32
@@ -69,9 +83,11 @@ package struct ObjectSharing: Sendable {
 
   package var objectID: [UInt8]
   package var epoch: UInt32
-  package var owner: String
+  package var site: String
   package var encryptedThreshold: [UInt8]
   package var sealedBytes: UInt64
+  package var keptFiles: Int
+  package var visibleFiles: Int
   /// Ordered by index.
   package var places: [Place]
 }
@@ -102,46 +118,5 @@ extension LogOutcome {
   package func check() throws(RPCError) {
     guard status != 0 else { return }
     throw RPCError(StatusCode(rawValue: status) ?? .unknown, message, reason: reason)
-  }
-}
-
-package struct RecordSelection: Sendable {
-  /// Nil: all owners.
-  package var owner: String?
-  /// Not nil: only the records with this token are read.
-  package var token: [UInt8]?
-  /// With regions and remainders.
-  package var isWhole = false
-  package var includes: @Sendable (ObjectRecord) -> Bool
-
-  package init(
-    owner: String? = nil, token: [UInt8]? = nil, isWhole: Bool = false,
-    includes: @escaping @Sendable (ObjectRecord) -> Bool = { !$0.isRemoved }
-  ) { (self.owner, self.token, self.isWhole, self.includes) = (owner, token, isWhole, includes) }
-}
-
-/// One page of a list of records.
-package struct RecordPage {
-  package var records: [ObjectRecord] = []
-  /// Whether more records match.
-  package var more = false
-  /// The encoded size of the records.
-  package var bytes = 0
-  /// All images up to this id were read.
-  package var scannedThrough: [UInt8]
-
-  /// A page must fit one message.
-  package static let maximumBytes = 900_000
-  static let scannedAtOnce = 5000
-  static let decodedAtOnce = 1000
-
-  init(scannedThrough id: [UInt8]) { scannedThrough = id }
-
-  /// Sets ``more`` instead if the page is full.
-  mutating func add(_ record: ObjectRecord, bytes size: Int, limit: Int) {
-    more = records.count == limit || (bytes + size > Self.maximumBytes && !records.isEmpty)
-    if more { return }
-    bytes += size
-    records.append(record)
   }
 }

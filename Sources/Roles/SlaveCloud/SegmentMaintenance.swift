@@ -15,7 +15,7 @@ public struct MaintenanceConfiguration: Sendable {
   public var compactionBytesPerSecond = 32 << 20
   /// A store that ran out of space accepts writes again when this much is free.
   public var freeBytesToReopen: UInt64 = 1 << 30
-  /// Below this many free bytes masters send no new images. Below half of it the slave stores no
+  /// Below this many free bytes masters send no new objects. Below half of it the slave stores no
   /// shadows, which leaves space for tombstones and compaction: they free space.
   public var reserveBytes: UInt64 = 512 << 20
 

@@ -14,13 +14,15 @@ final class ShadowParts: Sendable {
   private static let prefix = [UInt8](repeating: 0xff, count: SlaveService.nameBytes + 1)
   private static let keyBytes = prefix.count + SlaveService.nameBytes + 4
 
-  /// The record of a pack's shadow that has its `ShadowContents`.
+  /// The record of an object's shadow that has its `ShadowContents`.
   private static let contentsPart = Int(UInt32.max)
   /// The record that has the orders by which it was overwritten, as a `ListShadowsReply`.
   private static let ordersPart = contentsPart - 1
 
   private let store: SegmentStore
   private let further: Locked<Set<[UInt8]>>
+  /// The shadows whose first part is being written.
+  private let beginning = Locked<Set<[UInt8]>>([])
 
   init(in store: SegmentStore) {
     self.store = store
@@ -76,36 +78,41 @@ final class ShadowParts: Sendable {
     _ = try await store.append(key: key, payload: bytes)
     guard part > 0 else { return true }
     further.withLock { _ = $0.insert(key) }
-    guard part == Self.contentsPart || store.contains(key: name) else {
+    guard store.contains(key: name) else {
       try await delete(name)
       throw RPCError(.aborted, "the shadow was destroyed while it was stored")
     }
     return true
   }
 
-  /// Call it before the first part is written. A thief must not attach contents to another shadow,
-  /// because any order could then destroy that shadow.
-  func write(_ contents: ShadowContents, of name: [UInt8]) async throws {
-    guard isPack(name) || !store.contains(key: name) else { throw Self.nameTaken }
-    guard try await write(contents.encoded(), as: Self.contentsPart, of: name),
-      store.contains(key: name)
-    else { return }
+  /// Stores the first part and the contents with one flush. Returns false if they were there.
+  ///
+  /// A thief must not attach contents to another shadow, because any order could then destroy it.
+  func begin(_ name: [UInt8], with bytes: [UInt8], _ contents: ShadowContents?) async throws -> Bool
+  {
+    guard beginning.withLock({ $0.insert(name).inserted }) else {
+      throw RPCError(.aborted, "another call is storing a shadow with this name")
+    }
+    defer { beginning.withLock { _ = $0.remove(name) } }
     let key = Self.key(name, Self.contentsPart)
-    try await store.delete(key: key)
-    further.withLock { _ = $0.remove(key) }
-    throw Self.nameTaken
+    if let contents, !store.contains(key: key), !store.contains(key: name) {
+      _ = try await store.append([(key, contents.encoded()), (name, bytes)])
+      further.withLock { _ = $0.insert(key) }
+      return true
+    }
+    let stored = store.contains(key: key) ? try await store.read(key: key) : nil
+    guard stored == contents?.encoded() else { throw Self.nameTaken }
+    return try await write(bytes, as: 0, of: name)
   }
 
-  func isPack(_ name: [UInt8]) -> Bool { store.contains(key: Self.key(name, Self.contentsPart)) }
-
-  /// The names of the files that a pack's shadow still has. Nil if they cannot be read.
+  /// The names of the files that an object's shadow still has. Nil if they cannot be read.
   func files(in name: [UInt8]) async throws -> [[UInt8]]? {
     try await undamaged(Self.key(name, Self.contentsPart)).flatMap {
       try? ShadowContents(decoding: $0)
     }?.files.map(\.name)
   }
 
-  /// Overwrites some files in the shadow of a pack with zeros. It can be repeated after a crash.
+  /// Overwrites some files in the shadow of an object with zeros. It can be repeated after a crash.
   ///
   /// - Parameter isErased: gets the name of each file.
   /// - Returns: false if the whole shadow must go instead: nothing else is left, or it is broken.

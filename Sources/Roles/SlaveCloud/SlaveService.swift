@@ -8,7 +8,7 @@ import SegmentStore
 
 /// A slave stores opaque shadows under opaque names in append-only segments.
 ///
-/// It has no keys and no thresholds. A shadow names neither its image nor its index.
+/// It has no keys and no thresholds. A shadow names neither its object nor its index.
 public final class SlaveService: Sendable {
   let node: String
   public let directory: String
@@ -128,12 +128,7 @@ public final class SlaveService: Sendable {
       throw RPCError(.invalidShadow, "no shadow has \(header.bodyBytes) bytes")
     }
     do {
-      if let contents = header.contents, !segments.trash.contains(header.name) {
-        try await segments.parts.write(contents, of: header.name)
-      }
-      let isNew = try await receive(Int(header.bodyBytes), as: header.name, from: call)
-      // A thief has attached contents to the name first.
-      if header.contents == nil, segments.parts.isPack(header.name) { throw ShadowParts.nameTaken }
+      let isNew = try await receive(header, from: call)
       try await call.send(PutShadowReply(existed: !isNew))
     } catch let error as SegmentStoreError {
       throw error.rpcError(node)
@@ -142,10 +137,13 @@ public final class SlaveService: Sendable {
 
   /// Returns false if the shadow was stored already.
   private func receive(
-    _ count: Int, as name: [UInt8], from call: ServerCall<PutShadowHeader, PutShadowReply>
+    _ header: PutShadowHeader, from call: ServerCall<PutShadowHeader, PutShadowReply>
   ) async throws -> Bool {
+    let name = header.name
+    let count = Int(header.bodyBytes)
     func write(_ bytes: [UInt8], as part: Int) async throws -> Bool {
       if segments.trash.contains(name) { throw ShadowParts.nameTaken }
+      if part == 0 { return try await segments.parts.begin(name, with: bytes, header.contents) }
       return try await segments.parts.write(bytes, as: part, of: name)
     }
     if count <= SegmentStore.pieceSizeBytes {
@@ -157,7 +155,7 @@ public final class SlaveService: Sendable {
     let memory = try await shadowsInMemory.enter(
       sizeBytes: min(count, ShadowParts.partBytes), for: call.context.caller)
     defer { memory.leave() }
-    // A long shadow arrives r times as slowly as its image reaches the master.
+    // A long shadow arrives r times as slowly as its object reaches the master.
     let reader = call.bulkReader(count: count, mayBeSlow: true)
     var isNew = false
     for part in 0...count / ShadowParts.partBytes {
@@ -246,12 +244,12 @@ public final class SlaveService: Sendable {
   {
     let (trash, isOrdered) = (segments.trash, try permission(of: request))
     if names.isEmpty, let order = request.order {
-      try checkCount(request.packs)
-      for name in request.packs { try check(name) }
-      try await trash.overwrite(in: Set(request.packs), by: order, where: isOrdered)
+      try checkCount(request.overwritten)
+      for name in request.overwritten { try check(name) }
+      try await trash.overwrite(in: Set(request.overwritten), by: order, where: isOrdered)
       try await store.uploadDeletions()
       await checkTrash(after: master)
-      return DeleteShadowsReply(deleted: try await remainingPacks(of: request))
+      return DeleteShadowsReply(deleted: try await remainingShadows(of: request))
     }
     let ordered = names.filter(isOrdered)
     // Shadows may have expired since the last check.
@@ -267,12 +265,12 @@ public final class SlaveService: Sendable {
       deleted: UInt32(names.count(where: trash.contains)), destroyed: UInt32(destroyed))
   }
 
-  /// The number of the named packs that may still have one of the request's images.
-  private func remainingPacks(of request: DeleteShadowsRequest) async throws -> UInt32 {
+  /// The number of the named shadows that may still have one of the request's files.
+  private func remainingShadows(of request: DeleteShadowsRequest) async throws -> UInt32 {
     let prefixes = Set(
-      request.objectIDs.map { ShadowName(objectID: $0, owner: request.owner, slave: node).prefix })
+      request.ids.map { ShadowName(id: $0, site: request.site, slave: node).prefix })
     var count: UInt32 = 0
-    for name in Set(request.packs) where store.contains(key: name) {
+    for name in Set(request.overwritten) where store.contains(key: name) {
       let files = try await segments.parts.files(in: name)
       if files?.contains(where: { prefixes.contains(Array($0.prefix(ShadowName.prefixBytes))) })
         != false
@@ -295,15 +293,15 @@ public final class SlaveService: Sendable {
   /// Returns whether the request's order permits to destroy what has a name.
   private func permission(of request: DeleteShadowsRequest) throws -> @Sendable ([UInt8]) -> Bool {
     guard let order = request.order else { return { _ in false } }
-    try checkCount(request.objectIDs)
-    try checkCount(order.objectIDs)
+    try checkCount(request.ids)
+    try checkCount(order.fileIDs)
     guard bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true else {
       throw RPCError(.notOrdered, "\(node): the authority has not signed erasure \(order.number)")
     }
-    let images = request.objectIDs.filter { order.covers($0, of: request.owner) }.map {
-      ShadowName(objectID: $0, owner: request.owner, slave: node)
+    let covered = request.ids.filter { order.covers($0, of: request.site) }.map {
+      ShadowName(id: $0, site: request.site, slave: node)
     }
-    let byPrefix = Dictionary(images.map { ($0.prefix, $0) }) { first, _ in first }
+    let byPrefix = Dictionary(covered.map { ($0.prefix, $0) }) { first, _ in first }
     return {
       byPrefix[Array($0.prefix(ShadowName.prefixBytes))]?.matches(
         $0, storedUntil: order.orderedAtMilliseconds) == true

@@ -71,17 +71,17 @@ final class Trash: Sendable {
     }
   }
 
-  /// Overwrites files in the shadows of these packs, and in those of all deleted packs.
+  /// Overwrites files in these shadows, and in all deleted ones.
   ///
   /// - Parameter isErased: gets the name of each file.
   func overwrite(
-    in packs: Set<[UInt8]>, by order: ErasureOrder,
+    in shadows: Set<[UInt8]>, by order: ErasureOrder,
     where isErased: @escaping @Sendable ([UInt8]) -> Bool
   )
     async throws
   {
     try await changes.run(for: nil) {
-      for name in packs.union(state.withLock { $0.entries.keys })
+      for name in shadows.union(state.withLock { $0.entries.keys })
       where try await !parts.overwrite(in: name, by: order, where: isErased) {
         try await remove([name], withShadows: true)
       }

@@ -1,10 +1,31 @@
+import Base
 import Messages
 import RPC
 
 /// Limits that several methods of the master share.
 enum CallLimits {
   static let maximumListed = 500
-  static let maximumQueriedIDs = 10_000
+  /// A reply must fit one frame.
+  static let replyBytes = 900_000
+
+  static func check(_ names: [[UInt8]], atMost limit: Int) throws(RPCError) {
+    if names.count <= limit { return }
+    throw RPCError(.invalidArgument, "\(names.count) names in one call, at most \(limit)")
+  }
+
+  static func check(ids: [[UInt8]]) throws(RPCError) {
+    try check(ids, atMost: 1000)
+    for id in ids where id.count != FileID.byteCount {
+      throw RPCError(.invalidArgument, "an id has 16 bytes, not \(id.count)")
+    }
+  }
+
+  static func prefix(_ digits: String) throws(RPCError) -> IDPrefix {
+    guard let prefix = IDPrefix(digits) else {
+      throw RPCError(.invalidArgument, "the start of an id has 12 to 32 hexadecimal digits")
+    }
+    return prefix
+  }
 
   static func pageLimit(_ requested: UInt32) -> Int {
     requested == 0 ? maximumListed : min(Int(requested), maximumListed)

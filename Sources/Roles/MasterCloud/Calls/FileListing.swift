@@ -1,95 +1,112 @@
 import Base
-import Keys
+import Enrollment
 import MasterState
 import Messages
 import RPC
 
-/// Answers `ListFiles`. The descriptions of the files of a pack come from its shadows.
+/// Answers `ListFiles`. The descriptions of files come from the shadows.
 struct FileListing: Sendable {
-  let state: ClusterState
+  let queries: StateQueries
   let fetches: FetchPipeline
   let request: ListFilesRequest
   let context: CallContext
 
-  func page(with access: CollectionAccess) async throws -> ListFilesReply {
-    guard request.studyToken.isEmpty || request.patientToken.isEmpty else {
-      throw RPCError(.invalidArgument, "a list is of a study or of a patient, not of both")
-    }
-    let (caller, limit) = (context.identity, CallLimits.pageLimit(request.limit))
-    let isOwner = caller.role == .imageOwner
-    let removed = isOwner && request.removed
-    let selection = RecordSelection(
-      owner: isOwner ? caller.node : nil,
-      token: [request.studyToken, request.patientToken].first { !$0.isEmpty }
-    ) { record in
-      (isOwner ? record.owner == caller.node : access.opens(record.collectionName))
-        && (removed ? record.keptFiles > record.visibleFiles : !record.isRemoved)
-    }
-    let (records, more) = try await records(selection, limit: limit)
-    var (reply, left, room) = (ListFilesReply(more: more), limit, RecordPage.maximumBytes)
-    for var record in records {
-      var isCut = false
-      if record.isPack {
-        record.pictures = []
-        (record.files, isCut) = try await files(
-          of: record.objectID, removed: removed, limit: left, room: room - record.encoded().count)
-        if record.files.isEmpty, !isCut { continue }
+  /// For each named object the numbers of its named files; nil stands for all.
+  private typealias Selection = [[UInt8]: Set<UInt32?>]
+
+  private var isOwner: Bool { context.identity.role == .imageOwner }
+  private var listsRemoved: Bool { isOwner && request.removed }
+
+  func page() async throws -> ListFilesReply {
+    try CallLimits.check(request.names, atMost: RowLimits.targets)
+    let selection = try await selection()
+    // Begin with the object in which the previous page has ended.
+    let start = Array(request.after.prefix(ObjectID.byteCount))
+    var ids = (selection?.keys.inOrder ?? [start]).drop { $0.lexicographicallyPrecedes(start) }
+    var scanned: [UInt8]? = selection == nil ? start : nil
+    var reply = ListFilesReply()
+    var left = CallLimits.pageLimit(request.limit)
+    var room = CallLimits.replyBytes
+    while !reply.more {
+      while ids.isEmpty, scanned != nil { ids = try await nextObjects(after: &scanned)[...] }
+      guard let id = ids.popFirst() else { break }
+      guard let (bare, all) = try await files(of: id, among: selection?[id] ?? [nil]) else {
+        continue
       }
-      let ids = record.isPack ? record.files.map(\.objectID) : [record.objectID]
-      (left, room) = (left - ids.count, room - record.encoded().count)
-      guard reply.records.isEmpty || min(left, room) >= 0 && !ids.isEmpty else {
-        reply.more = true
-        break
-      }
-      context.audit(images: ids)
-      reply.records.append(record.visible(to: caller))
-      if isCut { return ListFilesReply(records: reply.records, more: true) }
+      room -= bare.encoded().count
+      let files = Array(all.first(fitting: room).prefix(left))
+      room -= files.reduce(0) { $0 + $1.recordBytes }
+      left -= files.count
+      let fits = reply.records.isEmpty || room >= 0 && !files.isEmpty
+      reply.more = !fits || files.count < all.count
+      if fits { reply.records.append(try await record(bare, with: files)) }
     }
     return reply
   }
 
-  /// Begins with the pack in which the previous page has ended.
-  private func records(_ selection: RecordSelection, limit: Int) async throws -> (
-    [ObjectRecord], Bool
-  ) {
-    let after = Array(request.after.prefix(ObjectID.byteCount))
-    var first: [ObjectRecord] = []
-    if !request.packID.isEmpty || request.after.count > after.count {
-      let record = try await state.image(request.packID.isEmpty ? after : request.packID)?.record
-      if let record, record.isPack, selection.includes(record) { first = [record] }
+  private func selection() async throws -> Selection? {
+    if request.names.isEmpty { return nil }
+    guard isOwner else { return request.names.reduce(into: [:]) { $0[$1] = [nil] } }
+    let matches = try await queries.flatMap(request.names, context) {
+      try $0.nameTable(of: context.identity.site).matches(of: $1)
     }
-    guard request.packID.isEmpty else { return (first, false) }
-    let (later, more) = try await state.records(after: after, limit: limit, selection)
-    return (first + later, more)
+    return matches.reduce(into: Selection()) { $0[$1.objectID, default: []].insert($1.file) }
   }
 
-  private func files(of packID: [UInt8], removed: Bool, limit: Int, room: Int) async throws -> (
-    [ObjectFile], isCut: Bool
-  ) {
-    let (image, members) = try await state.read {
-      (try $0.imageTable.image(packID), try $0.packTable.members(of: packID))
+  /// - Parameter id: becomes nil at the end of all objects.
+  private func nextObjects(after id: inout [UInt8]?) async throws -> [[UInt8]] {
+    let entries = try await queries.read(context) { [id] in
+      try $0.objectTable.entries(after: id ?? [], limit: CallLimits.maximumListed)
     }
-    guard let image, image.record.isPack else { return ([], false) }
-    let last =
-      request.after.starts(with: packID) ? UInt16(bigEndian: request.after, at: packID.count) : nil
-    let all = members.filter { member in
-      !member.isGone && member.file.isVisible != removed
-        && last.map { $0 < member.file.number } != false
-    }.map { image.sized($0.file) }
-    var room = room
-    var files = Array(
-      all.prefix(limit).prefix {
-        // 100 bytes cover the other fields of a file.
-        room -= Int(image.record.partBytes[image.parts(ofFile: $0.number).description]) + 100
-        return room >= 0
-      })
-    do {
-      try await fetches.describe(
-        &files, of: image, mayBeOld: request.maximumAgeMilliseconds > 0, within: context)
-    } catch let error as RPCError where ![.cancelled, .deadlineExceeded].contains(error.code) {
-      // A lost pack must not hide the others, and a person needs its ids to remove them.
+    id = entries.last?.id
+    return entries.filter(queries.audience(of: context).sees)
+      .filter { listsRemoved ? $0.keptFiles > $0.visibleFiles : $0.visibleFiles > 0 }.map(\.id)
+  }
+
+  /// Returns nil if the object has no file for this list.
+  private func files(of id: [UInt8], among numbers: Set<UInt32?>) async throws -> (
+    ObjectRecord, [RequestedFile]
+  )? {
+    let first =
+      request.after.starts(with: id)
+      ? Int(UInt16(bigEndian: request.after, at: id.count) ?? .max) + 1 : 0
+    return try await queries.read(context) { reader in
+      let files = try reader.requestedFiles(of: id) {
+        $0.number >= first && $0.isVisible != listsRemoved
+          && (numbers.contains(nil) || numbers.contains($0.number))
+      }
+      guard !files.isEmpty, let entry = try reader.entry(id) else { return nil }
+      return (try reader.bareRecord(of: entry), files)
     }
-    for at in files.indices where !request.withRemainders { files[at].sealed?.sealedRemainder = [] }
-    return (files, files.count < all.count)
+  }
+
+  private func record(_ bare: ObjectRecord, with files: [RequestedFile]) async throws
+    -> ObjectRecord
+  {
+    var files = files
+    if bare.fileCount > 1 || request.withRemainders {
+      try await fetches.describeIfReadable(
+        &files, mayBeOld: request.maximumAgeMilliseconds > 0, within: context)
+    }
+    context.audit(files: files.map(\.file.fileID))
+    let audience = queries.audience(of: context)
+    var record = bare
+    for var requested in files {
+      if !request.withRemainders { requested.file.sealed?.sealedRemainder = [] }
+      record.add(requested, for: audience)
+    }
+    return record
+  }
+}
+
+extension [RequestedFile] {
+  /// The first files that add at most so many bytes to a record; at least one.
+  func first(fitting bytes: Int) -> [RequestedFile] {
+    var room = bytes
+    let fitting = prefix {
+      room -= $0.recordBytes
+      return room >= 0
+    }
+    return Array(prefix(Swift.max(1, fitting.count)))
   }
 }

@@ -1,10 +1,11 @@
+import Base
 import Enrollment
 import Keys
 import MasterState
 import Messages
 import RPC
 
-/// Explains to an operator where the shadows of an image are and what repair will do.
+/// Explains to an operator where the shadows of an object are and what repair will do.
 struct ObjectExplanation: Sendable {
   let state: ClusterState
   let log: any ReplicatedLog
@@ -12,6 +13,7 @@ struct ObjectExplanation: Sendable {
   let bad: BadShadows
   let keys: KeySource
   let reader: ShadowReader
+  let survey: RepairSurvey
   let repair: ClusterRepair
 
   func register(on router: inout Router) {
@@ -21,27 +23,28 @@ struct ObjectExplanation: Sendable {
   private func explainObject(
     _ request: ExplainObjectRequest, _ context: CallContext
   ) async throws -> ExplainObjectReply {
-    let asked = try RecordRules.objectID(request.objectID)
+    try CallLimits.check(ids: [request.id])
     try await log.readBarrier()
-    let id = try await RecordRules.objectID(
-      state.read { try $0.packTable.storedID(of: asked.bytes) })
-    guard let image = try await state.image(id.bytes) else {
-      throw RPCError(.notStored, "image \(id) is not stored")
+    let ids = try await state.read { try $0.reader(for: .person).objectIDs(coveredBy: request.id) }
+    guard let id = try await mostAtRisk(ids), let object = try await state.object(id.bytes) else {
+      throw RPCError(.notStored, "\(request.id.hex) is not stored")
     }
-    let sharing = try await OpenedSharing(image, keys: keys)
+    let record = try await state.read {
+      try $0.reader(for: .person).record(id.bytes, pictures: .omitted)
+    }
+    let sharing = try await OpenedSharing(object, keys: keys)
     var problems: [UInt32: String] = [:]
     if request.verify {
-      problems = await verify(image, sharing, within: context)
+      problems = await verify(object, sharing, within: context)
       guard context.remaining > .zero else {
         throw RPCError(.deadlineExceeded, "the deadline passed while shadows were read")
       }
     }
     let health = ObjectHealth(
-      image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
+      object.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
     let moves = try await state.pendingMoves().filter { $0.objectID == id.bytes }
-    var reply = ExplainObjectReply(record: image.record, epoch: image.epoch)
-    reply.record?.sealedIdentity = []
-    for placement in image.placements.sorted(by: { $0.index < $1.index }) {
+    var reply = ExplainObjectReply(record: record, epoch: object.epoch, objects: UInt32(ids.count))
+    for placement in object.placements.sorted(by: { $0.index < $1.index }) {
       var shadow = explain(placement, health)
       shadow.movingTo = moves.first { $0.index == placement.index }?.slave ?? ""
       if let problem = problems[placement.index] {
@@ -70,12 +73,22 @@ struct ObjectExplanation: Sendable {
     return reply
   }
 
+  private func mostAtRisk(_ ids: [[UInt8]]) async throws -> ObjectID? {
+    var worst: (id: [UInt8], margin: Int)?
+    for id in ids {
+      guard let sharing = try await state.sharings(of: [id]).first else { continue }
+      let margin = (try? await survey.check(sharing).0.margin) ?? .min
+      if margin < worst?.margin ?? .max { worst = (id, margin) }
+    }
+    return worst.flatMap { ObjectID($0.id) }
+  }
+
   /// Reads every shadow. Returns the reasons by shadow index for those that failed.
   private func verify(
-    _ image: StoredObject, _ sharing: OpenedSharing, within context: CallContext
+    _ object: StoredObject, _ sharing: OpenedSharing, within context: CallContext
   ) async -> [UInt32: String] {
     await withTaskGroup(of: (UInt32, String?).self) { group in
-      for placement in image.placements {
+      for placement in object.placements {
         group.addTask { [reader] in
           switch await reader.check(placement, sharing, within: context) {
           case .shadow: (placement.index, nil)
@@ -117,7 +130,7 @@ struct ObjectExplanation: Sendable {
     return shadow
   }
 
-  /// What repair will do; empty if the image needs none.
+  /// What repair will do; empty if the object needs none.
   private func plan(_ health: ObjectHealth, isMoving: Bool, problem: String) -> String {
     if health.isLost, health.margin + health.away < 0 {
       return "nothing can be done: \(-health.margin) good shadows are missing; keep every slave"

@@ -5,7 +5,7 @@ import MasterState
 import Messages
 import RPC
 
-/// Operators' calls: status, endangered images, quotas.
+/// Operators' calls: status, endangered objects, quotas.
 struct OperatorCalls: Sendable {
   let node: String
   let configuration: MasterConfiguration
@@ -33,7 +33,7 @@ struct OperatorCalls: Sendable {
     }
     router.unary(MasterCloudMethods.listSites) { _, _ in
       try await log.readBarrier()
-      return ListSitesReply(owners: try await state.owners())
+      return ListSitesReply(sites: try await state.sites())
     }
   }
 
@@ -44,10 +44,11 @@ struct OperatorCalls: Sendable {
     try await poller.poll(timeout: .seconds(1), sendsMark: false)
     let counts = try await state.counts()
     var reply = ClusterStatusReply(
-      node: node, images: counts.images, imageBytes: counts.imageBytes, shadows: counts.shadows,
+      node: node, files: counts.files, fileBytes: counts.fileBytes, shadows: counts.shadows,
       pendingUploads: counts.pendingUploads, pendingDeletions: counts.pendingDeletions,
       appliedIndex: try await state.appliedIndex(), level: try await state.level(),
-      removedImages: counts.removedImages)
+      removedFiles: counts.removedFiles, patients: counts.patients, studies: counts.studies,
+      series: counts.series)
     var onSlaves: [String: (placed: Int, garbage: Int)] = [:]
     for (slave, decision) in try await state.decisions() where decision.condition != .active {
       onSlaves[slave] = (
@@ -64,25 +65,26 @@ struct OperatorCalls: Sendable {
   }
 
   private func setQuota(_ request: SetQuotaRequest) async throws -> Empty {
-    guard Identity.isNodeName(request.owner) else {
-      throw RPCError(.invalidArgument, Identity.nodeNameRule)
+    guard Identity.isName(request.site) else {
+      throw RPCError(
+        .invalidArgument, "the name of a site has 1 to 63 characters of a-z, 0-9 and hyphen")
     }
-    guard max(request.maximumBytes, request.maximumImages) <= UInt64(Int64.max) else {
+    guard max(request.maximumBytes, request.maximumFiles) <= UInt64(Int64.max) else {
       throw RPCError(
         .invalidArgument,
-        "a quota of \(request.maximumBytes) bytes and \(request.maximumImages) images is too large")
+        "a quota of \(request.maximumBytes) bytes and \(request.maximumFiles) files is too large")
     }
     let quota = SetQuota(
-      owner: request.owner, maximumBytes: request.maximumBytes,
-      maximumImages: request.maximumImages)
+      site: request.site, maximumBytes: request.maximumBytes,
+      maximumFiles: request.maximumFiles)
     try await log.propose(.setQuota(quota)).check()
     return Empty()
   }
 
-  // MARK: Endangered images
+  // MARK: Endangered objects
 
   private static let checkedAtOnce = 500
-  /// Images that are checked for one reply.
+  /// Objects that are checked for one reply.
   private static let checkedForReply = 20_000
 
   private func listEndangered(_ request: ListEndangeredRequest) async throws -> ListEndangeredReply
@@ -101,29 +103,31 @@ struct OperatorCalls: Sendable {
       for sharing in try await state.sharings(of: ids) {
         checked += 1
         reply.scannedThrough = sharing.objectID
-        guard var image = await endangered(sharing, lostOnly: request.lostOnly) else { continue }
-        image.files = UInt32(try await state.image(sharing.objectID)?.record.keptFiles ?? 0)
-        reply.images.append(image)
-        if reply.images.count == limit { return reply }
+        guard var object = await endangered(sharing, lostOnly: request.lostOnly) else { continue }
+        object.files = UInt32(sharing.keptFiles)
+        object.seriesID =
+          try await state.read { try $0.objectTable.entry(sharing.objectID)?.series } ?? []
+        reply.objects.append(object)
+        if reply.objects.count == limit { return reply }
       }
       reply.scannedThrough = ids[ids.count - 1]
     }
     return reply
   }
 
-  /// Returns nil if the image has all its shadows.
+  /// Returns nil if the object has all its shadows.
   private func endangered(_ sharing: ObjectSharing, lostOnly: Bool) async -> EndangeredObject? {
-    var image = EndangeredObject(
-      objectID: sharing.objectID, owner: sharing.owner, shadows: UInt32(sharing.places.count))
+    var object = EndangeredObject(
+      objectID: sharing.objectID, site: sharing.site, shadows: UInt32(sharing.places.count))
     do {
       let (health, _) = try await survey.check(sharing)
       guard !health.isWhole, health.isLost || !lostOnly else { return nil }
-      image.good = UInt32(health.good)
-      image.lossesSurvived = UInt32(max(0, health.margin))
-      image.missing = UInt32(max(0, -health.margin))
+      object.good = UInt32(health.good)
+      object.lossesSurvived = UInt32(max(0, health.margin))
+      object.missing = UInt32(max(0, -health.margin))
     } catch {
-      image.problem = error.message
+      object.problem = error.message
     }
-    return image
+    return object
   }
 }

@@ -45,17 +45,17 @@ struct StateBackup: Sendable {
 
   private func sendCopy(at path: String, _ call: ServerCall<Empty, StateCopyHeader>) async throws {
     let base = try await state.writeSnapshot(to: path)
-    let (images, usage, missing) = try await blocking { [ring = keys.ring] in
+    let (files, usage, missing) = try await blocking { [ring = keys.ring] in
       let copy = try StateMachine(path: path)
       try copy.database.checkIntegrity()
       let table = copy.keyTable
-      return try (copy.counts().images, table.usage(of: ring.closed), table.missing(in: ring))
+      return try (copy.counts().files, table.usage(of: ring.closed), table.missing(in: ring))
     }
     // Opening the copy may have left a write-ahead log, which is not sent.
     let (digest, size) = try await blocking { try Runtime.disk.digest(of: path) }
     try await call.send(
       StateCopyHeader(
-        sizeBytes: size, digest: digest, appliedIndex: base.position.index, images: images,
+        sizeBytes: size, digest: digest, appliedIndex: base.position.index, files: files,
         unneededKeys: usage.filter { $0.records == 0 }.compactMap(\.key),
         missingKeys: Array(missing.prefix(100))))
     let file = try await blocking { try FileReader(path) }

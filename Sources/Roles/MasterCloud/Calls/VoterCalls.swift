@@ -59,7 +59,7 @@ struct VoterCalls: Sendable {
     if let old = change.old { try bulletin.withLock { $0 }?.requireRelease(of: old.name) }
     if let new = change.new {
       let address = try await checkJoin(of: new, context)
-      if try await membership().member(NodeID(node))?.address == "" {
+      if try await membership().voter(NodeID(node))?.address == "" {
         change.addresses[NodeID(node)] = address
       }
     }
@@ -90,19 +90,19 @@ struct VoterCalls: Sendable {
     var change = MembershipChange(old: request.oldNode.isEmpty ? nil : NodeID(request.oldNode))
     if !request.newNode.isEmpty {
       let id = NodeID(request.newNode)
-      let model = change.old.flatMap { membership.member($0) ?? membership.member(id) }
-      change.new = Member(
+      let model = change.old.flatMap { membership.voter($0) ?? membership.voter(id) }
+      change.new = Voter(
         id: id, role: model?.role ?? (request.witness ? .witness : .data), address: request.address)
     }
     if membership.previous == nil, change.old.map(membership.removed.contains) ?? true,
-      change.new.map(membership.members.contains) ?? true
+      change.new.map(membership.voters.contains) ?? true
     {
       return nil
     }
-    if let old = change.old, membership.member(old) == nil {
+    if let old = change.old, membership.voter(old) == nil {
       throw RPCError(.noSuchMaster, "'\(old)' is neither a master nor the witness")
     }
-    if change.old == nil, let new = change.new, let known = membership.member(new.id),
+    if change.old == nil, let new = change.new, let known = membership.voter(new.id),
       known.address != new.address
     {
       throw RPCError(
@@ -122,7 +122,7 @@ struct VoterCalls: Sendable {
   }
 
   /// Returns the address at which the new voter reaches this master.
-  private func checkJoin(of new: Member, _ context: CallContext) async throws -> String {
+  private func checkJoin(of new: Voter, _ context: CallContext) async throws -> String {
     let reply: CheckJoinReply
     do {
       reply = try await voter.links.ask(
@@ -144,13 +144,13 @@ struct VoterCalls: Sendable {
 
   private func upgrade() async throws -> UpgradeClusterReply {
     var supported = [node: configuration.highestLevel]
-    for member in try await membership().everyone where member.id.name != node {
+    for other in try await membership().everyone where other.id.name != node {
       do {
-        supported[member.id.name] = try await voter.links.ask(
-          member, ConsensusMethods.consensusStatus, timeout: .seconds(3)
+        supported[other.id.name] = try await voter.links.ask(
+          other, ConsensusMethods.consensusStatus, timeout: .seconds(3)
         ).highestLevel
       } catch {
-        throw RPCError(.versionsDiffer, "the version of \(member.id) is unknown: \(error.message)")
+        throw RPCError(.versionsDiffer, "the version of \(other.id) is unknown: \(error.message)")
       }
     }
     let highest = supported.values.max() ?? ClusterLevel.first

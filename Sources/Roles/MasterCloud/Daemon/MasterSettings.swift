@@ -22,7 +22,7 @@ package struct MasterSettings: Sendable {
     common = try CommonConfiguration(file)
     sealKey = try file.sealKey(defaultIn: common.stateDirectory)
     master = MasterConfiguration(slaves: try Self.slaves(file))
-    master.members = try Self.members(file, node: common.node, isWitness: isWitness)
+    master.voters = try Self.voters(file, node: common.node, isWitness: isWitness)
     master.consensus = try Self.consensus(file)
     master.placement = try Self.placement(file)
     master.repair = try Self.repair(file)
@@ -57,22 +57,22 @@ package struct MasterSettings: Sendable {
   }
 
   /// The masters and the witness that the file lists.
-  private static func members(
+  private static func voters(
     _ file: ConfigurationFile, node: String, isWitness: Bool
-  ) throws(ConfigurationError) -> [Member] {
-    var members: [Member] = []
-    for (key, role) in [("masters", Member.Role.data), ("witness", .witness)] {
+  ) throws(ConfigurationError) -> [Voter] {
+    var voters: [Voter] = []
+    for (key, role) in [("masters", Voter.Role.data), ("witness", .witness)] {
       for table in try file.tables(key) {
         let id = NodeID(try table.nodeName("node"))
-        guard !members.contains(where: { $0.id == id }) else {
+        guard !voters.contains(where: { $0.id == id }) else {
           throw file.invalid(key, "node '\(id)' is listed twice")
         }
-        members.append(
-          Member(id: id, role: role, address: "\(try table.address("address"))"))
+        voters.append(
+          Voter(id: id, role: role, address: "\(try table.address("address"))"))
       }
     }
-    switch (members.first { $0.id.name == node }?.role, isWitness) {
-    case (nil, _), (.data, false), (.witness, true): return members
+    switch (voters.first { $0.id.name == node }?.role, isWitness) {
+    case (nil, _), (.data, false), (.witness, true): return voters
     case (.witness, false):
       throw file.invalid("witness", "this node is the witness: start it with --witness")
     case (.data, true):
@@ -82,13 +82,13 @@ package struct MasterSettings: Sendable {
 
   /// Checks the file's voters before a log begins with them. Afterwards the log says who votes.
   func checkFirstVoters(advice: String) throws(ConfigurationError) {
-    guard master.members.contains(where: { $0.id.name == common.node }) else {
+    guard master.voters.contains(where: { $0.id.name == common.node }) else {
       throw .invalid(
         path: path, key: isWitness ? "witness" : "masters", line: nil,
         reason: "does not list this node, '\(common.node)'; \(advice)")
     }
-    let witnesses = master.members.count { $0.role == .witness }
-    let masters = master.members.count - witnesses
+    let witnesses = master.voters.count { $0.role == .witness }
+    let masters = master.voters.count - witnesses
     guard witnesses <= 1, masters >= 1, (masters + witnesses) % 2 == 1 else {
       throw .invalid(
         path: path, key: "masters", line: nil,
@@ -158,7 +158,7 @@ package struct MasterSettings: Sendable {
 
   /// Creates the node's log.
   package func initialize(joins: Bool) async throws {
-    guard !master.members.isEmpty else {
+    guard !master.voters.isEmpty else {
       throw ConfigurationError.invalid(
         path: path, key: "masters", line: nil,
         reason: joins || isWitness
@@ -180,6 +180,6 @@ package struct MasterSettings: Sendable {
     }
     try await ConsensusFolder.create(
       in: common.stateDirectory, cluster: common.cluster, node: common.node,
-      members: joins ? [] : master.members)
+      voters: joins ? [] : master.voters)
   }
 }

@@ -15,29 +15,29 @@ extension MasterSettings {
   /// - Parameters:
   ///   - state: a copy of a master's state.
   ///   - log: the folder of another voter's log.
-  ///   - needsKeys: refuse a state with images that the key control entity has no key for.
+  ///   - needsKeys: refuse a state with objects that the key control entity has no key for.
   package func recover(from state: String?, log: String?, needsKeys: Bool, isConfirmed: Bool)
     async throws
   {
-    if !master.members.isEmpty {
+    if !master.voters.isEmpty {
       try checkFirstVoters(advice: "list all voters of the recovered cluster")
     }
     let recovery = try MasterRecovery(
       directory: common.stateDirectory, cluster: common.cluster, node: common.node)
-    let members =
-      master.members.isEmpty ? [Member(id: NodeID(common.node), role: .data)] : master.members
+    let voters =
+      master.voters.isEmpty ? [Voter(id: NodeID(common.node), role: .data)] : master.voters
     let mark: MasterMark?
     do {
       let plan = try await recovery.prepare(
-        from: state, log: log, members: members)
+        from: state, log: log, voters: voters)
       let (dialer, identity) = try await dialer()
       let others = RecoverySurvey(dialer: dialer, cluster: common.cluster)
       let silent = try await others.refuseIfQuorumAnswers(
-        plan, node: common.node, members: members)
+        plan, node: common.node, voters: voters)
       let slaves = plan.slaves(with: master.slaves)
       mark = await others.commonMark(of: slaves)
       for line in plan.lines(node: common.node, mark: mark) { print(line) }
-      for line in plan.lines(voters: members, slaves: slaves) { print(line) }
+      for line in plan.lines(voters: voters, slaves: slaves) { print(line) }
       if !silent.isEmpty {
         print(
           "\(silent.joined(separator: ", ")): no answer; never start them again with their present"
@@ -54,7 +54,7 @@ extension MasterSettings {
       throw error
     }
     try await recovery.commit(insteadOf: mark)
-    let joining = members.filter { $0.id.name != common.node }.map(\.id.name)
+    let joining = voters.filter { $0.id.name != common.node }.map(\.id.name)
     print(
       joining.isEmpty
         ? "recovered; start the daemon"
@@ -69,7 +69,7 @@ extension MasterSettings {
     let problem: String
     do {
       let missing = try await others.missingKeys(of: plan, as: node, at: address)
-      if missing.isEmpty { return print("the key control entity has the keys of all images") }
+      if missing.isEmpty { return print("the key control entity has the keys of all files") }
       problem = missing.missingKeysText
     } catch { problem = "start the key control entity, which checks the keys (\(error))" }
     throw RPCError(.keysMissing, "\(problem), or add --without-keys to recover anyway")
@@ -88,8 +88,8 @@ extension MasterSettings {
 }
 
 extension MasterRecovery.Plan {
-  /// The members of the recovered cluster.
-  func lines(voters: [Member], slaves: [SlaveAddress]) -> [String] {
+  /// The voters of the recovered cluster.
+  func lines(voters: [Voter], slaves: [SlaveAddress]) -> [String] {
     func list(_ names: [String]) -> String {
       names.isEmpty ? "none" : names.sorted().joined(separator: ", ")
     }
@@ -105,13 +105,13 @@ extension MasterRecovery.Plan {
   /// The announcement.
   func lines(node: String, mark: MasterMark?) -> [String] {
     var lines = [
-      "\(node): the recovered state has \(images) images and ends at entry \(last.index)"
+      "\(node): the recovered state has \(files) files and ends at entry \(last.index)"
         + (applied > 0 ? "; the last \(applied) entries come from a log" : "")
     ]
     let known = max(acknowledged, mark?.appliedIndex ?? 0)
     lines.append(
       known > last.index
-        ? "entries \(last.index + 1) to \(known) are lost, with the images that they stored"
+        ? "entries \(last.index + 1) to \(known) are lost, with the files that they stored"
         : "no log or slave that can be read knows a later entry")
     if mark == nil { lines.append("most slaves do not answer: they may know later entries") }
     return lines

@@ -45,7 +45,7 @@ extension MasterSettings {
   private func makeWitness(_ node: Node) async throws -> WitnessService {
     try await WitnessService(
       node: common.node, cluster: common.cluster, directory: common.stateDirectory,
-      members: master.members, configuration: master.consensus,
+      voters: master.voters, configuration: master.consensus,
       peers: node.dialer(limits: peerLimits), logger: node.logger,
       onHalt: { node.fail(Self.halted($0)) })
   }

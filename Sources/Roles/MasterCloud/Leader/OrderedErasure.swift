@@ -9,13 +9,13 @@ import RPC
 struct OrderedErasure: Sendable {
   private struct Work {
     var order: ErasureOrder?
-    /// The slaves that are done, with the shadows that they keep and those that no image has.
+    /// The slaves that are done, with the shadows that they keep and those that no object has.
     var done: [String: (kept: UInt64, unknown: UInt64)] = [:]
     var outcome: ErasureOutcome?
   }
 
   /// Their names must fit one call.
-  private static let imagesAtOnce = 1000 / ShadowName.maximumFound
+  private static let objectsAtOnce = 1000 / ShadowName.maximumFound
 
   private let upkeep: RecordUpkeep
   let audit: SlaveAudit
@@ -56,22 +56,24 @@ struct OrderedErasure: Sendable {
 
   private func eraseRecords(of order: ErasureOrder) async throws {
     try await log.readBarrier()
-    if !order.owner.isEmpty {
-      // Close the owner's keys first, so that no upload in progress commits behind the listing.
+    if order.wholeSite {
+      // Close the site's keys first, so that no upload in progress commits behind the listing.
       try await upkeep.keys.refresh()
       try await upkeep.storeInventory()
     }
-    var erase = EraseFiles(objectIDs: order.objectIDs, order: order)
-    while !erase.completesOrder {
-      erase.completesOrder = order.owner.isEmpty
-      if !order.owner.isEmpty {
-        let page = try await state.records(
-          after: erase.objectIDs.last ?? [], limit: CallLimits.maximumListed,
-          RecordSelection(owner: order.owner) { _ in true })
-        (erase.objectIDs, erase.completesOrder) = (page.records.map(\.objectID), !page.more)
+    var after: [UInt8] = []
+    while order.wholeSite {
+      let entries = try await state.read { [after] in
+        try $0.objectTable.entries(after: after, limit: Self.objectsAtOnce)
       }
-      try await log.propose(.eraseFiles(erase)).check()
+      guard let last = entries.last else { break }
+      after = last.id
+      let ids = entries.filter { $0.site == order.site }.map(\.id)
+      if ids.isEmpty { continue }
+      try await log.propose(.eraseFiles(EraseFiles(order: order, objectIDs: ids))).check()
     }
+    let erase = EraseFiles(fileIDs: order.fileIDs, order: order, completesOrder: true)
+    try await log.propose(.eraseFiles(erase)).check()
   }
 
   private func clear(_ slave: SlaveHealth, by order: ErasureOrder) async throws -> (
@@ -100,65 +102,45 @@ struct OrderedErasure: Sendable {
     return (kept, UInt64(try await audit.run(slave.node).unknown))
   }
 
-  /// Asks the slave by image, not by placement, which also finds copies that the state has
+  /// Asks the slave by object, not by placement, which also finds copies that the state has
   /// forgotten. Returns the number of shadows that the slave keeps.
   private func destroyShadows(of order: ErasureOrder, on slave: String) async throws -> UInt64 {
-    var kept: UInt64 = 0
-    let owners = try await state.owners().map(\.owner).filter {
-      order.owner.isEmpty ? Identity.site(of: $0) == order.site : $0 == order.owner
+    var request = DeleteShadowsRequest(order: order, site: order.site, ids: order.fileIDs)
+    if !order.fileIDs.isEmpty {
+      // The slave searches its deleted shadows itself. Add those that it has yet to delete.
+      request.overwritten = try await state.garbage(on: slave, limit: 1000)
+      _ = try await delete(request, on: slave)
     }
-    for owner in owners {
-      if order.owner.isEmpty { kept += try await overwriteFiles(of: order, owner, on: slave) }
-      var after: [UInt8] = []
-      while case let ids = try await objectIDs(of: order, after: after), let last = ids.last {
-        after = last
-        let found = try await audit.slaves.find(
-          ids.map { ShadowName(objectID: $0, owner: owner, slave: slave) }, on: slave)
-        // The file may have been stored again since. The log had those names before the slave.
-        let names = try await state.read { machine in
-          try found.filter { try !machine.isInUse($0, on: slave) }
+    var kept: UInt64 = 0
+    var after: [UInt8] = []
+    while case let ids = try await objectIDs(of: order, after: after), let last = ids.last {
+      after = last
+      let prefixes = ids.map { ShadowName(id: $0, site: order.site, slave: slave) }
+      let found = try await audit.slaves.find(prefixes, on: slave)
+      if order.wholeSite {
+        request.names = found
+        request.ids = ids
+      } else {
+        request.overwritten = found
+      }
+      if !found.isEmpty { kept += try await delete(request, on: slave) }
+      // As garbage, a shadow that returns would go to the slave's trash without being counted.
+      let remaining = Set(try await audit.slaves.find(prefixes, on: slave))
+      let gone = try await state.read { machine in
+        try ids.flatMap { try machine.garbage(of: $0, on: slave) }.filter {
+          !remaining.contains($0)
         }
-        if names.isEmpty { continue }
-        kept += try await delete(
-          DeleteShadowsRequest(names: names, order: order, owner: owner, objectIDs: ids), on: slave)
-        // As garbage, a shadow that returns would go to the slave's trash without being counted.
-        try await log.propose(.shadowsCollected(ShadowsCollected(slave: slave, names: names)))
-          .check()
       }
-    }
-    return kept
-  }
-
-  /// The slave also searches its deleted packs, and gets the garbage that it has not deleted yet.
-  ///
-  /// - Returns: the number of shadows that may still have one of the files.
-  private func overwriteFiles(of order: ErasureOrder, _ owner: String, on slave: String)
-    async throws -> UInt64
-  {
-    func overwrite(in names: [[UInt8]]) async throws -> UInt64 {
-      try await delete(
-        DeleteShadowsRequest(order: order, owner: owner, objectIDs: order.objectIDs, packs: names),
-        on: slave)
-    }
-    _ = try await overwrite(in: state.garbage(on: slave, limit: 1000))
-    let packs = try await state.read { try $0.erasureTable.packs(of: order) }
-    var kept: UInt64 = 0
-    for start in stride(from: 0, to: packs.count, by: Self.imagesAtOnce) {
-      let names = packs[start...].prefix(Self.imagesAtOnce).map {
-        ShadowName(objectID: $0, owner: owner, slave: slave)
-      }
-      kept += try await overwrite(in: audit.slaves.find(names, on: slave))
+      if gone.isEmpty { continue }
+      try await log.propose(.shadowsCollected(ShadowsCollected(slave: slave, names: gone))).check()
     }
     return kept
   }
 
   private func objectIDs(of order: ErasureOrder, after id: [UInt8]) async throws -> [[UInt8]] {
-    guard order.owner.isEmpty else {
-      return try await state.read {
-        try $0.erasureTable.objectIDs(of: order, after: id, limit: Self.imagesAtOnce)
-      }
+    try await state.read {
+      try $0.erasureTable.objectIDs(of: order, after: id, limit: Self.objectsAtOnce)
     }
-    return Array(order.objectIDs.filter(id.lexicographicallyPrecedes).prefix(Self.imagesAtOnce))
   }
 
   /// Returns the number of shadows that the slave keeps.

@@ -6,7 +6,7 @@ import Messages
 import RPC
 import Shadows
 
-/// The leader's part in the expiry of images and the retirement of keys (docs/design/trust.md).
+/// The leader's part in the expiry of objects and the retirement of keys (docs/design/trust.md).
 struct RecordUpkeep: Sendable {
   let configuration: MasterConfiguration
   let state: ClusterState
@@ -15,19 +15,18 @@ struct RecordUpkeep: Sendable {
 
   private static let commandsAtOnce = 64
 
-  /// Erases the images whose removal can no longer be undone, and superseded records likewise.
+  /// Erases the files whose removal can no longer be undone, and former versions of rows likewise.
   func eraseExpired(at now: UInt64) async throws {
     let until = now - min(now, UInt64(configuration.undoDays) * 86_400_000)
     while case let ids = try await state.read({
-      try $0.imageTable.removedImages(until: until, limit: Self.commandsAtOnce)
+      try $0.fileTable.removedFiles(until: until, limit: ObjectLimits.files)
     }), !ids.isEmpty {
-      try await propose([.eraseFiles(EraseFiles(objectIDs: ids, removedUntilMilliseconds: until))])
+      try await propose([.eraseFiles(EraseFiles(fileIDs: ids, removedUntilMilliseconds: until))])
     }
-    let retired = keys.ring.retired
-    while case let ids = try await state.read({
-      try $0.supersededTable.supersededIDs(before: until, orUnder: retired)
-    }), !ids.isEmpty {
-      try await propose([.forgetSuperseded(ForgetSuperseded(objectIDs: ids))])
+    for forget in [ForgetHistory(replacedUntilMilliseconds: until)] + keys.ring.retiredHistory {
+      while try await state.read({ try $0.rowHistory.hasVersions(for: forget) }) {
+        try await propose([.forgetHistory(forget)])
+      }
     }
   }
 
@@ -74,10 +73,10 @@ struct RecordUpkeep: Sendable {
       where outdated.contains(UInt32(bigEndian: sharing.encryptedThreshold, at: 0) ?? 0) {
         do throws(RPCError) {
           let id = try RecordRules.objectID(sharing.objectID)
-          let (threshold, tagKey) = try await OpenedSharing.open(
+          let (threshold, macKey) = try await OpenedSharing.open(
             sharing.encryptedThreshold, of: id, epoch: sharing.epoch, keys: keys)
           let new = EncryptedThreshold(
-            threshold: threshold, tagKey: tagKey, key: key, keyVersion: version, objectID: id,
+            threshold: threshold, macKey: macKey, key: key, keyVersion: version, objectID: id,
             epoch: sharing.epoch, entropy: Runtime.entropy)
           commands.append(
             .resealThreshold(
@@ -88,5 +87,12 @@ struct RecordUpkeep: Sendable {
       try await propose(commands)
     }
     if let failure { throw failure }
+  }
+}
+
+extension KeyRing {
+  /// The commands that delete the former versions under retired keys.
+  var retiredHistory: [ForgetHistory] {
+    retired.filter { $0.name.kind == .image }.map { ForgetHistory(retiredKey: KnownKey($0)) }
   }
 }

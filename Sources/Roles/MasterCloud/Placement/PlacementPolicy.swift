@@ -3,26 +3,26 @@ import MasterState
 import RPC
 import Shadows
 
-/// Decides which slaves get the shadows of an image. This file has all placement rules.
+/// Decides which slaves get the shadows of an object. This file has all placement rules.
 ///
 /// The policy is a pure value: it reads no clock, no disk and no network. Callers pass the slaves,
-/// the places that the image has, the purpose and a source of random numbers.
+/// the places that the object has, the purpose and a source of random numbers.
 ///
-/// When a shadow moves, ``StateMachine`` checks again that no slave gets two shadows of an image. A
+/// When a shadow moves, ``StateMachine`` checks again that no slave gets two shadows of an object. A
 /// mistake here cannot make repair or balance break that rule.
 public struct PlacementPolicy: Sendable {
-  /// The smallest s - r: how many lost slaves every image survives. Nil: two if s can be 6, and
+  /// The smallest s - r: how many lost slaves every object survives. Nil: two if s can be 6, and
   /// else one.
   public var minimumTolerance: Int?
   /// See ``ThresholdPolicy/maximumExpansionPercent``.
   public var maximumExpansionPercent = 150
   /// The largest r.
   public var maximumThreshold = BaiScheme.maximumThreshold
-  /// Live slaves that get no shadow of a new image, so that repair finds a free slave.
+  /// Live slaves that get no shadow of a new object, so that repair finds a free slave.
   public var spareSlaves = 1
-  /// New images survive the loss of any one domain of this level.
+  /// New objects survive the loss of any one domain of this level.
   public var surviveLossOf = FailureDomain.host
-  /// (r, s) for every image; nil: a random (r, s) for each image.
+  /// (r, s) for every object; nil: a random (r, s) for each object.
   public var fixedSharing: Sharing?
   /// Balance starts when the used part of a slave differs from the mean by more than this (0 to 1).
   /// 0 turns balance off.
@@ -48,7 +48,7 @@ public struct PlacementPolicy: Sendable {
       && Self.availableBytes(slave, for: purpose) > 0
   }
 
-  /// Free bytes that shadows may use. Repair may use half of the reserve, because it keeps images
+  /// Free bytes that shadows may use. Repair may use half of the reserve, because it keeps objects
   /// alive.
   private static func availableBytes(_ slave: SlaveSnapshot, for purpose: Purpose) -> UInt64 {
     let reserve = purpose == .repair ? slave.reserveBytes / 2 : slave.reserveBytes
@@ -63,13 +63,13 @@ public struct PlacementPolicy: Sendable {
     slave.lostShadows >= toleratedLosses && slave.lostShadows >= slave.shadows / 10
   }
 
-  // MARK: Places for shadows of one image
+  // MARK: Places for shadows of one object
 
-  /// Chooses a slave for each of the given shadows of one image.
+  /// Chooses a slave for each of the given shadows of one object.
   ///
   /// - Parameters:
   ///   - shadows: Indices, most urgent first. If there are too few slaves, the last ones get none.
-  ///   - taken: All places of the image, including those of `shadows`, and its garbage.
+  ///   - taken: All places of the object, including those of `shadows`, and its garbage.
   /// - Returns: Slaves by shadow index, without the shadows that no slave can take.
   func places(
     for shadows: [UInt32], taken: [TakenPlace] = [], on slaves: [SlaveSnapshot],
@@ -85,7 +85,7 @@ public struct PlacementPolicy: Sendable {
     var places: [UInt32: String] = [:]
     for shadow in shadows {
       let own = current[shadow]
-      // A slave must never hold two shadows of an image. It may still hold one that is about to
+      // A slave must never hold two shadows of an object. It may still hold one that is about to
       // move away or to be deleted.
       let occupied = Set(taken.filter { $0.shadow != shadow }.map(\.slave) + places.values)
       let neighbours = current.merging(places) { _, new in new }.filter { $0.key != shadow }
@@ -104,14 +104,14 @@ public struct PlacementPolicy: Sendable {
     return places
   }
 
-  /// Whether the slave may get a shadow of an image whose other shadows are at `neighbours`.
+  /// Whether the slave may get a shadow of an object whose other shadows are at `neighbours`.
   ///
   /// - Parameter old: the present place of the shadow, if it has one.
   private func accepts(
     _ slave: SlaveSnapshot, beside neighbours: [SlaveLocation], insteadOf old: SlaveLocation?,
     for purpose: Purpose
   ) -> Bool {
-    // Balance must not concentrate the image in one failure domain.
+    // Balance must not concentrate the object in one failure domain.
     if case .balance = purpose, let old {
       return surviveLossOf.mostTogether(neighbours + [slave.location])
         <= surviveLossOf.mostTogether(neighbours + [old])
@@ -119,7 +119,7 @@ public struct PlacementPolicy: Sendable {
     return true
   }
 
-  /// Chooses a slave in the failure domains that have the fewest shadows of the image. Among these
+  /// Chooses a slave in the failure domains that have the fewest shadows of the object. Among these
   /// slaves the choice is random, weighted by available space.
   private func choose(
     from candidates: [SlaveSnapshot], beside neighbours: [SlaveLocation], _ purpose: Purpose,
@@ -147,13 +147,13 @@ public struct PlacementPolicy: Sendable {
     preconditionFailure("\(point) is left after all \(weights.count) weights")
   }
 
-  // MARK: New images
+  // MARK: New objects
 
-  /// Draws (r, s) for a new image and chooses s slaves. Throws UNAVAILABLE if that is impossible.
+  /// Draws (r, s) for a new object and chooses s slaves. Throws UNAVAILABLE if that is impossible.
   ///
   /// Slaves that failed to store a shadow recently are used only if there are too few others:
-  /// trying them again is better than refusing the image.
-  func placesForNewImage(
+  /// trying them again is better than refusing the object.
+  func placesForNewObject(
     on slaves: [SlaveSnapshot], entropy: some Entropy
   ) throws(RPCError) -> (sharing: Sharing, slaves: [String]) {
     do throws(RPCError) {
@@ -168,8 +168,8 @@ public struct PlacementPolicy: Sendable {
     }
   }
 
-  /// Whether a new image finds enough slaves without those that failed recently.
-  func canPlaceNewImage(on slaves: [SlaveSnapshot], entropy: some Entropy) -> Bool {
+  /// Whether a new object finds enough slaves without those that failed recently.
+  func canPlaceNewObject(on slaves: [SlaveSnapshot], entropy: some Entropy) -> Bool {
     (try? placesWithoutResting(on: slaves, entropy: entropy)) != nil
   }
 
@@ -221,14 +221,14 @@ public struct PlacementPolicy: Sendable {
     guard survives(sharing) else {
       throw RPCError(
         .notEnoughDomains,
-        "\(locations.count) slaves accept shadows, but an image on them would not survive the loss"
+        "\(locations.count) slaves accept shadows, but an object on them would not survive the loss"
           + " of one \(surviveLossOf.rawValue)")
     }
     return sharing
   }
 
   /// Whether an upload may commit although only some of its shadows are stored. Repair makes the
-  /// others later; until then the image survives the loss of any one failure domain.
+  /// others later; until then the object survives the loss of any one failure domain.
   func isEnough(_ stored: [SlaveLocation], of sharing: Sharing) -> Bool {
     if stored.count == sharing.shadowCount { return true }
     return stored.count >= sharing.threshold + (minimumTolerance ?? 1)

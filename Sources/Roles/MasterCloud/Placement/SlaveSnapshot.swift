@@ -18,11 +18,11 @@ struct SlaveSnapshot: Sendable, Hashable {
   var lostShadows: UInt64 = 0
 }
 
-/// A place of one shadow of an image.
+/// A place of one shadow of an object.
 struct TakenPlace: Sendable, Hashable {
   /// The shadow's index.
   var shadow: UInt32
   var slave: String
-  /// The image no longer uses this place, but the slave may still hold the shadow.
+  /// The object no longer uses this place, but the slave may still hold the shadow.
   var isGarbage = false
 }

@@ -7,7 +7,7 @@ import Messages
 import RPC
 import Shadows
 
-/// Fetches images with the state and the keys of a backup, without any master. It only reads from
+/// Fetches objects with the state and the keys of a backup, without any master. It only reads from
 /// the slaves.
 package struct BackupTrial: Sendable {
   private let state: ClusterState
@@ -43,75 +43,81 @@ package struct BackupTrial: Sendable {
     try await state.read { [keys] in try $0.keyTable.missing(in: keys.ring) }
   }
 
-  /// The number of images, removed ones too, and up to `count` of them. Ids are keyed hashes, so
-  /// those after a random one are a random sample. Small archives fill it with several files of a
-  /// pack.
+  /// The number of files, removed ones too, and up to `count` of them. Ids of objects are random,
+  /// so those after a random one are a random sample. Small archives fill it with several files of
+  /// an object.
   package func sample(_ count: Int) async throws -> (total: UInt64, ids: [[UInt8]]) {
     let counts = try await state.counts()
-    let later = try await state.objectIDs(after: Runtime.entropy.bytes(16), limit: count)
+    let later = try await state.objectIDs(
+      after: ObjectID(marking: Runtime.entropy.bytes(16)).bytes, limit: count)
     let first = try await state.objectIDs(after: [], limit: count - later.count)
     let files = try await state.read { machine in
-      try Set(later + first).flatMap { id in
-        let kept = try machine.packTable.members(of: id).filter { !$0.isGone }.map(\.file.objectID)
-        return Array(
-          (kept.isEmpty ? [id] : kept.shuffled(using: &Runtime.random)).enumerated().map {
-            ($0, $1)
-          })
+      try Set(later + first).compactMap(machine.objectTable.entry).flatMap { entry in
+        let kept = try machine.fileTable.files(of: entry).filter(\.isKept).map(\.fileID)
+        return Array(zip(0..., kept.shuffled(using: &Runtime.random)))
       }
     }
     return (
-      counts.images + counts.removedImages, files.sorted { $0.0 < $1.0 }.prefix(count).map(\.1)
+      counts.files + counts.removedFiles, files.sorted { $0.0 < $1.0 }.prefix(count).map(\.1)
     )
   }
 
-  package func images(_ ids: [[UInt8]], notErasedBy orders: [ErasureOrder]) async throws
+  package func files(_ ids: [[UInt8]], notErasedBy orders: [ErasureOrder]) async throws
     -> [[UInt8]]
   {
     try await state.read { machine in
       try ids.filter { id in
-        guard let record = try machine.packTable.file(id)?.record else { return true }
+        guard let record = try Self.file(id, in: machine)?.record else { return true }
         return !orders.contains {
-          ($0.covers(id, of: record.owner) || $0.covers(record.storedID, of: record.owner))
+          $0.covers(id, of: record.site)
             && record.storedAtMilliseconds <= $0.orderedAtMilliseconds
         }
       }
     }
   }
 
-  /// Returns the whole record and a source for parts of the encrypted image.
+  /// The latest copy of a file, and its record as an owner gets it.
+  private static func file(_ id: [UInt8], in machine: StateMachine) throws -> (
+    record: ObjectRecord, requested: RequestedFile
+  )? {
+    guard let copy = try machine.fileTable.copies(of: id).last(where: \.file.isKept),
+      let entry = try machine.objectTable.entry(copy.objectID),
+      let object = try machine.objectTable.object(entry.id)
+    else { return nil }
+    let reader = machine.reader(for: .owner(site: entry.site))
+    return try (reader.bareRecord(of: entry), reader.requested(copy.file, of: object, entry))
+  }
+
+  /// Returns a record with this file, and a source for parts of its encrypted content.
   package func fetch(_ id: [UInt8]) async throws
     -> (record: ObjectRecord, source: @Sendable (Range<Int>) -> BulkReader)
   {
-    guard let file = try await state.read({ try $0.packTable.file(id) }) else {
+    guard let file = try await state.read({ try Self.file(id, in: $0) }) else {
       throw RPCError(.notStored, "the backup has no record of \(id.hex)")
     }
-    var (image, record) = (file.image, file.record)
-    record.sealedRemainder = try await state.read { try $0.imageTable.remainder(of: id) }
-    let sharing = try await OpenedSharing(image, keys: keys)
+    var object = file.requested.object
+    var record = file.record
+    let sharing = try await OpenedSharing(object, keys: keys)
     // Shadows may have moved since the backup.
     for slave in slaves.slaves.keys where slaves.isReachable(slave) {
-      let prefix = ShadowName(objectID: record.storedID, owner: record.owner, slave: slave)
+      let prefix = ShadowName(id: record.objectID, site: record.site, slave: slave)
       for name in (try? await slaves.find([prefix], on: slave)) ?? []
-      where !image.placements.contains(where: { $0.name == name }) {
+      where !object.placements.contains(where: { $0.name == name }) {
         let old = try? await reader.identify(
-          name, on: slave, among: image.placements, sharing)
-        guard let place = image.placements.firstIndex(where: { $0 == old }) else { continue }
-        (image.placements[place].slave, image.placements[place].name) = (slave, name)
+          name, on: slave, among: object.placements, sharing)
+        guard let place = object.placements.firstIndex(where: { $0 == old }) else { continue }
+        (object.placements[place].slave, object.placements[place].name) = (slave, name)
       }
     }
-    let (found, fetches) = (image, FetchPipeline(reader: reader, state: state, keys: keys))
+    let (found, fetches) = (object, FetchPipeline(reader: reader, state: state, keys: keys))
     @Sendable func context() -> CallContext {
       let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
       return CallContext(method: "", caller: nil, deadlineNanoseconds: deadline)
     }
-    var start = 0
-    if let number = record.packedFile?.number {
-      try await fetches.describe(&record.files, of: found, mayBeOld: true, within: context())
-      start = found.record.partBytes[..<found.parts(ofFile: number).content].reduce(0) {
-        $0 + Int($1)
-      }
-    }
-    let offset = start
+    var files = [file.requested]
+    try await fetches.describe(&files, of: found, mayBeOld: true, within: context())
+    record.add(files[0], for: .owner(site: record.site))
+    let offset = found.contentOffset(ofFile: files[0].file.number)
     @Sendable func source(_ range: Range<Int>) -> BulkReader {
       let rest = Locked(offset + range.lowerBound..<offset + range.upperBound)
       return BulkReader(count: range.count) {

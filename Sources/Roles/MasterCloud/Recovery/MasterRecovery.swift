@@ -9,12 +9,12 @@ import SQLite
 /// Continues a cluster that has lost its quorum, on one master whose daemon is stopped
 /// (docs/design/recovery.md).
 ///
-/// ``prepare(from:log:members:)`` writes a new state and a new log beside the present ones.
+/// ``prepare(from:log:voters:)`` writes a new state and a new log beside the present ones.
 /// ``commit(insteadOf:)`` puts them into use.
 public final class MasterRecovery: Sendable {
   /// What a prepared recovery will use, and what is known to be missing.
   public struct Plan: Sendable, Equatable {
-    public var images: UInt64
+    public var files: UInt64
     /// The last entry of the recovered state.
     public var last: Position
     /// Entries that were applied from a log after the state.
@@ -65,9 +65,9 @@ public final class MasterRecovery: Sendable {
   /// - Parameters:
   ///   - source: A copy of a master's state; nil: the state in the directory, if there is one.
   ///   - log: The folder of another voter's journal, which must not be in use.
-  ///   - members: The voters of the recovered cluster.
+  ///   - voters: The voters of the recovered cluster.
   public func prepare(
-    from source: String?, log: String?, members: [Member]
+    from source: String?, log: String?, voters: [Voter]
   ) async throws -> Plan {
     try await blocking { [self] in try makeFolder(copying: source) }
     let state = try ClusterState(path: newState)
@@ -80,17 +80,17 @@ public final class MasterRecovery: Sendable {
     }
     var base = try await state.base()
     let plan = Plan(
-      images: try await state.counts().images, last: base.position, applied: applied,
+      files: try await state.counts().files, last: base.position, applied: applied,
       acknowledged: logs.flatMap { [$0.log.base.position.index] + $0.log.acknowledged.values }
         .max() ?? 0,
       before: base.membership, hasOwnLog: logs.contains { $0.isOwn },
       roster: try await state.roster(),
       neededKeys: try await state.read { try $0.keyTable.needed() },
       inventory: try await state.inventory())
-    if let replaced = members.first(where: { base.membership.removed.contains($0.id) }) {
+    if let replaced = voters.first(where: { base.membership.removed.contains($0.id) }) {
       throw RPCError(.badChange, "\(replaced.id) was removed before: use another name")
     }
-    base.membership = base.membership.recovered(with: members, logIdentity: Self.newIdentity())
+    base.membership = base.membership.recovered(with: voters, logIdentity: Self.newIdentity())
     try await state.finish { [base] (state) throws(DatabaseError) in
       try state.keep(base.membership)
     }

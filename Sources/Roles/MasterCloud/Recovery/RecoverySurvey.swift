@@ -19,19 +19,19 @@ public struct RecoverySurvey: Sendable {
   /// Throws if the voters that answer and this master are a majority: together they can elect a
   /// leader, and a recovery would lose what they have.
   ///
-  /// - Parameter members: The configuration, whose addresses override those in the log.
+  /// - Parameter voters: The configuration, whose addresses override those in the log.
   /// - Returns: The other voters before the recovery that do not answer.
   public func refuseIfQuorumAnswers(
-    _ plan: MasterRecovery.Plan, node: String, members: [Member]
+    _ plan: MasterRecovery.Plan, node: String, voters: [Voter]
   ) async throws -> [String] {
-    let addresses = Dictionary(members.map { ($0.id, $0.address) }) { first, _ in first }
+    let addresses = Dictionary(voters.map { ($0.id, $0.address) }) { first, _ in first }
     let others = plan.before.everyone.filter { $0.id.name != node }
     // A backup may be older than a change of the voters.
-    let later = members.filter { $0.id.name != node && plan.before.member($0.id) == nil }
+    let later = voters.filter { $0.id.name != node && plan.before.voter($0.id) == nil }
     let views = await withTaskGroup(of: (NodeID, Set<NodeID>?).self) { group in
       for voter in others + later {
         let address = addresses[voter.id] ?? voter.address
-        group.addTask { (voter.id, await voters(knownTo: voter, at: address)) }
+        group.addTask { (voter.id, await self.voters(knownTo: voter, at: address)) }
       }
       return await group.reduce(into: [NodeID: Set<NodeID>]()) { $0[$1.0] = $1.1 }
     }
@@ -49,8 +49,8 @@ public struct RecoverySurvey: Sendable {
         + ". This is a majority: start or replace the missing voters instead of recovering")
   }
 
-  /// Returns nil unless the voter runs and has a log. One that waits to join has no members yet.
-  private func voters(knownTo voter: Member, at address: String) async -> Set<NodeID>? {
+  /// Returns nil unless the voter runs and has a log. One that waits to join has no voters yet.
+  private func voters(knownTo voter: Voter, at address: String) async -> Set<NodeID>? {
     guard let address = Address(address) else { return nil }
     let channel = dialer.channel(
       to: address,
@@ -61,8 +61,8 @@ public struct RecoverySurvey: Sendable {
       let status = try? await channel.unary(
         ConsensusMethods.consensusStatus, Empty(), Self.options)
     else { return nil }
-    guard status.halted.isEmpty, !status.members.isEmpty else { return nil }
-    return Set(status.members.map { NodeID($0.node) })
+    guard status.halted.isEmpty, !status.voters.isEmpty else { return nil }
+    return Set(status.voters.map { NodeID($0.node) })
   }
 
   /// Returns the mark that more than half of the answering slaves reach, because a single slave may
@@ -103,9 +103,9 @@ public struct RecoverySurvey: Sendable {
     let keys = ring.inventory?.keys ?? []
     return plan.neededKeys.filter { usage in
       guard let id = usage.key?.id, ring.lacks(id) else { return false }
-      // If officers have erased the owner, the leader repeats their order. Its name may be in use
+      // If officers have erased the site, the leader repeats their order. Its name may be in use
       // again.
-      let identities = keys.filter { $0.name == .identity(of: usage.owner) }
+      let identities = keys.filter { $0.name == .identity(of: usage.site) }
       let since = identities.first { $0.state != .retired }?.createdAtMilliseconds ?? .max
       return !identities.contains { $0.state == .retired }
         || !keys.contains { $0.id == id && $0.createdAtMilliseconds < since }

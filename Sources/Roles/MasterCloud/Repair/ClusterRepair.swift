@@ -4,7 +4,7 @@ import MasterState
 import Messages
 import RPC
 
-/// Keeps every image at its full number of shadows, the most endangered images first. Only the
+/// Keeps every object at its full number of shadows, the most endangered objects first. Only the
 /// leader runs it.
 ///
 /// It has no persistent state. The work follows from the replicated placements, the operators'
@@ -35,10 +35,10 @@ actor ClusterRepair {
   }
 
   private var surveyed: Situation?
-  /// A survey of many images is slow: before this time, only a change in `unusable` starts one.
+  /// A survey of many objects is slow: before this time, only a change in `unusable` starts one.
   private var surveyIsFreshUntil: UInt64 = 0
   private var nextSurvey: UInt64 = 0
-  private var logged: (images: Int, lost: Int)?
+  private var logged: (objects: Int, lost: Int)?
   private var nextBalance: UInt64 = 0
   private var audits: [String: (arrivals: UInt64, at: UInt64)] = [:]
   private var listedBad: [String: (count: UInt64, at: UInt64)] = [:]
@@ -73,7 +73,7 @@ actor ClusterRepair {
   func start(on workers: Workers) {
     // Forget earlier audits: another leader may have found missing shadows and not repaired them.
     audits = [:]
-    // Also without repair, or deleted shadows that images need would expire.
+    // Also without repair, or deleted shadows that objects need would expire.
     workers.start(Worker("slave audit", every: Self.pause, priority: .utility)) {
       await self.inspectSlaves(on: workers)
       return .idle
@@ -97,7 +97,7 @@ actor ClusterRepair {
     }
   }
 
-  /// Surveys the images if the situation changed, repairs what the survey found, then balances.
+  /// Surveys the objects if the situation changed, repairs what the survey found, then balances.
   ///
   /// - Parameter isForced: Survey even if nothing changed.
   func round(isForced: Bool = false) async throws {
@@ -117,10 +117,10 @@ actor ClusterRepair {
         log(findings)
         let (isDone, left) = await repair(findings.items)
         // Survey again later if anything may change without an event: a failed repair may succeed,
-        // an upload that chose a lost slave earlier may commit, a lost image may be deleted. Only
-        // a survey forgets the bad shadows of a deleted image.
+        // an upload that chose a lost slave earlier may commit, a lost object may be deleted. Only
+        // a survey forgets the bad shadows of a deleted object.
         let isFinal =
-          left == 0 && findings.lostImages == 0 && situation.unusable.isEmpty
+          left == 0 && findings.lostObjects == 0 && situation.unusable.isEmpty
           && situation.away.isEmpty && bad.all.isEmpty
         nextSurvey = !isDone ? 0 : isFinal ? .max : clock.monotonicNanoseconds() + pause
         if isDone { progress.endPass() }
@@ -152,28 +152,28 @@ actor ClusterRepair {
   private func log(_ findings: RepairSurvey.Findings) {
     let shadows = findings.items.reduce(0) { $0 + $1.shadows }
     progress.begin(
-      images: findings.items.count, shadows: shadows,
+      files: findings.items.reduce(0) { $0 + $1.files }, shadows: shadows,
       bytes: findings.items.reduce(0) { $0 + $1.bytes },
-      fewestLossesSurvived: findings.fewestLossesSurvived, lostImages: findings.lostImages)
-    // Images that cannot be repaired are in every survey. Log them once.
-    let isNew = logged?.images != findings.items.count || logged?.lost != findings.lostImages
-    logged = (findings.items.count, findings.lostImages)
+      fewestLossesSurvived: findings.fewestLossesSurvived, lostFiles: findings.lostFiles)
+    // Objects that cannot be repaired are in every survey. Log them once.
+    let isNew = logged?.objects != findings.items.count || logged?.lost != findings.lostFiles
+    logged = (findings.items.count, findings.lostFiles)
     if shadows > 0, isNew {
       logger.notice(
         "shadows need repair",
         metadata: [
-          "images": "\(findings.items.count)", "shadows": "\(shadows)",
-          "lost_images": "\(findings.lostImages)",
+          "objects": "\(findings.items.count)", "shadows": "\(shadows)",
+          "lost_files": "\(findings.lostFiles)",
         ])
     }
   }
 
   // MARK: Repair and draining
 
-  /// Repairs the images, the last one first. Stops early if the situation changes, because the
+  /// Repairs the objects, the last one first. Stops early if the situation changes, because the
   /// order may be wrong then.
   ///
-  /// - Returns: Whether all images were tried, and how many still need repair.
+  /// - Returns: Whether all objects were tried, and how many still need repair.
   private func repair(_ items: [RepairItem]) async -> (isDone: Bool, left: Int) {
     guard !items.isEmpty else { return (true, 0) }
     var left = 0
@@ -187,13 +187,13 @@ actor ClusterRepair {
         {
           running += 1
           group.addTask(priority: .utility) {
-            // An image that survives no further loss is repaired without a rest.
+            // An object that survives no further loss is repaired without a rest.
             let outcome = await pace.work(rests: item.margin > 0 || !item.hasLosses) {
               let outcome = await mover.restore(item.id)
               return (outcome, outcome.bytes)
             }
             progress.finished(
-              item.id, images: 1, shadows: item.shadows, bytes: item.bytes,
+              item.id, files: item.files, shadows: item.shadows, bytes: item.bytes,
               waiting: outcome.waiting, problem: outcome.problem)
             return outcome.problem == nil
           }
@@ -209,7 +209,7 @@ actor ClusterRepair {
         "repair pass finished",
         metadata: [
           "shadows": "\(status.doneShadows)", "waiting": "\(status.waitingShadows)",
-          "failed": "\(status.failedAttempts)", "lost_images": "\(status.lostImages)",
+          "failed": "\(status.failedAttempts)", "lost_files": "\(status.lostFiles)",
         ])
     }
     return (remaining.isEmpty, left)
@@ -285,7 +285,7 @@ actor ClusterRepair {
         }
       }
       progress.finished(
-        item.id, images: 0, shadows: 1, bytes: item.bytes, waiting: 0, problem: outcome.problem,
+        item.id, files: 0, shadows: 1, bytes: item.bytes, waiting: 0, problem: outcome.problem,
         isBalancing: true)
     }
   }
@@ -293,12 +293,12 @@ actor ClusterRepair {
   private struct BalancedShadow {
     var id: ObjectID
     var index: UInt32
-    /// The image's size. The shadow is smaller, so the batch cannot move too much.
+    /// The object's size. The shadow is smaller, so the batch cannot move too much.
     var bytes: UInt64
   }
 
   /// Chooses shadows that may move from the source to the target. The search begins at a random
-  /// name, which selects images at random.
+  /// name, which selects objects at random.
   private func chooseShadows(
     for step: PlacementPolicy.BalanceStep, _ snapshots: [SlaveSnapshot]
   ) async throws -> [BalancedShadow] {

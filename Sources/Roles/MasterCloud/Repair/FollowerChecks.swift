@@ -14,7 +14,7 @@ struct FollowerChecks: Sendable {
   func start(on workers: Workers) {
     let (pause, day) = (Duration.seconds(30), Duration.seconds(86_400))
     workers.start(Worker("sample", every: pause, after: pause, priority: .utility)) {
-      if leadership.period == nil { try await fetchRandomImage() }
+      if leadership.period == nil { try await fetchRandomObject() }
       return .idle
     }
     workers.start(Worker("second audit", every: day, after: day / 24, priority: .utility)) {
@@ -32,29 +32,31 @@ struct FollowerChecks: Sendable {
     }
   }
 
-  func fetchRandomImage() async throws {
+  func fetchRandomObject() async throws {
     let state = audit.state
     let ids =
-      try await state.objectIDs(after: Runtime.entropy.bytes(16), limit: 1)
+      try await state.objectIDs(after: ObjectID(marking: Runtime.entropy.bytes(16)).bytes, limit: 1)
       + state.objectIDs(after: [], limit: 1)
-    guard let id = ids.first, let image = try await state.image(id) else { return }
+    guard let id = ids.first, let object = try await state.object(id) else { return }
     let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
     do {
-      // Of a large image, one window.
-      let (count, window) = (Int(clamping: image.record.sealedBytes), StripeLayout.windowBytes)
+      // Of a large object, one window.
+      let (count, window) = (Int(clamping: object.record.sealedBytes), StripeLayout.windowBytes)
       let start = Int.random(in: 0...max(0, count - window), using: &Runtime.random)
       try await fetches.fetch(
-        image, range: start..<min(count, start + window), mayBeOld: true,
+        object, range: start..<min(count, start + window), mayBeOld: true,
         within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline)
       ) { _ in }
     } catch {
       let failure = RPCError(answering: error)
       guard failure.code == .dataLoss, (try? await audit.log.readBarrier(noOlderThan: 200)) != nil,
-        try await state.image(id) == image
+        try await state.object(id) == object
       else { return }
+      let files = try await state.read { try $0.objectTable.entry(id).map($0.fileTable.files) }
       try await audit.trail?.record(
-        AuditEvent(action: "image unreadable", images: [id], detail: failure.message, isAlarm: true)
-      )
+        AuditEvent(
+          action: "files unreadable", files: (files ?? []).filter(\.isKept).map(\.fileID),
+          detail: failure.message, isAlarm: true))
     }
   }
 }

@@ -2,7 +2,7 @@ import Base
 import MasterState
 import Messages
 
-/// How many shadows of an image are good, and which ones need repair.
+/// How many shadows of an object are good, and which ones need repair.
 struct ObjectHealth: Sendable, Equatable {
   enum Fault: Sendable, Hashable {
     /// Unreadable, missing or corrupt.
@@ -51,9 +51,9 @@ struct ObjectHealth: Sendable, Equatable {
 
   var away: Int { awayIndices.count }
 
-  /// How many further losses the image survives. If negative, this many good shadows are missing.
+  /// How many further losses the object survives. If negative, this many good shadows are missing.
   var margin: Int { good - threshold }
-  /// Whether the image cannot be rebuilt now.
+  /// Whether the object cannot be rebuilt now.
   var isLost: Bool { margin < 0 }
   /// Whether it cannot be rebuilt even if the silent slaves return.
   var isLostForGood: Bool { margin + away < 0 }

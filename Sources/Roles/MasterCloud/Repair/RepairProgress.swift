@@ -22,7 +22,7 @@ final class RepairProgress: Sendable {
 
   /// Starts a pass with the results of a survey.
   func begin(
-    images: Int, shadows: Int, bytes: UInt64, fewestLossesSurvived: Int?, lostImages: Int
+    files: Int, shadows: Int, bytes: UInt64, fewestLossesSurvived: Int?, lostFiles: Int
   ) {
     state.withLock { state in
       if state.status.pendingShadows == 0, !state.hasUnfinishedWork, shadows > 0 {
@@ -30,11 +30,11 @@ final class RepairProgress: Sendable {
         state.status.failedAttempts = 0
         state.writes = []
       }
-      state.status.pendingImages = UInt64(images)
+      state.status.pendingFiles = UInt64(files)
       state.status.pendingShadows = UInt64(shadows)
       state.status.pendingBytes = bytes
       state.status.fewestLossesSurvived = UInt32(max(0, fewestLossesSurvived ?? 0))
-      state.status.lostImages = UInt64(lostImages)
+      state.status.lostFiles = UInt64(lostFiles)
       state.status.waitingShadows = 0
       state.status.balancingShadows = 0
       state.problems = [:]
@@ -43,7 +43,7 @@ final class RepairProgress: Sendable {
     }
   }
 
-  /// Ends a pass: every image of the survey was tried.
+  /// Ends a pass: every object of the survey was tried.
   func endPass() { state.withLock { $0.status.passes += 1 } }
 
   /// Adds moves for balance to the pending work.
@@ -71,14 +71,14 @@ final class RepairProgress: Sendable {
     }
   }
 
-  /// Records that an image, or a shadow that moves for balance, was tried. A problem leaves it for
+  /// Records that an object, or a shadow that moves for balance, was tried. A problem leaves it for
   /// the next survey.
   func finished(
-    _ id: ObjectID, images: Int, shadows: Int, bytes: UInt64, waiting: Int, problem: String?,
+    _ id: ObjectID, files: Int, shadows: Int, bytes: UInt64, waiting: Int, problem: String?,
     isBalancing: Bool = false
   ) {
     state.withLock { state in
-      state.status.pendingImages -= min(state.status.pendingImages, UInt64(images))
+      state.status.pendingFiles -= min(state.status.pendingFiles, UInt64(files))
       state.status.pendingShadows -= min(state.status.pendingShadows, UInt64(shadows))
       state.status.pendingBytes -= min(state.status.pendingBytes, bytes)
       if isBalancing {

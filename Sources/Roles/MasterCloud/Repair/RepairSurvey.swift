@@ -6,17 +6,19 @@ import MasterState
 import RPC
 import Shadows
 
-/// An image with shadows that need repair or have to move.
+/// An object with shadows that need repair or have to move.
 struct RepairItem: Sendable, Equatable {
   let id: ObjectID
-  /// How many further losses the image survives; negative: it cannot be rebuilt now.
+  /// How many further losses the object survives; negative: it cannot be rebuilt now.
   let margin: Int
   let hasLosses: Bool
+  /// The files that are not gone.
+  let files: Int
   let shadows: Int
   /// The size of these shadows.
   let bytes: UInt64
 
-  /// Orders the most endangered images first and lost images last. Among equals, images with
+  /// Orders the most endangered objects first and lost objects last. Among equals, objects with
   /// missing shadows come before those whose shadows only move. The id decides the rest, which
   /// makes the order reproducible.
   static func isMoreUrgent(_ one: RepairItem, _ other: RepairItem) -> Bool {
@@ -26,7 +28,7 @@ struct RepairItem: Sendable, Equatable {
   }
 }
 
-/// Finds the images that need repair.
+/// Finds the objects that need repair.
 struct RepairSurvey: Sendable {
   let state: ClusterState
   let slaves: SlaveDirectory
@@ -37,17 +39,19 @@ struct RepairSurvey: Sendable {
   struct Findings: Sendable {
     /// The most urgent item is last, so that `popLast` returns it.
     var items: [RepairItem] = []
-    var lostImages = 0
-    /// Lost images whose threshold cannot be decrypted, so that nothing more is known about them.
-    var unreadableImages = 0
-    /// The smallest number of further losses that an image in `items` survives. Lost images do not
+    var lostObjects = 0
+    /// Their files that are not removed.
+    var lostFiles = 0
+    /// Lost objects whose threshold cannot be decrypted, so that nothing more is known about them.
+    var unreadableObjects = 0
+    /// The smallest number of further losses that an object in `items` survives. Lost objects do not
     /// count.
     var fewestLossesSurvived: Int? { items.last { $0.margin >= 0 }?.margin }
   }
 
   private static let page = 500
 
-  /// Checks all images that have shadows on unavailable slaves or shadows known as bad.
+  /// Checks all objects that have shadows on unavailable slaves or shadows known as bad.
   func run() async throws -> Findings {
     var seen: Set<ObjectID> = []
     var findings = Findings()
@@ -74,10 +78,10 @@ struct RepairSurvey: Sendable {
       try await check(shadows, &seen, &findings)
     }
     findings.items.sort { RepairItem.isMoreUrgent($1, $0) }
-    if findings.unreadableImages > 0 {
+    if findings.unreadableObjects > 0 {
       logger.error(
-        "thresholds of images cannot be decrypted",
-        metadata: ["images": "\(findings.unreadableImages)"])
+        "thresholds of objects cannot be decrypted",
+        metadata: ["objects": "\(findings.unreadableObjects)"])
     }
     return findings
   }
@@ -89,21 +93,25 @@ struct RepairSurvey: Sendable {
     for sharing in try await state.sharings(of: new.map(\.bytes)) {
       do {
         let (health, item) = try await check(sharing)
-        if health.isLost { findings.lostImages += 1 }
+        if health.isLost {
+          findings.lostObjects += 1
+          findings.lostFiles += sharing.visibleFiles
+        }
         if let item { findings.items.append(item) }
       } catch {
-        findings.unreadableImages += 1
-        findings.lostImages += 1
+        findings.unreadableObjects += 1
+        findings.lostObjects += 1
+        findings.lostFiles += sharing.visibleFiles
       }
     }
   }
 
-  /// Throws if the image's threshold cannot be decrypted.
+  /// Throws if the object's threshold cannot be decrypted.
   func check(
     _ sharing: ObjectSharing
   ) async throws(RPCError) -> (ObjectHealth, RepairItem?) {
     guard let id = ObjectID(sharing.objectID) else {
-      preconditionFailure("a stored image id has \(sharing.objectID.count) bytes")
+      preconditionFailure("a stored object id has \(sharing.objectID.count) bytes")
     }
     let threshold = try await OpenedSharing.open(
       sharing.encryptedThreshold, of: id, epoch: sharing.epoch, keys: keys
@@ -115,7 +123,8 @@ struct RepairSurvey: Sendable {
     let body = layout?.bodyByteCount ?? 0
     let item = RepairItem(
       id: id, margin: health.margin, hasLosses: health.hasLosses,
-      shadows: health.faults.count, bytes: UInt64(health.faults.count * body))
+      files: sharing.keptFiles, shadows: health.faults.count,
+      bytes: UInt64(health.faults.count * body))
     return (health, item)
   }
 }

@@ -9,7 +9,7 @@ import RPC
 /// Finds the new places of shadows that moved after the copy from which the masters were restored.
 ///
 /// Such a shadow is missing at its old place, and unknown to the state at its new one. Its name
-/// shows its image, and its tag which shadow it is. Then only the log changes.
+/// shows its object, and its tag which shadow it is. Then only the log changes.
 struct ShadowAdoption: Sendable {
   let state: ClusterState
   let log: any ReplicatedLog
@@ -23,7 +23,7 @@ struct ShadowAdoption: Sendable {
   /// The time for which a slave may send shadows that are none of the missing ones.
   private static let patience = Duration.seconds(5)
 
-  /// Returns whether a shadow of these images was adopted. The next survey retries what fails.
+  /// Returns whether a shadow of these objects was adopted. The next survey retries what fails.
   func adopt(for ids: [ObjectID]) async throws -> Bool {
     var hasAdopted = false
     // Repairs wait meanwhile, so a slave that fails or stalls is not asked again.
@@ -31,11 +31,11 @@ struct ShadowAdoption: Sendable {
       Self.patience
     }
     for start in stride(from: 0, to: ids.count, by: Self.page) {
-      let images = try await state.sharings(of: ids[start...].prefix(Self.page).map(\.bytes))
+      let objects = try await state.sharings(of: ids[start...].prefix(Self.page).map(\.bytes))
       for (slave, var left) in patience where left > .zero {
         try Task.checkCancellation()
         do {
-          if try await adopt(for: images, on: slave, &left) { hasAdopted = true }
+          if try await adopt(for: objects, on: slave, &left) { hasAdopted = true }
         } catch { left = .zero }
         patience[slave] = left
       }
@@ -43,21 +43,21 @@ struct ShadowAdoption: Sendable {
     return hasAdopted
   }
 
-  private func adopt(for images: [ObjectSharing], on slave: String, _ patience: inout Duration)
+  private func adopt(for objects: [ObjectSharing], on slave: String, _ patience: inout Duration)
     async throws -> Bool
   {
-    let names = images.map { ShadowName(objectID: $0.objectID, owner: $0.owner, slave: slave) }
-    let ids = Dictionary(zip(names.map(\.prefix), images.map(\.objectID))) { first, _ in first }
+    let names = objects.map { ShadowName(id: $0.objectID, site: $0.site, slave: slave) }
+    let ids = Dictionary(zip(names.map(\.prefix), objects.map(\.objectID))) { first, _ in first }
     var hasAdopted = false
     for name in try await state.unknown(slaves.find(names, on: slave), on: slave)
     where patience > .zero {
       guard let id = ids[Array(name.prefix(ShadowName.prefixBytes))],
-        let image = try await state.image(id),
-        let sharing = try? await OpenedSharing(image, keys: keys)
+        let object = try await state.object(id),
+        let sharing = try? await OpenedSharing(object, keys: keys)
       else { continue }
       let health = ObjectHealth(
-        image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
-      let missing = image.placements.filter { health.faults[$0.index] ?? .leaving != .leaving }
+        object.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
+      let missing = object.placements.filter { health.faults[$0.index] ?? .leaving != .leaving }
       let began = Instant.now
       guard let old = try await reader.identify(name, on: slave, among: missing, sharing)
       else {
@@ -66,15 +66,15 @@ struct ShadowAdoption: Sendable {
       }
       // One command: after a crash between the two of a usual move, the sweep would delete it.
       let move = BeginMove(
-        objectID: id, epoch: image.epoch, index: old.index, oldName: old.name, slave: slave,
+        objectID: id, epoch: object.epoch, index: old.index, oldName: old.name, slave: slave,
         name: name, adopted: true)
-      // The state refuses it while the slave has another shadow of the image.
+      // The state refuses it while the slave has another shadow of the object.
       guard try await log.propose(.beginMove(move)).status == 0 else { continue }
       bad.forgive(old.name, on: old.slave)
       hasAdopted = true
       logger.notice(
         "adopted a shadow that had moved",
-        metadata: ["image": "\(sharing.id)", "shadow": "\(old.index)", "slave": "\(slave)"])
+        metadata: ["object": "\(sharing.id)", "shadow": "\(old.index)", "slave": "\(slave)"])
       let restored = try await slaves.channel(to: slave).unary(
         SlaveCloudMethods.restoreShadows, ShadowNames(names: [name]),
         CallOptions(timeout: SlaveDirectory.statusTimeout))

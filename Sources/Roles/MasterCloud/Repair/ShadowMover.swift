@@ -7,11 +7,11 @@ import Messages
 import RPC
 import Shadows
 
-/// Makes shadows of an image on other slaves. It copies a shadow that can be read and rebuilds the
+/// Makes shadows of an object on other slaves. It copies a shadow that can be read and rebuilds the
 /// others from r good ones.
 ///
 /// A move has three steps: commit the intent, store the shadow on its new slave, commit the new
-/// place. After a crash between the steps the image still has its old shadow, and the sweep finds
+/// place. After a crash between the steps the object still has its old shadow, and the sweep finds
 /// the name of the new one.
 struct ShadowMover: Sendable {
   let placement: PlacementPolicy
@@ -42,7 +42,7 @@ struct ShadowMover: Sendable {
     self.progress = progress
   }
 
-  /// The result for one image.
+  /// The result for one object.
   struct Outcome: Sendable {
     /// Shadows that no slave could take.
     var waiting = 0
@@ -60,27 +60,27 @@ struct ShadowMover: Sendable {
     var mustRebuild: Bool
   }
 
-  /// Repairs all faulty shadows of an image.
+  /// Repairs all faulty shadows of an object.
   func restore(_ id: ObjectID) async -> Outcome {
     do {
-      guard let image = try await state.image(id.bytes) else { return Outcome() }
-      let sharing = try await OpenedSharing(image, keys: keys)
+      guard let object = try await state.object(id.bytes) else { return Outcome() }
+      let sharing = try await OpenedSharing(object, keys: keys)
       let health = ObjectHealth(
-        image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
-      let garbage = try await state.garbage(of: id.bytes, epoch: image.epoch)
+        object.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
+      let garbage = try await state.garbage(of: id.bytes, epoch: object.epoch)
       let shadows = health.repairOrder
       let targets = placement.places(
-        for: shadows, taken: TakenPlace.all(image.places, garbage: garbage),
+        for: shadows, taken: TakenPlace.all(object.places, garbage: garbage),
         on: slaves.snapshots(), purpose: .repair, entropy: entropy)
       let waiting = shadows.filter { targets[$0] == nil }
       var outcome = Outcome(waiting: waiting.count)
       if let first = waiting.first {
         outcome.problem =
-          "shadow \(first): no slave without a shadow of this image accepts one"
+          "shadow \(first): no slave without a shadow of this object accepts one"
       }
       guard !targets.isEmpty else { return outcome }
       let moved = await move(
-        targets, of: image, sharing,
+        targets, of: object, sharing,
         // If too few shadows are good, try to read even those that were bad before.
         rebuilding: { health.faults[$0] != .leaving && !health.isLost })
       outcome.bytes = moved.bytes
@@ -94,9 +94,9 @@ struct ShadowMover: Sendable {
   /// Copies one shadow to another slave, for balance.
   func move(_ id: ObjectID, index: UInt32, to slave: String) async -> Outcome {
     do {
-      guard let image = try await state.image(id.bytes) else { return Outcome() }
-      let sharing = try await OpenedSharing(image, keys: keys)
-      return await move([index: slave], of: image, sharing, rebuilding: { _ in false })
+      guard let object = try await state.object(id.bytes) else { return Outcome() }
+      let sharing = try await OpenedSharing(object, keys: keys)
+      return await move([index: slave], of: object, sharing, rebuilding: { _ in false })
     } catch {
       return Outcome(problem: RPCError(answering: error).message)
     }
@@ -107,29 +107,29 @@ struct ShadowMover: Sendable {
   /// Obtains the first window of the shadows, then commits the intents, then writes. A shadow that
   /// cannot be obtained leaves nothing in the log.
   private func move(
-    _ targets: [UInt32: String], of image: StoredObject, _ sharing: OpenedSharing,
+    _ targets: [UInt32: String], of object: StoredObject, _ sharing: OpenedSharing,
     rebuilding: (UInt32) -> Bool
   ) async -> Outcome {
-    let moves = image.placements.sorted { $0.index < $1.index }.compactMap { placement in
+    let moves = object.placements.sorted { $0.index < $1.index }.compactMap { placement in
       targets[placement.index].map { slave in
         Move(
           placement: placement,
           pending: PendingMove(
-            objectID: image.record.objectID, epoch: image.epoch, index: placement.index,
+            objectID: object.record.objectID, epoch: object.epoch, index: placement.index,
             slave: slave,
             name: ShadowName(
-              objectID: image.record.objectID, owner: image.record.owner, slave: slave
+              id: object.record.objectID, site: object.record.site, slave: slave
             )
-            .make(storedAt: image.record.storedAtMilliseconds)),
+            .make(storedAt: object.record.storedAtMilliseconds)),
           mustRebuild: rebuilding(placement.index))
       }
     }
-    // It allows for 1 MiB of the image each second, within the limit of a call.
+    // It allows for 1 MiB of the object each second, within the limit of a call.
     let extra = Duration.seconds(min(3400, sharing.layout.secretByteCount >> 20))
     let context = CallContext(
       method: "", caller: nil,
       deadlineNanoseconds: clock.monotonicNanoseconds() + (Self.timeout + extra).wholeNanoseconds)
-    let (bodies, failure) = await bodies(of: moves, image, sharing, within: context)
+    let (bodies, failure) = await bodies(of: moves, object, sharing, within: context)
     let possible = moves.filter { bodies[$0.placement.index] != nil }
     for move in possible { active.insert(move.pending) }
     defer { for move in possible { active.remove(move.pending) } }
@@ -138,7 +138,7 @@ struct ShadowMover: Sendable {
       guard let body = bodies[move.placement.index] else { return }
       try await begin(move)
       do throws(RPCError) {
-        let contents = try await contents(of: image, sharing, on: move.pending.slave)
+        let contents = try await contents(of: object, sharing, on: move.pending.slave)
         try await finish(
           move, body, contents, CallOptions(within: context, atMost: .seconds(60) + extra))
         written.withLock { $0 += UInt64(body.content.byteCount) }
@@ -181,10 +181,10 @@ struct ShadowMover: Sendable {
   }
 
   private func bodies(
-    of moves: [Move], _ image: StoredObject, _ sharing: OpenedSharing, within context: CallContext
+    of moves: [Move], _ object: StoredObject, _ sharing: OpenedSharing, within context: CallContext
   ) async -> ([UInt32: Body], RPCError?) {
     let first = sharing.layout.firstWindow
-    let (pieces, failure) = await obtain(first, of: moves, image, sharing, within: context)
+    let (pieces, failure) = await obtain(first, of: moves, object, sharing, within: context)
     var bodies: [UInt32: Body] = [:]
     for move in moves {
       guard let (piece, isRebuilt) = pieces[move.placement.index] else { continue }
@@ -195,7 +195,7 @@ struct ShadowMover: Sendable {
         if let piece = ready.withLock({ $0.take() }) { return piece }
         let stripes = rest.withLock { sharing.layout.window(in: $0) }
         rest.withLock { $0 = $0.dropFirst(stripes.count) }
-        let (next, failure) = await obtain(stripes, of: [move], image, sharing, within: context)
+        let (next, failure) = await obtain(stripes, of: [move], object, sharing, within: context)
         if let failure { throw failure }
         return next[move.placement.index]?.piece ?? []
       }
@@ -207,7 +207,7 @@ struct ShadowMover: Sendable {
   /// Copies a window of the shadows that can be read, and rebuilds it for the others from one set
   /// of r shadows.
   private func obtain(
-    _ stripes: Range<Int>, of moves: [Move], _ image: StoredObject, _ sharing: OpenedSharing,
+    _ stripes: Range<Int>, of moves: [Move], _ object: StoredObject, _ sharing: OpenedSharing,
     within context: CallContext
   ) async -> ([UInt32: (piece: [UInt8], isRebuilt: Bool)], RPCError?) {
     var pieces: [UInt32: (piece: [UInt8], isRebuilt: Bool)] = [:]
@@ -223,7 +223,7 @@ struct ShadowMover: Sendable {
     if missing.isEmpty { return (pieces, nil) }
     do {
       let shadows = try await reader.collect(
-        stripes, sharing, of: image, excluding: isLong ? [] : Set(missing), within: context)
+        stripes, sharing, of: object, excluding: isLong ? [] : Set(missing), within: context)
       for index in missing {
         let shadow = try await compute {
           try shadows.first { $0.index == index } ?? sharing.codec.repair(Int(index), from: shadows)
@@ -232,28 +232,29 @@ struct ShadowMover: Sendable {
       }
       return (pieces, nil)
     } catch let error as ShadowError {
-      return (pieces, RPCError(.dataLoss, "image \(sharing.id): \(error)"))
+      return (pieces, RPCError(.dataLoss, "object \(sharing.id): \(error)"))
     } catch {
       return (pieces, RPCError(answering: error))
     }
   }
 
   /// Call it after the move has begun, so that a later erasure ends the move.
-  private func contents(of image: StoredObject, _ sharing: OpenedSharing, on slave: String)
-    async throws(RPCError) -> ShadowContents?
+  private func contents(of object: StoredObject, _ sharing: OpenedSharing, on slave: String)
+    async throws(RPCError) -> ShadowContents
   {
-    let pack = image.record
-    guard pack.isPack else { return nil }
-    let files = try? await state.read { try $0.packTable.members(of: pack.objectID).map(\.file) }
-    guard let files, files.count == pack.fileCount,
-      files.count(where: \.erased) == pack.files.count(where: \.erased)
-    else { throw RPCError(.aborted, "a file of pack \(sharing.id) was erased meanwhile") }
+    let record = object.record
+    let files = try? await state.read {
+      try $0.objectTable.entry(record.objectID).map($0.fileTable.files)
+    }
+    guard let files, files.count == record.fileCount,
+      files.count(where: \.erased) == record.files.count(where: \.erased)
+    else { throw RPCError(.aborted, "a file of object \(sharing.id) was erased meanwhile") }
     return sharing.layout.contents(
-      files, of: pack.owner, on: slave, storedAt: pack.storedAtMilliseconds)
+      files, of: record.site, on: slave, storedAt: record.storedAtMilliseconds)
   }
 
   private func finish(
-    _ move: Move, _ body: Body, _ contents: ShadowContents?, _ options: CallOptions
+    _ move: Move, _ body: Body, _ contents: ShadowContents, _ options: CallOptions
   ) async throws(RPCError) {
     try await ShadowWriter(slaves: slaves).write(
       body.content, named: move.pending.name, contents: contents, to: move.pending.slave, options)

@@ -8,7 +8,7 @@ import RPC
 /// Compares the shadows on a slave with the placements.
 ///
 /// This finds what a slave lost if it came back with an empty or an older disk, which the slave
-/// itself cannot know. It takes back deleted shadows that images need. Unknown shadows are counted,
+/// itself cannot know. It takes back deleted shadows that objects need. Unknown shadows are counted,
 /// and only officers can have them deleted.
 struct SlaveAudit: Sendable {
   let state: ClusterState
@@ -96,12 +96,12 @@ struct SlaveAudit: Sendable {
   /// Erases the files that a slave has overwritten after the copy from which the masters were
   /// restored. Their shadows are still there, so nothing else would show that they are gone.
   private func adopt(_ order: ErasureOrder) async throws {
-    guard order.objectIDs.count <= 1000,
+    guard order.fileIDs.count <= 1000,
       bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true,
-      case let ids = try await state.read({ try $0.erasureTable.packedFiles(awaiting: order) }),
+      case let ids = try await state.read({ try $0.erasureTable.files(awaiting: order) }),
       !ids.isEmpty
     else { return }
-    try await log.propose(.eraseFiles(EraseFiles(objectIDs: ids, order: order))).check()
+    try await log.propose(.eraseFiles(EraseFiles(fileIDs: ids, order: order))).check()
   }
 
   /// Takes back the missing shadows that are only deleted, and records the others for repair.

@@ -4,11 +4,11 @@ import MasterState
 import Messages
 import RPC
 
-/// Deletes shadows that no image uses: those of failed uploads and moves, old copies of moved
-/// shadows, and shadows of deleted images.
+/// Deletes shadows that no object uses: those of failed uploads and moves, old copies of moved
+/// shadows, and shadows of deleted objects.
 ///
 /// It deletes only names that the replicated log marks as garbage, never names because a slave
-/// lists them. So it cannot delete a shadow that an image needs.
+/// lists them. So it cannot delete a shadow that an object needs.
 struct Sweeper: Sendable {
   let state: ClusterState
   let log: any ReplicatedLog

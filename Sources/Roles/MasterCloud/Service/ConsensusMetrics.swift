@@ -39,7 +39,7 @@ extension ConsensusStatus {
       isWitnessFull)
     for peer in peers {
       let labels = [
-        ("voter", peer.member.id.name), ("kind", peer.member.role == .witness ? "witness" : "mcs"),
+        ("voter", peer.voter.id.name), ("kind", peer.voter.role == .witness ? "witness" : "mcs"),
       ]
       page.gauge(
         "sfmedir_consensus_lag_entries", "Entries that the other voter does not have.",

@@ -13,14 +13,14 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
   let links: PeerLinks
   let directory: String
 
-  /// Opens the journal in `directory`, which ``ConsensusFolder/create(in:cluster:node:members:)``
+  /// Opens the journal in `directory`, which ``ConsensusFolder/create(in:cluster:node:voters:)``
   /// created.
   ///
   /// - Parameters:
   ///   - state: The position of the state machine; nil for a witness.
   ///   - dialer: Connects to the other voters.
   init(
-    node: String, cluster: String, directory: String, role: Member.Role, members: [Member],
+    node: String, cluster: String, directory: String, role: Voter.Role, voters: [Voter],
     configuration: RaftConfiguration, machine: Machine, state: LogBase?, dialer: Dialer,
     logger: Logger, onLeadership: @escaping @Sendable (Leadership) -> Void,
     onHalt: @escaping @Sendable (String) -> Void
@@ -50,7 +50,7 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
     if let state = machine as? ClusterState { try await state.adopt(stored.base.membership) }
     var configuration = configuration
     configuration.addresses = Dictionary(
-      members.filter { !$0.address.isEmpty }.map { ($0.id, $0.address) }
+      voters.filter { !$0.address.isEmpty }.map { ($0.id, $0.address) }
     ) { first, _ in first }
     let raft = Raft(
       id: id, role: role, configuration: configuration, hardState: stored.hardState,
@@ -62,7 +62,7 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
       logger: logger, onLeadership: onLeadership, onHalt: onHalt)
     let driver = driver
     links = PeerLinks(
-      node: id, cluster: cluster, known: members.filter { $0.id != id }, dialer: dialer,
+      node: id, cluster: cluster, known: voters.filter { $0.id != id }, dialer: dialer,
       logger: logger,
       logIdentity: { [weak driver] in
         await driver?.status().membership.announcedLogIdentity ?? 0
@@ -85,9 +85,9 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
   func marksOfOthers() async -> [String: [StateMark]] {
     let status = await driver.status()
     var result: [String: [StateMark]] = [:]
-    for member in status.membership.members
-    where member.role == .data && member.id != driver.node {
-      result[member.id.name] = try? await links.stateMarks(of: member, timeout: .seconds(2))
+    for voter in status.membership.voters
+    where voter.role == .data && voter.id != driver.node {
+      result[voter.id.name] = try? await links.stateMarks(of: voter, timeout: .seconds(2))
     }
     return result
   }
@@ -111,10 +111,10 @@ public enum ConsensusFolder {
   /// A node does this once in its life. If its folder is lost, its votes are lost too, so the node
   /// must come back under another name.
   ///
-  /// - Parameter members: All voters if the cluster is new, the same list on each node; empty if
+  /// - Parameter voters: All voters if the cluster is new, the same list on each node; empty if
   ///   the node joins an existing cluster.
   public static func create(
-    in directory: String, cluster: String, node: String, members: [Member]
+    in directory: String, cluster: String, node: String, voters: [Voter]
   ) async throws {
     guard !exists(in: directory) else {
       throw JournalDamage(
@@ -130,7 +130,7 @@ public enum ConsensusFolder {
       return JournalBox(
         try Journal.create(
           directory: unfinished, disk: disk, cluster: cluster, node: NodeID(node),
-          membership: Membership(members)
+          membership: Membership(voters)
         ).0)
     }
     // Release the lock for the daemon, which opens the journal next.

@@ -11,7 +11,7 @@ import Raft
 /// The other two voters may commit such an entry. Then this master falls behind, and raises an
 /// alarm.
 final class EntryScreen: Sendable {
-  private static let tagBytes = 16
+  private static let macBytes = 16
   private static let hour: UInt64 = 3_600_000
 
   private let keys: KeySource
@@ -37,7 +37,7 @@ final class EntryScreen: Sendable {
   }
 
   /// The version of K_rEK and an HMAC under it. The witness has no keys.
-  static func tag(_ entry: Entry, at index: Index, _ ring: KeyRing, version: UInt32? = nil)
+  static func mac(_ entry: Entry, at index: Index, _ ring: KeyRing, version: UInt32? = nil)
     -> [UInt8]
   {
     guard let version = version ?? ring.current(.threshold)?.version,
@@ -47,11 +47,11 @@ final class EntryScreen: Sendable {
       HKDF.derive(salt: [], inputKeyMaterial: $0, info: "SFMedIR/log-entry/1", byteCount: 32)
     }
     defer { zero(&key) }
-    var (tag, position) = ([UInt8](), [UInt8]())
-    tag.append(bigEndian: version)
+    var (mac, position) = ([UInt8](), [UInt8]())
+    mac.append(bigEndian: version)
     position.append(bigEndian: index)
     let bytes = EntryCodec.encode([Entry(term: entry.term, payload: entry.payload)])
-    return tag + hmacSHA256(key: key, parts: [position, bytes]).prefix(tagBytes)
+    return mac + hmacSHA256(key: key, parts: [position, bytes]).prefix(macBytes)
   }
 
   func check(_ append: Message.Append, from sender: Identity) async throws {
@@ -66,14 +66,19 @@ final class EntryScreen: Sendable {
     }
   }
 
+  /// A restore can revive a key before this master gets the entry.
+  private func wasRetired(_ key: KeyID) -> Bool {
+    keys.ring.retired.contains(key) || keys.ring.closed.contains { $0.id == key && $0.revivals > 0 }
+  }
+
   private func fault(of entry: Entry, at index: Index, from sender: Identity) async throws
     -> String?
   {
     if entry.payload == .nothing { return nil }
     if sender.role != .master {
-      guard let version = UInt32(bigEndian: entry.tag, at: 0) else { return "no master wrote" }
+      guard let version = UInt32(bigEndian: entry.mac, at: 0) else { return "no master wrote" }
       let ring = try await keys.ring(meeting: [.key(.threshold, version: version)])
-      guard constantTimeEqual(entry.tag, Self.tag(entry, at: index, ring, version: version)) else {
+      guard constantTimeEqual(entry.mac, Self.mac(entry, at: index, ring, version: version)) else {
         return "no master wrote"
       }
     }
@@ -82,13 +87,21 @@ final class EntryScreen: Sendable {
     let now = clock.wallMilliseconds()
     // Certificates keep honest clocks closer than this.
     if command.proposedAtMilliseconds > now + 30 * 24 * Self.hour { return "is from the future" }
+    let expired = now + Self.hour - UInt64(undoDays) * 24 * Self.hour
+    if case .forgetHistory(let forget) = command.command {
+      if let key = forget.retiredKey?.id, !wasRetired(key) {
+        try await keys.refresh()
+        guard wasRetired(key) else { return "deletes the history under a key that is not retired" }
+      }
+      return forget.replacedUntilMilliseconds <= expired
+        ? nil : "deletes history before this master's undo_days have passed"
+    }
     guard case .eraseFiles(let erase) = command.command else { return nil }
     if let order = erase.order {
       return bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true
-        ? nil : "erases images without the officers' signatures"
+        ? nil : "erases files without the officers' signatures"
     }
-    let undo = UInt64(undoDays) * 24 * Self.hour
-    return erase.removedUntilMilliseconds <= now + Self.hour - undo
-      ? nil : "erases removed images before this master's undo_days have passed"
+    return erase.removedUntilMilliseconds <= expired
+      ? nil : "erases removed files before this master's undo_days have passed"
   }
 }

@@ -3,7 +3,7 @@ import Messages
 import Monitoring
 
 extension MasterService {
-  /// Adds the state of the consensus and alarms. The leader adds images, repair and slaves.
+  /// Adds the state of the consensus and alarms. The leader adds objects, repair and slaves.
   public func collect(into page: inout MetricsPage) async {
     let status = await voter.driver.status()
     status.collect(into: &page)
@@ -18,9 +18,9 @@ extension MasterService {
     // Other masters have no current figures, and sums over all masters would count twice.
     guard status.leadership.role == .leader else { return }
     if let counts = try? await state.counts() {
-      page.gauge("sfmedir_images", "Stored images.", counts.images)
-      page.gauge("sfmedir_image_bytes", "The size of stored images.", counts.imageBytes)
-      page.gauge("sfmedir_shadows", "Shadows of stored images.", counts.shadows)
+      page.gauge("sfmedir_images", "Stored files.", counts.files)
+      page.gauge("sfmedir_image_bytes", "The size of stored files.", counts.fileBytes)
+      page.gauge("sfmedir_shadows", "Shadows of stored files.", counts.shadows)
       page.gauge("sfmedir_pending_uploads", "Uploads in progress.", counts.pendingUploads)
       page.gauge(
         "sfmedir_pending_deletions", "Shadows that slaves must delete.", counts.pendingDeletions)
@@ -38,19 +38,19 @@ extension MasterService {
 extension RepairStatus {
   fileprivate func collect(into page: inout MetricsPage) {
     page.gauge(
-      "sfmedir_repair_lost_images", "Images with too few good shadows to restore them.", lostImages)
+      "sfmedir_repair_lost_images", "Files with too few good shadows to restore them.", lostFiles)
     page.gauge(
-      "sfmedir_repair_pending_images", "Images with missing shadows, or shadows that move.",
-      pendingImages)
+      "sfmedir_repair_pending_images", "Files with missing shadows, or shadows that move.",
+      pendingFiles)
     page.gauge(
       "sfmedir_repair_pending_shadows", "Shadows to rebuild or to move.", pendingShadows)
     page.gauge("sfmedir_repair_pending_bytes", "The size of these shadows.", pendingBytes)
     page.gauge(
       "sfmedir_repair_waiting_shadows", "Missing shadows that no slave can take.", waitingShadows)
-    if pendingImages > 0 {
+    if pendingFiles > 0 {
       page.gauge(
         "sfmedir_repair_fewest_losses_survived",
-        "How many further lost shadows the most endangered image survives.",
+        "How many further lost shadows the most endangered object survives.",
         UInt64(fewestLossesSurvived))
     }
     page.counter("sfmedir_repair_rebuilt_shadows_total", "Rebuilt shadows.", rebuiltShadows)
@@ -75,7 +75,7 @@ extension SlaveHealth {
     page.gauge("sfmedir_slave_stored_bytes", "The size of its shadows.", storedBytes, labels)
     page.gauge("sfmedir_slave_free_bytes", "Free space on its disk.", freeBytes, labels)
     page.gauge(
-      "sfmedir_slave_reserve_bytes", "With less free space it gets no new images.", reserveBytes,
+      "sfmedir_slave_reserve_bytes", "With less free space it gets no new files.", reserveBytes,
       labels)
     page.time(
       "sfmedir_slave_last_audit_timestamp_seconds",

@@ -51,13 +51,13 @@ public final class MasterService: Sendable {
   let workers: Workers
   private let leaderWorkers: Workers
 
-  private static let maximumImagesInMemory = 1024
+  private static let maximumObjectsInMemory = 1024
   private static let maximumWaitingCalls = 1024
 
   /// Opens the state and the log in `directory`, which must exist.
   ///
   /// A master that is alone creates its log on the first start. The logs of several masters are
-  /// created once, by ``ConsensusFolder/create(in:cluster:node:members:)``.
+  /// created once, by ``ConsensusFolder/create(in:cluster:node:voters:)``.
   ///
   /// - Parameters:
   ///   - dialer: Connects to the slaves.
@@ -73,7 +73,7 @@ public final class MasterService: Sendable {
     (self.keys, self.workers, leaderWorkers) = (keys, workers.group(), workers.group())
     let (clock, logger) = (workers.clock, workers.logger)
     uploadsInMemory = Self.gate("uploads", configuration.maximumUploadBytesInMemory)
-    fetchesInMemory = Self.gate("images being fetched", configuration.maximumFetchBytesInMemory)
+    fetchesInMemory = Self.gate("objects being fetched", configuration.maximumFetchBytesInMemory)
     guard let lock = try Runtime.disk.lock(directory + "/master.lock") else {
       throw RPCError(.inUse, "another master uses \(directory)")
     }
@@ -84,7 +84,7 @@ public final class MasterService: Sendable {
     let reported = Locked<RestoreGuard?>(nil)
     let voter = try await ConsensusNode(
       node: node, cluster: cluster, directory: directory, role: .data,
-      members: Self.members(node, configuration),
+      voters: Self.voters(node, configuration),
       configuration: configuration.consensus(tagging: keys),
       machine: state, state: try await state.base(), dialer: peers ?? dialer, logger: logger,
       onLeadership: { [leadership] in
@@ -148,12 +148,12 @@ public final class MasterService: Sendable {
 
   private static func gate(_ name: String, _ bytes: Int) -> AdmissionGate {
     AdmissionGate(
-      name: name, places: maximumImagesInMemory, bytes: bytes, queueLimit: maximumWaitingCalls)
+      name: name, places: maximumObjectsInMemory, bytes: bytes, queueLimit: maximumWaitingCalls)
   }
 
-  private static func members(_ node: String, _ configuration: MasterConfiguration) -> [Member] {
-    configuration.members.isEmpty
-      ? [Member(id: NodeID(node), role: .data)] : configuration.members
+  private static func voters(_ node: String, _ configuration: MasterConfiguration) -> [Voter] {
+    configuration.voters.isEmpty
+      ? [Voter(id: NodeID(node), role: .data)] : configuration.voters
   }
 
   private static func openState(
@@ -161,11 +161,11 @@ public final class MasterService: Sendable {
     _ audit: (any AuditTrail)?
   ) async throws -> ClusterState {
     try await blocking { try RecoveryFolder.finish(in: directory) }
-    if configuration.members.isEmpty && !ConsensusFolder.exists(in: directory)
+    if configuration.voters.isEmpty && !ConsensusFolder.exists(in: directory)
       && !hasState(directory)
     {
       try await ConsensusFolder.create(
-        in: directory, cluster: cluster, node: node, members: members(node, configuration))
+        in: directory, cluster: cluster, node: node, voters: voters(node, configuration))
     }
     return try await blocking {
       try ClusterState(
@@ -220,8 +220,8 @@ public final class MasterService: Sendable {
     workers.start(Worker("removals", every: .seconds(10), priority: .utility)) { [self] in
       let counts = try await state.counts()
       try await massRemoval.check(
-        counts.removedImages, of: counts.images + counts.removedImages,
-        "images are removed, and will be erased after \(configuration.undoDays) days")
+        counts.removedFiles, of: counts.files + counts.removedFiles,
+        "files are removed, and will be erased after \(configuration.undoDays) days")
       return .idle
     }
   }
@@ -283,27 +283,27 @@ public final class MasterService: Sendable {
   }
 
   public func register(on router: inout Router) {
+    let queries = StateQueries(state: state, keys: keys, gate: queries)
     UploadCalls(
-      state: state, log: log, keys: keys, survey: survey,
-      progress: repair.progress, uploads: uploads, fetches: fetches,
-      uploadsInMemory: uploadsInMemory,
-      fetchesInMemory: fetchesInMemory, queries: queries, foreground: foreground
+      undoDays: configuration.undoDays, log: log, queries: queries, survey: survey,
+      progress: repair.progress, uploads: uploads, uploadsInMemory: uploadsInMemory,
+      foreground: foreground
     ).register(on: &router)
-    ReadCalls(
-      state: state, log: log, keys: keys, fetches: fetches, fetchesInMemory: fetchesInMemory,
-      queries: queries, foreground: foreground
+    ReadCalls(log: log, queries: queries, fetches: fetches, foreground: foreground).register(
+      on: &router)
+    FetchCalls(
+      log: log, queries: queries, fetches: fetches, fetchesInMemory: fetchesInMemory,
+      foreground: foreground
     ).register(on: &router)
-    RecordCalls(
-      configuration: configuration, state: state, log: log, keys: keys, fetches: fetches,
-      queries: queries
-    )
-    .register(on: &router)
+    RowCalls(undoDays: configuration.undoDays, log: log, queries: queries).register(on: &router)
+    CodeCalls(log: log, queries: queries).register(on: &router)
     OperatorCalls(
       node: node, configuration: configuration, state: state, log: log, slaves: slaves,
       restores: restores, keys: keys, survey: survey, repair: repair, logger: logger, poller: poller
     ).register(on: &router)
     ObjectExplanation(
-      state: state, log: log, slaves: slaves, bad: bad, keys: keys, reader: reader, repair: repair
+      state: state, log: log, slaves: slaves, bad: bad, keys: keys, reader: reader, survey: survey,
+      repair: repair
     ).register(on: &router)
     StateBackup(directory: directory, state: state, log: log, keys: keys, logger: logger).register(
       on: &router)

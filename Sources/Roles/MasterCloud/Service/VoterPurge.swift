@@ -13,12 +13,10 @@ extension MasterService {
   /// - Parameter logIndex: 0 for all entries that this master has now.
   /// - Returns: One sentence for each folder that may still contain such bytes.
   public func purge(through logIndex: UInt64) async throws -> [String] {
-    try await voter.purge(through: logIndex) { [state, retired = keys.ring.retired] in
-      guard
-        try await state.read({ try $0.supersededTable.supersededIDs(before: 0, orUnder: retired) })
-          .isEmpty
-      else {
-        throw RPCError(.notPurged, "old records under a retired key are still being deleted")
+    try await voter.purge(through: logIndex) { [state, retired = keys.ring.retiredHistory] in
+      if try await state.read({ try retired.contains(where: $0.rowHistory.hasVersions) }) {
+        throw RPCError(
+          .notPurged, "former versions of rows under a retired key are still being deleted")
       }
       return try await state.purge()
     }

@@ -12,14 +12,14 @@ public final class WitnessService: Sendable {
   private let consensus: ConsensusService<NoStateMachine>
   let maximumLogBytes: UInt64
 
-  /// Opens the log in `directory`, which ``ConsensusFolder/create(in:cluster:node:members:)``
+  /// Opens the log in `directory`, which ``ConsensusFolder/create(in:cluster:node:voters:)``
   /// created.
   ///
   /// - Parameters:
   ///   - peers: Connects to the masters.
   ///   - onHalt: Called when the witness leaves the consensus for good and must be restarted.
   public init(
-    node: String, cluster: String, directory: String, members: [Member],
+    node: String, cluster: String, directory: String, voters: [Voter],
     configuration: RaftConfiguration, peers: Dialer, logger: Logger,
     onHalt: @escaping @Sendable (String) -> Void = { _ in }
   ) async throws {
@@ -29,7 +29,7 @@ public final class WitnessService: Sendable {
     self.lock = lock
     maximumLogBytes = configuration.maximumWitnessLogBytes
     voter = try await ConsensusNode(
-      node: node, cluster: cluster, directory: directory, role: .witness, members: members,
+      node: node, cluster: cluster, directory: directory, role: .witness, voters: voters,
       configuration: configuration, machine: NoStateMachine(), state: nil, dialer: peers,
       logger: logger, onLeadership: { _ in }, onHalt: onHalt)
     consensus = ConsensusService(

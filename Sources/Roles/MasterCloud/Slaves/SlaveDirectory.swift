@@ -215,13 +215,13 @@ final class SlaveDirectory: Sendable {
     }
   }
 
-  /// The names that a slave has for these images, also deleted ones.
-  func find(_ images: [ShadowName], on node: String) async throws -> [[UInt8]] {
+  /// The names that a slave has for these objects, also deleted ones.
+  func find(_ objects: [ShadowName], on node: String) async throws -> [[UInt8]] {
     let names = try await channel(to: node).unary(
-      SlaveCloudMethods.findShadows, ShadowNames(names: images.map(\.prefix)),
+      SlaveCloudMethods.findShadows, ShadowNames(names: objects.map(\.prefix)),
       CallOptions(timeout: Self.statusTimeout)
     ).names
-    return names.prefix(images.count * ShadowName.maximumFound).filter { $0.count == 16 }
+    return names.prefix(objects.count * ShadowName.maximumFound).filter { $0.count == 16 }
   }
 
   // MARK: Marks of the masters' state
@@ -297,7 +297,7 @@ final class SlaveDirectory: Sendable {
   private static func problem(in status: SlaveStatusReply) -> String {
     if status.readOnly { return status.readOnlyReason }
     if status.reserveBytes > 0, status.freeBytes <= status.reserveBytes {
-      return "nearly full: it gets no new images"
+      return "nearly full: it gets no new objects"
     }
     if status.badShadows > 0 { return "\(status.badShadows) unreadable shadows; see its log" }
     return status.damages > 0 ? "\(status.damages) damaged records; see its log" : ""
@@ -383,7 +383,7 @@ final class SlaveDirectory: Sendable {
     }
   }
 
-  /// Records that the slave lacks a shadow of a stored image, so that repair makes it.
+  /// Records that the slave lacks a shadow of a stored object, so that repair makes it.
   func reportMissing(_ name: [UInt8], on node: String) {
     bad.insert(name, on: node, isLoss: false)
   }

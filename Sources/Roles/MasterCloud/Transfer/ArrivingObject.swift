@@ -3,14 +3,14 @@ import Messages
 import RPC
 import Shadows
 
-/// The encrypted image of an upload. Its first window is in memory, and the rest arrives while it
+/// The encrypted object of an upload. Its first window is in memory, and the rest arrives while it
 /// is split.
 final class ArrivingObject: Sendable {
   let byteCount: Int
   private let head: [UInt8]
   private let rest: BulkReader?
   private let memory: AdmissionPass?
-  private let sealedTag: [UInt8]
+  private let lastMac: [UInt8]
   /// The last bytes that have arrived; nil before any of the rest was asked for.
   private let tail = Locked<[UInt8]?>(nil)
 
@@ -19,7 +19,7 @@ final class ArrivingObject: Sendable {
     of record: ObjectRecord, from call: ServerCall<PutObjectHeader, PutObjectReply>,
     entering gate: AdmissionGate
   ) async throws {
-    (byteCount, sealedTag) = (Int(record.sealedBytes), record.sealedTag)
+    (byteCount, lastMac) = (Int(record.sealedBytes), record.lastMac)
     if byteCount <= StripeLayout.windowBytes {
       (head, memory) = try await call.receiveBulk(
         count: record.sealedBytes, maximum: byteCount, entering: gate, workBytes: byteCount)
@@ -37,9 +37,9 @@ final class ArrivingObject: Sendable {
     }
   }
 
-  /// An image that is in memory already.
+  /// An object that is in memory already.
   init(_ bytes: [UInt8]) {
-    (byteCount, sealedTag, head, memory, rest) = (bytes.count, Self.end(of: bytes), bytes, nil, nil)
+    (byteCount, lastMac, head, memory, rest) = (bytes.count, Self.end(of: bytes), bytes, nil, nil)
   }
 
   func release() { memory?.leave() }
@@ -60,12 +60,12 @@ final class ArrivingObject: Sendable {
   }
 
   private static func end(of bytes: [UInt8]) -> [UInt8] {
-    Array(bytes[max(0, bytes.count - AES256GCM.tagBytes)...])
+    Array(bytes[max(0, bytes.count - AES256GCM.macBytes)...])
   }
 
   private func checkSeal(_ last: [UInt8]) throws(RPCError) {
-    guard Self.end(of: last) == sealedTag else {
-      throw RPCError(.sealMismatch, "the image's seal differs from the one in its record")
+    guard Self.end(of: last) == lastMac else {
+      throw RPCError(.sealMismatch, "the object's seal differs from the one in its record")
     }
   }
 }

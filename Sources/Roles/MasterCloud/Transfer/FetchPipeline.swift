@@ -6,7 +6,7 @@ import Messages
 import RPC
 import Shadows
 
-/// Rebuilds an image from r verified shadows, those of the slaves that answer first. This is
+/// Rebuilds an object from r verified shadows, those of the slaves that answer first. This is
 /// ImgReconstruct (paper, Algorithm 3).
 struct FetchPipeline: Sendable {
   let reader: ShadowReader
@@ -18,29 +18,28 @@ struct FetchPipeline: Sendable {
     min(Int(clamping: count), 2 * StripeLayout.windowBytes)
   }
 
-  /// Some stripes of an image, at most a window.
+  /// Some stripes of an object, at most a window.
   private struct Piece: Sendable {
-    var image: StoredObject
+    var object: StoredObject
     var stripes: @Sendable (StripeLayout) -> Range<Int> = { $0.stripes }
   }
 
-  /// Returns the first files, at least one. An error is about the first one. The record of a file
-  /// in a pack gets its description.
+  /// Returns the first files, at least one. An error is about the first one.
   ///
   /// - Parameters:
-  ///   - withImages: also returns the encrypted files. Together they must fit a window.
+  ///   - withContents: also returns the encrypted contents. Together they must fit a window.
   ///   - mayBeOld: The records may be outdated, so a missing shadow is not counted against its
   ///   slave.
   func fetch(
-    _ files: [StoredFile], withImages: Bool, mayBeOld: Bool = false, within context: CallContext
-  ) async throws -> [(record: ObjectRecord, sealed: [UInt8]?)] {
-    let wanted = files.map { file -> [Piece] in
-      guard let number = file.record.packedFile?.number else {
-        return withImages ? [Piece(image: file.image)] : []
-      }
-      let (description, content) = file.image.parts(ofFile: number)
-      return (withImages ? [description, content] : [description]).map { part in
-        Piece(image: file.image) { $0.stripes(ofPart: part) }
+    _ files: [RequestedFile], withContents: Bool, mayBeOld: Bool, within context: CallContext
+  ) async throws -> [(description: FileDescription?, content: [UInt8])] {
+    let wanted = files.map { requested -> [Piece] in
+      let object = requested.object
+      // The two parts of a sole file are adjacent, so each slave reads once.
+      if withContents, object.record.fileCount == 1 { return [Piece(object: object)] }
+      let parts = object.parts(ofFile: requested.file.number)
+      return ([parts.description] + (withContents ? [parts.content] : [])).map { part in
+        Piece(object: object) { $0.stripes(ofPart: part) }
       }
     }
     var arrived: ArraySlice<[UInt8]> = []
@@ -48,49 +47,61 @@ struct FetchPipeline: Sendable {
       arrived += try await fetch(
         Array(wanted.joined().dropFirst(arrived.count)), mayBeOld, within: context)
     }
-    var found: [(ObjectRecord, [UInt8]?)] = []
-    for (var record, pieces) in zip(files.map(\.record), wanted) {
+    var found: [(FileDescription?, [UInt8])] = []
+    for (requested, pieces) in zip(files, wanted) {
       guard pieces.count <= arrived.count else { break }
-      if record.packedFile != nil {
-        record.files[0].sealed = try? FileDescription(decoding: arrived.removeFirst())
-      }
-      found.append((record, withImages ? arrived.removeFirst() : nil))
+      let first = arrived.removeFirst()
+      let end = Int(requested.object.record.partBytes[Int(requested.file.number)])
+      let content = pieces.count == 1 ? Array(first[end...]) : arrived.removeFirst()
+      found.append((try? FileDescription(decoding: Array(first[..<end])), content))
     }
     return found
   }
 
-  /// Adds the descriptions to files of a pack, which are in the order of their numbers.
-  func describe(
-    _ files: inout [ObjectFile], of pack: StoredObject, mayBeOld: Bool, within context: CallContext
+  /// As `describe`, but leaves out the descriptions that cannot be read.
+  func describeIfReadable(
+    _ files: inout [RequestedFile], mayBeOld: Bool, within context: CallContext
   ) async throws {
-    guard let first = files.first?.number, let last = files.last?.number else { return }
-    let starts = pack.record.partBytes.reduce(into: [0]) { $0.append($0[$0.count - 1] + Int($1)) }
+    guard let object = files.first?.object else { return }
+    do {
+      try await describe(&files, of: object, mayBeOld: mayBeOld, within: context)
+    } catch let error as RPCError where ![.cancelled, .deadlineExceeded].contains(error.code) {
+      // A lost object must not hide the others, and a person needs its ids to remove its files.
+    }
+  }
+
+  /// Adds the descriptions to files of one object, which are in the order of their numbers.
+  func describe(
+    _ files: inout [RequestedFile], of object: StoredObject, mayBeOld: Bool,
+    within context: CallContext
+  ) async throws {
+    guard let first = files.first?.file.number, let last = files.last?.file.number else { return }
+    let starts = object.record.partBytes.reduce(into: [0]) { $0.append($0[$0.count - 1] + Int($1)) }
     let range = starts[Int(first)]..<starts[Int(last) + 1]
     var (bytes, offset, next) = ([UInt8]()[...], range.lowerBound, 0)
-    try await fetch(pack, range: range, mayBeOld: mayBeOld, within: context) { window in
+    try await fetch(object, range: range, mayBeOld: mayBeOld, within: context) { window in
       bytes += window
-      while next < files.count, case let number = Int(files[next].number),
+      while next < files.count, case let number = Int(files[next].file.number),
         starts[number + 1] <= offset + bytes.count
       {
         let part = bytes.prefix(starts[number + 1] - offset).dropFirst(starts[number] - offset)
-        files[next].sealed = try? FileDescription(decoding: Array(part))
+        files[next].file.sealed = try? FileDescription(decoding: Array(part))
         (bytes, offset, next) = (bytes[part.endIndex...], starts[number + 1], next + 1)
       }
     }
   }
 
-  /// Passes a part of an encrypted image to `take`, and fetches the next window meanwhile.
+  /// Passes a part of an encrypted object to `take`, and fetches the next window meanwhile.
   ///
-  /// - Parameter range: not empty. Nil is the whole image.
+  /// - Parameter range: not empty.
   func fetch(
-    _ image: StoredObject, range: Range<Int>? = nil, mayBeOld: Bool = false,
+    _ object: StoredObject, range: Range<Int>, mayBeOld: Bool = false,
     within context: CallContext, take: ([UInt8]) async throws -> Void
   ) async throws {
-    let layout = try await OpenedSharing(image, keys: keys).layout
-    let range = range ?? 0..<layout.secretByteCount
+    let layout = try await OpenedSharing(object, keys: keys).layout
     var previous: [UInt8]?
     for stripes in layout.windows(of: layout.stripes(covering: range)) {
-      async let window = fetch([Piece(image: image) { _ in stripes }], mayBeOld, within: context)
+      async let window = fetch([Piece(object: object) { _ in stripes }], mayBeOld, within: context)
       if let bytes = previous.take() { try await take(bytes) }
       let (bytes, place) = (try await window[0], layout.secretRange(of: stripes))
       let wanted = place.clamped(to: range)
@@ -108,59 +119,59 @@ struct FetchPipeline: Sendable {
       return try await attempt(pieces, mayBeOld, within: context)
     } catch let error as RPCError where error.reason == .notEnoughShadows {
       // Retry if the record changed, because shadows may have moved.
-      let before = pieces[0].image
-      guard let now = try await state.image(before.record.objectID), now != before,
-        now.record.sealedTag == before.record.sealedTag,
+      let before = pieces[0].object
+      guard let now = try await state.object(before.record.objectID), now != before,
+        now.record.lastMac == before.record.lastMac,
         now.record.sealedBytes == before.record.sealedBytes,
         now.record.partBytes == before.record.partBytes
       else { throw error }
       return try await attempt(
-        [Piece(image: now, stripes: pieces[0].stripes)], mayBeOld, within: context)
+        [Piece(object: now, stripes: pieces[0].stripes)], mayBeOld, within: context)
     }
   }
 
   private func attempt(_ pieces: [Piece], _ mayBeOld: Bool, within context: CallContext)
     async throws -> [[UInt8]]
   {
-    let images = pieces.map(\.image)
-    var opened = [try await OpenedSharing(images[0], keys: keys)]
-    for image in images.dropFirst() {
-      var sharing = opened.last { $0.id.bytes == image.record.objectID }
-      if sharing == nil { sharing = try? await OpenedSharing(image, keys: keys) }
+    let objects = pieces.map(\.object)
+    var opened = [try await OpenedSharing(objects[0], keys: keys)]
+    for object in objects.dropFirst() {
+      var sharing = opened.last { $0.id.bytes == object.record.objectID }
+      if sharing == nil { sharing = try? await OpenedSharing(object, keys: keys) }
       guard let sharing else { break }
       opened.append(sharing)
     }
     let (sharings, seed) = (opened, Int.random(in: 0 ... .max, using: &Runtime.random))
     let collections = zip(pieces, sharings).map {
       ShadowCollection(
-        $0.image, $1, stripes: $0.stripes($1.layout),
-        order: reader.order($0.image.placements, seed: seed))
+        $0.object, $1, stripes: $0.stripes($1.layout),
+        order: reader.order($0.object.placements, seed: seed))
     }
     let shadows = try await reader.collect(collections, recordsFaults: !mayBeOld, within: context)
     return try await compute(sizeBytes: shadows.joined().reduce(0) { $0 + $1.body.count }) {
-      var joined = [try Self.join(shadows[0], images[0], sharings[0])]
+      var joined = [try Self.join(shadows[0], objects[0], sharings[0])]
       for at in shadows.indices.dropFirst() {
-        guard let sealed = try? Self.join(shadows[at], images[at], sharings[at]) else { break }
+        guard let sealed = try? Self.join(shadows[at], objects[at], sharings[at]) else { break }
         joined.append(sealed)
       }
       return joined
     }
   }
 
-  private static func join(_ shadows: [Shadow], _ image: StoredObject, _ sharing: OpenedSharing)
+  private static func join(_ shadows: [Shadow], _ object: StoredObject, _ sharing: OpenedSharing)
     throws(RPCError) -> [UInt8]
   {
     let sealed: [UInt8]
     do { sealed = try sharing.codec.join(shadows) } catch {
-      throw RPCError(.contradictoryShadows, "image \(sharing.id): \(error)")
+      throw RPCError(.contradictoryShadows, "object \(sharing.id): \(error)")
     }
     // This compares only the last tag. The user's daemon verifies all of them.
-    let tag = image.record.sealedTag.suffix(sealed.count)
+    let tag = object.record.lastMac.suffix(sealed.count)
     guard
       shadows[0].stripes.upperBound < sharing.layout.stripes.upperBound
         || !sharing.layout.erasedParts.isEmpty
         || sealed[(sealed.count - tag.count)...] == tag
-    else { throw RPCError(.dataLoss, "the rebuilt image has a wrong seal", reason: .sealMismatch) }
+    else { throw RPCError(.dataLoss, "the rebuilt object has a wrong seal", reason: .sealMismatch) }
     return sealed
   }
 }

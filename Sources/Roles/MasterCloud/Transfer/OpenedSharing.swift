@@ -6,7 +6,7 @@ import Messages
 import RPC
 import Shadows
 
-/// How an image was split, with the decrypted threshold.
+/// How an object was split, with the decrypted threshold.
 struct OpenedSharing: Sendable {
   let id: ObjectID
   let codec: ShadowCodec
@@ -16,22 +16,22 @@ struct OpenedSharing: Sendable {
   var threshold: Int { layout.threshold }
 
   /// Throws FAILED_PRECONDITION (no key), UNAVAILABLE (no key yet) or DATA_LOSS.
-  init(_ image: StoredObject, keys: KeySource) async throws(RPCError) {
-    guard let id = ObjectID(image.record.objectID) else {
-      preconditionFailure("a stored image id has \(image.record.objectID.count) bytes")
+  init(_ object: StoredObject, keys: KeySource) async throws(RPCError) {
+    guard let id = ObjectID(object.record.objectID) else {
+      preconditionFailure("a stored object id has \(object.record.objectID.count) bytes")
     }
     self.id = id
     let opened = try await Self.open(
-      image.encryptedThreshold, of: id, epoch: image.epoch, keys: keys)
+      object.encryptedThreshold, of: id, epoch: object.epoch, keys: keys)
     do {
-      let layout = try StripeLayout(of: image.record, threshold: opened.threshold)
-      codec = ShadowCodec(layout, objectID: id, epoch: image.epoch, tagKey: opened.tagKey)
-    } catch { throw RPCError(.thresholdUnreadable, "image \(id): \(error)") }
+      let layout = try StripeLayout(of: object.record, threshold: opened.threshold)
+      codec = ShadowCodec(layout, objectID: id, epoch: object.epoch, macKey: opened.macKey)
+    } catch { throw RPCError(.thresholdUnreadable, "object \(id): \(error)") }
   }
 
   static func open(
     _ bytes: [UInt8], of id: ObjectID, epoch: UInt32, keys: KeySource
-  ) async throws(RPCError) -> (threshold: Int, tagKey: SecretBytes) {
+  ) async throws(RPCError) -> (threshold: Int, macKey: SecretBytes) {
     do {
       let encrypted = try EncryptedThreshold(parsing: bytes)
       let ring = try await keys.ring(meeting: [.key(.threshold, version: encrypted.keyVersion)])
@@ -43,18 +43,18 @@ struct OpenedSharing: Sendable {
     } catch let error as RPCError {
       throw error
     } catch {
-      throw RPCError(.thresholdUnreadable, "image \(id): \(error)")
+      throw RPCError(.thresholdUnreadable, "object \(id): \(error)")
     }
   }
 }
 
 extension StripeLayout {
-  /// The part of an image that a master holds at a time.
-  static let windowBytes = Int(FetchBatch.imageBytes)
+  /// The part of an object that a master holds at a time.
+  static let windowBytes = Int(FetchBatch.contentBytes)
 
   init(of record: ObjectRecord, threshold: Int) throws(ShadowError) {
     try self.init(
-      parts: record.isPack ? record.partBytes.map(UInt64.init) : [record.sealedBytes],
+      parts: record.partBytes,
       erased: record.erasedParts, threshold: threshold)
   }
 
@@ -74,18 +74,17 @@ extension StripeLayout {
     }
   }
 
-  /// What a slave learns about the files in its shadow of a pack. Nil for another image.
+  /// What a slave learns about the files in its shadow of an object.
   ///
-  /// - Parameter time: when the pack was stored, in milliseconds since 1970.
-  func contents(_ files: [ObjectFile], of owner: String, on slave: String, storedAt time: UInt64)
-    -> ShadowContents?
+  /// - Parameter time: when the object was stored, in milliseconds since 1970.
+  func contents(_ files: [ObjectFile], of site: String, on slave: String, storedAt time: UInt64)
+    -> ShadowContents
   {
-    if files.isEmpty { return nil }
     let random = Runtime.entropy
     return ShadowContents(
       files: files.filter { !$0.erased }.map { file in
         ShadowFile(
-          name: ShadowName(objectID: file.objectID, owner: owner, slave: slave)
+          name: ShadowName(id: file.fileID, site: site, slave: slave)
             .make(storedAt: time, entropy: random),
           ranges: [0, files.count].map {
             ByteRange(bodyRange(of: stripes(ofPart: $0 + Int(file.number))))

@@ -3,9 +3,9 @@ import Messages
 import RPC
 import Shadows
 
-/// The search for r verified shadows of one image. ``ShadowReader`` does the reads for it.
+/// The search for r verified shadows of one object. ``ShadowReader`` does the reads for it.
 struct ShadowCollection: Sendable {
-  private let image: StoredObject
+  private let object: StoredObject
   private let sharing: OpenedSharing
   private let stripes: Range<Int>
   private let order: [ShadowPlacement]
@@ -22,9 +22,9 @@ struct ShadowCollection: Sendable {
 
   /// - Parameter order: The shadows that may be read, the best first.
   init(
-    _ image: StoredObject, _ sharing: OpenedSharing, stripes: Range<Int>, order: [ShadowPlacement]
+    _ object: StoredObject, _ sharing: OpenedSharing, stripes: Range<Int>, order: [ShadowPlacement]
   ) {
-    (self.image, self.sharing, self.stripes, self.order) = (image, sharing, stripes, order)
+    (self.object, self.sharing, self.stripes, self.order) = (object, sharing, stripes, order)
     (remaining, due) = (order.indices, sharing.threshold)
   }
 
@@ -61,7 +61,7 @@ struct ShadowCollection: Sendable {
     }
   }
 
-  /// Only these slaves count as late: with a large image, all slaves are slow.
+  /// Only these slaves count as late: with a large object, all slaves are slow.
   var overtakenSlaves: [String] { awaited.filter { $0 < lastDelivered }.map { order[$0].slave } }
 
   var failure: RPCError {
@@ -69,8 +69,8 @@ struct ShadowCollection: Sendable {
     let causes = problems.sorted().prefix(3 - others.count) + others
     // Slaves that do not answer may come back, but corrupt shadows stay corrupt.
     return RPCError(
-      image.placements.count - corrupt < sharing.threshold ? .dataLoss : .unavailable,
-      "image \(sharing.id) has \(shadows.count) of the \(sharing.threshold) shadows that it needs"
+      object.placements.count - corrupt < sharing.threshold ? .dataLoss : .unavailable,
+      "object \(sharing.id) has \(shadows.count) of the \(sharing.threshold) shadows that it needs"
         + " (\(causes.joined(separator: "; ")))",
       reason: .notEnoughShadows)
   }

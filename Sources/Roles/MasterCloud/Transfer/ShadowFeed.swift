@@ -2,7 +2,7 @@ import Base
 import RPC
 import Shadows
 
-/// Splits an image while its shadows are sent.
+/// Splits an object while its shadows are sent.
 ///
 /// The fastest slave sets the pace until another one has a full backlog. The feed then waits for
 /// that slave, and drops it if it stalls.
@@ -10,7 +10,7 @@ actor ShadowFeed {
   /// What is split for each change of threads.
   private static let stepBytes = 1 << 20
   private static let backlogSteps = 6
-  /// The part of the image whose shadows may wait for a slave.
+  /// The part of the object whose shadows may wait for a slave.
   static let backlogBytes = backlogSteps * stepBytes
 
   /// How long a slave with a full backlog may take no piece.
@@ -21,7 +21,7 @@ actor ShadowFeed {
 
   /// The offsets of the shadows that were dropped.
   nonisolated let dropped: AsyncStream<Int>
-  /// Why the image has not arrived. No slave is to blame then.
+  /// Why the object has not arrived. No slave is to blame then.
   private(set) var failure: (any Error)?
   /// The waiting pieces of each shadow; nil after ``close(_:)``.
   private(set) var waiting: [[[UInt8]]?]
@@ -33,7 +33,7 @@ actor ShadowFeed {
   private let drop: AsyncStream<Int>.Continuation
   private let room = Wakeup()
   private var unsplit: Range<Int>
-  /// Invariant: only this task reads the image.
+  /// Invariant: only this task reads the object.
   private var splitting: Task<Void, Never>?
 
   /// - Parameter isDispensable: whether the upload can do without the shadows at these offsets.

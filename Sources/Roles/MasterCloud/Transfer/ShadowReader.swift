@@ -34,49 +34,49 @@ struct ShadowReader: Sendable {
     var range: Range<Int> { sharing.layout.bodyRange(of: stripes) }
   }
 
-  /// Collects r verified shadows of one image.
+  /// Collects r verified shadows of one object.
   ///
   /// - Parameter excluded: Indices of shadows that must not be read.
   func collect(
-    _ stripes: Range<Int>, _ sharing: OpenedSharing, of image: StoredObject,
+    _ stripes: Range<Int>, _ sharing: OpenedSharing, of object: StoredObject,
     excluding excluded: Set<UInt32>,
     within context: CallContext
   ) async throws -> [Shadow] {
-    let usable = image.placements.filter { !excluded.contains($0.index) }
-    let collection = ShadowCollection(image, sharing, stripes: stripes, order: order(usable))
+    let usable = object.placements.filter { !excluded.contains($0.index) }
+    let collection = ShadowCollection(object, sharing, stripes: stripes, order: order(usable))
     return try await collect([collection], recordsFaults: true, within: context)[0]
   }
 
-  /// Collects r verified shadows of each image, with one call to each slave. It asks one more slave
-  /// for an image whenever one fails, is slow or sends a corrupt shadow.
+  /// Collects r verified shadows of each object, with one call to each slave. It asks one more slave
+  /// for an object whenever one fails, is slow or sends a corrupt shadow.
   ///
   /// - Parameter recordsFaults: Count corrupt shadows against their slaves.
-  /// - Returns: The shadows of all images before the first one that has too few.
+  /// - Returns: The shadows of all objects before the first one that has too few.
   /// - Throws: If that is the very first one.
   func collect(_ initial: [ShadowCollection], recordsFaults: Bool, within context: CallContext)
     async throws -> [[Shadow]]
   {
-    var images = initial
+    var objects = initial
     var patience = hedgeAfter
     // A child task without arrivals means that nothing has arrived for a while.
-    await withTaskGroup(of: [(image: Int, position: Int, arrival: Arrival)].self) { group in
+    await withTaskGroup(of: [(object: Int, position: Int, arrival: Arrival)].self) { group in
       var isWatching = false
       while true {
-        // Nobody waits for the images behind one that has failed.
-        let end = images.firstIndex(where: \.hasFailed) ?? images.count
-        if images[..<end].allSatisfy(\.isComplete) { break }
-        let asked = (0..<end).flatMap { image in
-          images[image].takeReads().map { (image: image, position: $0.position, read: $0.read) }
+        // Nobody waits for the objects behind one that has failed.
+        let end = objects.firstIndex(where: \.hasFailed) ?? objects.count
+        if objects[..<end].allSatisfy(\.isComplete) { break }
+        let asked = (0..<end).flatMap { object in
+          objects[object].takeReads().map { (object: object, position: $0.position, read: $0.read) }
         }
         for (slave, asked) in Dictionary(grouping: asked, by: \.read.placement.slave) {
           if slaves.bucket(of: slave) != nil { patience = hedgeAfter + Self.bucketLatency }
           group.addTask(executorPreference: try? slaves.channel(to: slave).executor) {
             let arrivals = await read(
               asked.map(\.read), on: slave, recordsFaults: recordsFaults, within: context)
-            return zip(asked, arrivals).map { ($0.image, $0.position, $1) }
+            return zip(asked, arrivals).map { ($0.object, $0.position, $1) }
           }
         }
-        if !isWatching, images[..<end].contains(where: \.canHedge) {
+        if !isWatching, objects[..<end].contains(where: \.canHedge) {
           isWatching = true
           group.addTask { [patience] in
             try? await Runtime.clock.sleep(for: patience)
@@ -84,26 +84,26 @@ struct ShadowReader: Sendable {
           }
         }
         let arrivals = await group.next() ?? []
-        for (image, position, arrival) in arrivals { images[image].add(arrival, at: position) }
+        for (object, position, arrival) in arrivals { objects[object].add(arrival, at: position) }
         if arrivals.isEmpty {
           isWatching = false
-          for image in images.indices { images[image].hedge() }
+          for object in objects.indices { objects[object].hedge() }
         }
       }
       group.cancelAll()
     }
-    slaves.reportLate(images.flatMap(\.overtakenSlaves))
-    let complete = images.prefix(while: \.isComplete)
+    slaves.reportLate(objects.flatMap(\.overtakenSlaves))
+    let complete = objects.prefix(while: \.isComplete)
     if !complete.isEmpty { return complete.map(\.shadows) }
     if context.remaining == .zero {
       throw RPCError(.deadlineExceeded, "the deadline passed while shadows were collected")
     }
-    throw images[0].failure
+    throw objects[0].failure
   }
 
   /// Puts reachable slaves with good shadows first, and among them those that answer in time.
   ///
-  /// - Parameter seed: Orders equals at random, which spreads the load. Images with the same seed
+  /// - Parameter seed: Orders equals at random, which spreads the load. Objects with the same seed
   ///   prefer the same slaves, which saves calls.
   func order(
     _ placements: [ShadowPlacement], seed: Int = .random(in: 0 ... .max, using: &Runtime.random)
@@ -230,13 +230,13 @@ struct ShadowReader: Sendable {
   private func recordCorrupt(_ placement: ShadowPlacement, _ sharing: OpenedSharing) async {
     let id = sharing.id
     guard (try? await state.shadow(named: placement.name, on: placement.slave)) != nil,
-      (try? await state.image(id.bytes))?.record.erasedParts == sharing.layout.erasedParts,
+      (try? await state.object(id.bytes))?.record.erasedParts == sharing.layout.erasedParts,
       bad.insert(placement.name, on: placement.slave)
     else { return }
     logger.error(
       "corrupt shadow",
       metadata: [
-        "slave": "\(placement.slave)", "image": "\(id)", "shadow": "\(placement.index)",
+        "slave": "\(placement.slave)", "object": "\(id)", "shadow": "\(placement.index)",
       ])
   }
 }

@@ -9,7 +9,7 @@ struct ShadowWriter: Sendable {
 
   /// Returns once the shadow is durable on the slave.
   func write(
-    _ body: ShadowBody, named name: [UInt8], contents: ShadowContents? = nil, to slave: String,
+    _ body: ShadowBody, named name: [UInt8], contents: ShadowContents, to slave: String,
     _ options: CallOptions
   ) async throws(RPCError) {
     var isOwnFault = false

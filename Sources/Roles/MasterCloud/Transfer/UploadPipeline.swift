@@ -7,7 +7,7 @@ import Messages
 import RPC
 import Shadows
 
-/// Stores a sealed image: s shadows on s slaves, then a committed placement record.
+/// Stores a sealed object: s shadows on s slaves, then a committed placement record.
 ///
 /// This is DynamicShadowsGen (paper, Algorithm 2), made durable.
 struct UploadPipeline: Sendable {
@@ -38,13 +38,13 @@ struct UploadPipeline: Sendable {
 
   }
 
-  /// Stores the sealed image and returns once its placement is committed.
-  func store(
-    _ record: ObjectRecord, id: ObjectID, sealed: ArrivingObject, replacing replaced: [UInt8],
-    lostEpoch: UInt32 = 0,
-    within context: CallContext
-  ) async throws -> PutObjectReply {
-    let draft = CommitUpload(record: record, replaces: replaced, lostEpoch: lostEpoch)
+  /// Stores the sealed object and returns once its placement is committed.
+  /// Returns nil if another upload has stored an object with this id.
+  func store(_ draft: CommitUpload, sealed: ArrivingObject, within context: CallContext)
+    async throws -> PutObjectReply?
+  {
+    let record = draft.record ?? ObjectRecord()
+    let id = try RecordRules.objectID(record.objectID)
     var failed: Set<String> = []
     var lastError = RPCError(.unavailable, "no attempt was made")
     for _ in 0..<Self.attempts {
@@ -56,7 +56,7 @@ struct UploadPipeline: Sendable {
       } catch let error as RPCError where error.reason == .staleEpoch {
         lastError = error
       }
-      // The owner sends a large image again.
+      // The owner sends a large object again.
       guard context.remaining > .zero, sealed.canRepeat else { break }
     }
     throw lastError
@@ -66,12 +66,12 @@ struct UploadPipeline: Sendable {
     _ record: ObjectRecord, _ id: ObjectID, _ sealed: ArrivingObject, _ draft: CommitUpload,
     avoiding failed: Set<String>,
     within context: CallContext
-  ) async throws -> PutObjectReply {
-    let (sharing, nodes) = try placement.placesForNewImage(
+  ) async throws -> PutObjectReply? {
+    let (sharing, nodes) = try placement.placesForNewObject(
       on: slaves.snapshots().filter { !failed.contains($0.node) }, entropy: entropy)
     let epoch = try await state.lastEpoch(of: id.bytes) + 1
     let placements = zip(nodes, UInt32(1)...).map { node, index in
-      let name = ShadowName(objectID: id.bytes, owner: record.owner, slave: node)
+      let name = ShadowName(id: id.bytes, site: record.site, slave: node)
       return ShadowPlacement(
         index: index, slave: node, name: name.make(storedAt: Runtime.clock.wallMilliseconds()))
     }
@@ -81,20 +81,20 @@ struct UploadPipeline: Sendable {
     // Commit the shadows' names before the first shadow is sent: after a crash, the sweep finds
     // what was written.
     let begin = BeginUpload(
-      objectID: id.bytes, epoch: epoch, placements: placements, owner: record.owner,
-      sealedBytes: record.sealedBytes, lostEpoch: draft.lostEpoch, fileCount: record.fileCount)
+      objectID: id.bytes, epoch: epoch, placements: placements, site: record.site,
+      sealedBytes: record.sealedBytes, fileCount: record.fileCount)
     let begun = try await log.propose(.beginUpload(begin))
     try begun.check()
-    if begun.existed { return PutObjectReply(existed: true) }
+    if begun.existed { return nil }
     do {
-      let tagKey = SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: entropy)
+      let macKey = SecretBytes(randomCount: ShadowCodec.macKeyBytes, entropy: entropy)
       let layout = try StripeLayout(of: record, threshold: sharing.threshold)
       let missing = try await write(
-        sealed, of: record, ShadowCodec(layout, objectID: id, epoch: epoch, tagKey: tagKey),
+        sealed, of: record, ShadowCodec(layout, objectID: id, epoch: epoch, macKey: macKey),
         placements, sharing,
         avoiding: failed, within: context)
       let reply = try await commit(
-        draft, upload, placements, sharing, tagKey, bytes: layout.bodyByteCount * placements.count)
+        draft, upload, placements, sharing, macKey, bytes: layout.bodyByteCount * placements.count)
       for placement in missing { slaves.reportMissing(placement.name, on: placement.slave) }
       return reply
     } catch {
@@ -135,7 +135,7 @@ struct UploadPipeline: Sendable {
       isEnough(all.subtracting($0), placements, sharing)
         || canAvoidOthers(than: all.subtracting($0), placements, failed)
     }
-    // The writes of a large image take as long as the owner needs to send it.
+    // The writes of a large object take as long as the owner needs to send it.
     let options = CallOptions(
       within: context, atMost: sealed.isInMemory ? Self.writeTimeout : context.remaining)
     let writer = ShadowWriter(slaves: slaves, mark: try await state.mark())
@@ -170,12 +170,12 @@ struct UploadPipeline: Sendable {
           group.addTask { await Self.event(.timedOut, after: Self.writeTimeout) }
         case .timedOut: break waiting
         }
-        // Do not receive the rest of a large image in vain.
+        // Do not receive the rest of a large object in vain.
         isHopeless =
           !sealed.isInMemory && !isEnough(all.subtracting(failures.keys), placements, sharing)
         if isHopeless { break }
         if stored.count + failures.count == placements.count { break }
-        // Stop waiting for slow slaves if the image is safe without them, or if another attempt can
+        // Stop waiting for slow slaves if the object is safe without them, or if another attempt can
         // use other slaves. Otherwise they have until the calls time out.
         if isPatienceOver,
           isEnough(stored, placements, sharing) || canAvoidOthers(than: stored, placements, failed)
@@ -234,7 +234,7 @@ struct UploadPipeline: Sendable {
     _ placement: ShadowPlacement, _ writer: ShadowWriter, _ options: CallOptions
   ) async -> WriteEvent {
     let contents = codec.layout.contents(
-      record.files, of: record.owner, on: placement.slave,
+      record.files, of: record.site, on: placement.slave,
       storedAt: Runtime.clock.wallMilliseconds())
     do throws(RPCError) {
       try await writer.write(
@@ -252,7 +252,7 @@ struct UploadPipeline: Sendable {
   ) -> Bool {
     let late = placements.indices.filter { !stored.contains($0) }.map { placements[$0].slave }
     let avoided = failed.union(late)
-    return placement.canPlaceNewImage(
+    return placement.canPlaceNewObject(
       on: slaves.snapshots().filter { !avoided.contains($0.node) }, entropy: entropy)
   }
 
@@ -267,14 +267,14 @@ struct UploadPipeline: Sendable {
   private func commit(
     _ draft: CommitUpload, _ upload: PendingUpload,
     _ placements: [ShadowPlacement],
-    _ sharing: Sharing, _ tagKey: SecretBytes, bytes: Int
-  ) async throws -> PutObjectReply {
+    _ sharing: Sharing, _ macKey: SecretBytes, bytes: Int
+  ) async throws -> PutObjectReply? {
     guard let (version, key) = keys.ring.current(.threshold), let id = ObjectID(upload.objectID)
     else {
       throw RPCError(.noKey, "this master has no threshold key")
     }
     let encrypted = EncryptedThreshold(
-      threshold: sharing.threshold, tagKey: tagKey, key: key, keyVersion: version, objectID: id,
+      threshold: sharing.threshold, macKey: macKey, key: key, keyVersion: version, objectID: id,
       epoch: upload.epoch, entropy: entropy)
     var commit = draft
     commit.epoch = upload.epoch
@@ -282,8 +282,9 @@ struct UploadPipeline: Sendable {
     (commit.encryptedThreshold, commit.thresholdKeyVersion) = (encrypted.bytes, version)
     let outcome = try await log.propose(.commitUpload(commit))
     try outcome.check()
-    if outcome.existed { return PutObjectReply(existed: true) }
-    return PutObjectReply(shadows: UInt32(sharing.shadowCount), shadowBytes: UInt64(bytes))
+    if outcome.existed { return nil }
+    return PutObjectReply(
+      commit: outcome.commit, shadows: UInt32(sharing.shadowCount), shadowBytes: UInt64(bytes))
   }
 
   /// Best effort: the sweep aborts the uploads for which this fails.

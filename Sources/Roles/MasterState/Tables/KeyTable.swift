@@ -1,6 +1,7 @@
 import Enrollment
 import Keys
 import Messages
+import RPC
 import SQLite
 
 extension KeyID {
@@ -29,31 +30,47 @@ package struct KeyTable: StateTable {
     try database.hasRow("closed_keys WHERE kind = ? AND scope = ? AND version = ?", key.values)
   }
 
+  /// Throws `KeyClosed`.
+  func requireOpen(_ keys: Set<KeyID>) throws {
+    guard try keys.contains(where: isClosed) else { return }
+    throw RPCError(.keyClosed, "the change is sealed under a key that has a successor")
+  }
+
+  func count(_ keys: Set<KeyID>, of site: String, by step: Int64) throws {
+    for key in keys {
+      try database.query(
+        """
+        INSERT INTO key_usage VALUES (?, ?, ?, ?, ?)
+        ON CONFLICT DO UPDATE SET records = records + excluded.records
+        """, key.values + [.text(site), .integer(step)])
+    }
+  }
+
   /// Counts the records under those of the keys that are closed here.
   package func usage(of keys: [KnownKey]) throws(DatabaseError) -> [KeyUsage] {
     var usage: [KeyUsage] = []
     for key in keys where try isClosed(key.id) {
       try database.query(
         """
-        SELECT coalesce(sum(records), 0), min(owner) FROM key_usage
+        SELECT coalesce(sum(records), 0), min(site) FROM key_usage
         WHERE kind = ? AND scope = ? AND version = ? AND records > 0
         """, key.id.values
       ) { (row) throws(DatabaseError) in
-        usage.append(KeyUsage(key: key, records: UInt64(row.integer(0)), owner: row.text(1)))
+        usage.append(KeyUsage(key: key, records: UInt64(row.integer(0)), site: row.text(1)))
       }
     }
     return usage
   }
 
-  /// The keys that the records of each owner need.
+  /// The keys that the records of each site need.
   package func needed() throws(DatabaseError) -> [KeyUsage] {
     try database.all(
-      "SELECT kind, scope, version, records, owner FROM key_usage WHERE records > 0", []
+      "SELECT kind, scope, version, records, site FROM key_usage WHERE records > 0", []
     ) { row in
       KeyUsage(
         key: KnownKey(
           kind: KeyKind(rawValue: UInt32(row.integer(0))), version: UInt32(row.integer(2)),
-          scope: row.text(1)), records: UInt64(row.integer(3)), owner: row.text(4))
+          scope: row.text(1)), records: UInt64(row.integer(3)), site: row.text(4))
     }
   }
 
@@ -62,10 +79,10 @@ package struct KeyTable: StateTable {
     try needed().filter { $0.key.map { ring.lacks($0.id) } ?? false }
   }
 
-  /// The closed keys that records of this owner, or of any owner, still need.
-  package func outdatedKeys(of owner: String?) throws(DatabaseError) -> Set<KeyID> {
+  /// The closed keys that records of this site, or of any site, still need.
+  package func outdatedKeys(of site: String?) throws(DatabaseError) -> Set<KeyID> {
     var keys: Set<KeyID> = []
-    for usage in try needed() where owner ?? usage.owner == usage.owner {
+    for usage in try needed() where site ?? usage.site == usage.site {
       if let id = usage.key?.id, try isClosed(id) { keys.insert(id) }
     }
     return keys

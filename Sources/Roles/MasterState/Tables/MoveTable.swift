@@ -7,8 +7,8 @@ struct MoveTable: StateTable {
   let database: Database
 
   func apply(_ begin: BeginMove) throws(DatabaseError) -> LogOutcome {
-    guard try imageTable.epochOfImage(begin.objectID) == begin.epoch else {
-      return LogOutcome(.aborted, "the image was deleted", reason: .notStored)
+    guard try objectTable.epoch(of: begin.objectID) == begin.epoch else {
+      return LogOutcome(.aborted, "the object was deleted", reason: .notStored)
     }
     let present = try placementTable.place(begin.objectID, begin.epoch, begin.index)
     if begin.adopted, let present, present.slave == begin.slave, present.name == begin.name {
@@ -22,9 +22,9 @@ struct MoveTable: StateTable {
     guard condition == .active || (begin.adopted && condition == .draining) else {
       return LogOutcome(.slaveNotActive, "slave '\(begin.slave)' accepts no shadows")
     }
-    // An attacker who controls one slave must get at most one shadow of each image.
+    // An attacker who controls one slave must get at most one shadow of each object.
     guard try !hasOther(begin) else {
-      return LogOutcome(.slaveTaken, "slave '\(begin.slave)' has another shadow of this image")
+      return LogOutcome(.slaveTaken, "slave '\(begin.slave)' has another shadow of this object")
     }
     // A command may be applied again after its first move was aborted. The name is then garbage, so
     // a move must not use it: the sweep deletes it.
@@ -66,7 +66,7 @@ struct MoveTable: StateTable {
     return found
   }
 
-  /// Whether the slave has another shadow of this image, will get one, or still has one that is
+  /// Whether the slave has another shadow of this object, will get one, or still has one that is
   /// garbage.
   private func hasOther(_ begin: BeginMove) throws(DatabaseError) -> Bool {
     var found = false

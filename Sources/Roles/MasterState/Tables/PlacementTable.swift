@@ -5,7 +5,7 @@ import SQLite
 struct PlacementTable: StateTable {
   let database: Database
 
-  /// Returns the places where slaves may still have shadows of the image that it no longer uses.
+  /// Returns the places where slaves may still have shadows of the object that it no longer uses.
   func garbage(of id: [UInt8], epoch: UInt32) throws(DatabaseError) -> [ObjectSharing.Place] {
     try database.all(
       "SELECT shadow, slave, name FROM garbage WHERE object_id = ? AND epoch = ?",
@@ -31,7 +31,7 @@ struct PlacementTable: StateTable {
     ) { ObjectSharing.Place(index: index, slave: $0.text(0), name: $0.blob(1)) }
   }
 
-  /// Returns the shadows of stored images on a slave, ordered by name. Shadows of pending uploads
+  /// Returns the shadows of stored objects on a slave, ordered by name. Shadows of pending uploads
   /// are not included.
   func shadows(
     on slave: String, after name: [UInt8], limit: Int
@@ -40,18 +40,18 @@ struct PlacementTable: StateTable {
       """
       SELECT p.object_id, p.shadow, p.name
       FROM placements p INDEXED BY placements_by_slave
-      JOIN images i ON i.object_id = p.object_id AND i.epoch = p.epoch
+      JOIN objects i ON i.object_id = p.object_id AND i.epoch = p.epoch
       WHERE p.slave = ? AND p.name > ? ORDER BY p.name LIMIT ?
       """, [.text(slave), .blob(name), .integer(Int64(limit))]
     ) { PlacedShadow(objectID: $0.blob(0), index: UInt32($0.integer(1)), name: $0.blob(2)) }
   }
 
-  /// Returns the shadow of a stored image that has this name on this slave.
+  /// Returns the shadow of a stored object that has this name on this slave.
   func shadow(named name: [UInt8], on slave: String) throws(DatabaseError) -> PlacedShadow? {
     try database.first(
       """
       SELECT p.object_id, p.shadow FROM placements p
-      JOIN images i ON i.object_id = p.object_id AND i.epoch = p.epoch
+      JOIN objects i ON i.object_id = p.object_id AND i.epoch = p.epoch
       WHERE p.slave = ? AND p.name = ?
       """, [.text(slave), .blob(name)]
     ) { PlacedShadow(objectID: $0.blob(0), index: UInt32($0.integer(1)), name: name) }
@@ -59,10 +59,10 @@ struct PlacementTable: StateTable {
 
   /// Whether the state has this name on this slave: as a placement, as a pending move or as
   /// garbage.
-  func knows(_ name: [UInt8], on slave: String, countsGarbage: Bool = true) throws(DatabaseError)
+  func knows(_ name: [UInt8], on slave: String) throws(DatabaseError)
     -> Bool
   {
-    for table in ["placements", "moves"] + (countsGarbage ? ["garbage"] : [])
+    for table in ["placements", "moves", "garbage"]
     where try database.hasRow("\(table) WHERE slave = ? AND name = ?", [.text(slave), .blob(name)])
     {
       return true
@@ -96,14 +96,14 @@ struct PlacementTable: StateTable {
     var found: ObjectSharing?
     try database.query(
       """
-      SELECT epoch, owner, encrypted_threshold, sealed_bytes
-      FROM images WHERE object_id = ?
+      SELECT epoch, site, encrypted_threshold, sealed_bytes, kept, visible
+      FROM objects WHERE object_id = ?
       """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
       found = ObjectSharing(
-        objectID: id, epoch: UInt32(row.integer(0)), owner: row.text(1),
+        objectID: id, epoch: UInt32(row.integer(0)), site: row.text(1),
         encryptedThreshold: row.blob(2), sealedBytes: UInt64(row.integer(3)),
-        places: [])
+        keptFiles: Int(row.integer(4)), visibleFiles: Int(row.integer(5)), places: [])
     }
     guard var sharing = found else { return nil }
     try database.query(
@@ -117,7 +117,7 @@ struct PlacementTable: StateTable {
     return sharing
   }
 
-  /// Returns names of shadows that no image uses but the slave may still have.
+  /// Returns names of shadows that no object uses but the slave may still have.
   func garbage(on slave: String, limit: Int) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
       "SELECT name FROM garbage WHERE slave = ? LIMIT ?", [.text(slave), .integer(Int64(limit))]

@@ -72,7 +72,7 @@ package struct SlaveTable: StateTable {
     }
     guard inUse == 0 else {
       return LogOutcome(
-        .slaveInUse, "images still have \(inUse) shadows on slave '\(remove.slave)'")
+        .slaveInUse, "objects still have \(inUse) shadows on slave '\(remove.slave)'")
     }
     try database.query("DELETE FROM garbage WHERE slave = ?", [.text(remove.slave)])
     try database.query("DELETE FROM slaves WHERE slave = ?", [.text(remove.slave)])

@@ -10,17 +10,24 @@ package protocol StateTable {
 
 extension StateTable {
   package var erasureTable: ErasureTable { ErasureTable(database: database) }
-  package var imageTable: ImageTable { ImageTable(database: database) }
+  package var objectTable: ObjectTable { ObjectTable(database: database) }
   package var keyTable: KeyTable { KeyTable(database: database) }
   var moveTable: MoveTable { MoveTable(database: database) }
-  package var ownerTable: OwnerTable { OwnerTable(database: database) }
-  package var packTable: PackTable { PackTable(database: database) }
+  package var siteTable: SiteTable { SiteTable(database: database) }
+  package var fileTable: FileTable { FileTable(database: database) }
   var placementTable: PlacementTable { PlacementTable(database: database) }
-  package var records: RecordCommands { RecordCommands(database: database) }
+  package var pictureTable: PictureTable { PictureTable(database: database) }
   package var slaveTable: SlaveTable { SlaveTable(database: database) }
-  package var supersededTable: SupersededTable { SupersededTable(database: database) }
-  package var tokenTable: TokenTable { TokenTable(database: database) }
-  var uploadTable: UploadTable { UploadTable(database: database) }
+  package var rowHistory: RowHistory { RowHistory(database: database) }
+  package var exclusionTable: ExclusionTable { ExclusionTable(database: database) }
+  package var uploadTable: UploadTable { UploadTable(database: database) }
+
+  package func rowTable(of site: String) -> RowTable { RowTable(database: database, site: site) }
+  package func nameTable(of site: String) -> NameTable { NameTable(database: database, site: site) }
+
+  package func reader(for audience: Audience) -> RecordReader {
+    RecordReader(database: database, audience: audience)
+  }
 
   package func appliedIndex() throws(DatabaseError) -> UInt64 {
     UInt64(try database.meta("applied_index"))
@@ -31,24 +38,13 @@ extension StateTable {
 struct Applied {
   /// Nil for entries of the consensus itself.
   var outcome: LogOutcome?
-  /// At most one for each image.
-  var changes: [ImageEvent] = []
-  /// The id of the image that the change has removed, or empty.
-  var replaced: [UInt8] = []
+  /// The objects whose files, pictures or rows have changed.
+  var changed: Set<[UInt8]> = []
   /// What the entry has deleted for good.
   var erased: AuditEvent?
 }
 
-/// A change of the stored images.
-enum ImageEvent {
-  case stored(ObjectRecord)
-  case resealed(ObjectRecord)
-  case deleted([UInt8])
-
-  var objectID: [UInt8] {
-    switch self {
-    case .stored(let record), .resealed(let record): record.objectID
-    case .deleted(let id): id
-    }
-  }
+extension Sequence<[UInt8]> {
+  /// Ids in the order of their bytes, which is the same on all masters.
+  package var inOrder: [[UInt8]] { sorted { $0.lexicographicallyPrecedes($1) } }
 }

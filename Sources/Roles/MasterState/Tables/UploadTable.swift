@@ -1,11 +1,12 @@
-import Enrollment
+import Base
+import Keys
 import Messages
 import RPC
 import SQLite
 
 /// Uploads in progress, and the epochs that they have used.
-struct UploadTable: StateTable {
-  let database: Database
+package struct UploadTable: StateTable {
+  package let database: Database
 
   func lastEpoch(of id: [UInt8]) throws(DatabaseError) -> UInt32 {
     try database.first("SELECT epoch FROM epochs WHERE object_id = ?", [.blob(id)]) {
@@ -19,35 +20,43 @@ struct UploadTable: StateTable {
     }
   }
 
-  /// The outcome of an upload whose id is in use; nil if the id is free.
-  private func conflict(_ id: [UInt8], owner: String, lostEpoch: UInt32) throws(DatabaseError)
-    -> LogOutcome?
-  {
-    let stored = try packTable.storedID(of: id)
-    guard let present = try imageTable.owner(of: stored) else { return nil }
-    guard present == owner else {
-      return LogOutcome(.idTaken, "another owner's image has this id")
-    }
-    if try imageTable.contains(id, owner: owner) { return LogOutcome(existed: true) }
-    return try imageTable.epochOfImage(stored) == lostEpoch ? nil : .imageRemoved
+  /// Returns the first reply if this commit has stored the object already. Otherwise throws the
+  /// refusal that the upload would get now, if any.
+  package func check(_ upload: CommitUpload, at time: UInt64) throws -> CommitReply? {
+    if let reply = try firstReply(to: upload) { return reply }
+    _ = try checked(upload, at: time)
+    return nil
   }
 
-  func apply(
-    _ begin: BeginUpload, at time: UInt64
-  ) throws(DatabaseError) -> LogOutcome {
-    if let outcome = try conflict(begin.objectID, owner: begin.owner, lostEpoch: begin.lostEpoch) {
-      return outcome
+  private func firstReply(to upload: CommitUpload) throws -> CommitReply? {
+    guard let record = upload.record, let commit = upload.commit else { return nil }
+    return try database.message(
+      "SELECT reply FROM epochs WHERE object_id = ? AND request = ?",
+      [.blob(record.objectID), .blob(commit.requestID(at: record.site))])
+  }
+
+  private func checked(_ upload: CommitUpload, at time: UInt64) throws -> CheckedCommit {
+    let record = upload.record ?? ObjectRecord()
+    if let entry = try objectTable.entry(record.objectID), entry.site != record.site {
+      throw RPCError(.idTaken, "another site's object has this id")
     }
+    return try CheckedCommit(
+      upload.commit ?? RowCommit(), of: record.site, storing: record,
+      overridesErasure: upload.overridesErasure, at: time, in: database)
+  }
+
+  func apply(_ begin: BeginUpload, at time: UInt64) throws -> LogOutcome {
+    if try objectTable.epoch(of: begin.objectID) != nil { return LogOutcome(existed: true) }
     let last = try lastEpoch(of: begin.objectID)
     guard begin.epoch > last else {
       var outcome = LogOutcome(.staleEpoch, "epoch \(begin.epoch) was used already")
       outcome.epoch = last
       return outcome
     }
-    if let refusal = try ownerTable.quotaRefusal(begin) { return refusal }
+    if let refusal = try siteTable.quotaRefusal(begin) { return refusal }
     try database.query(
       """
-      INSERT INTO epochs VALUES (?, ?, 0)
+      INSERT INTO epochs VALUES (?, ?, 0, x'', x'')
       ON CONFLICT (object_id) DO UPDATE SET epoch = excluded.epoch
       """,
       [.blob(begin.objectID), .integer(Int64(begin.epoch))])
@@ -55,7 +64,7 @@ struct UploadTable: StateTable {
       "INSERT INTO uploads VALUES (?, ?, ?, ?, ?, ?)",
       [
         .blob(begin.objectID), .integer(Int64(begin.epoch)), .integer(Int64(time)),
-        .text(begin.owner), .integer(Int64(clamping: begin.sealedBytes)),
+        .text(begin.site), .integer(Int64(clamping: begin.sealedBytes)),
         .integer(Int64(max(1, begin.fileCount))),
       ])
     for placement in begin.placements {
@@ -64,56 +73,41 @@ struct UploadTable: StateTable {
     return LogOutcome()
   }
 
-  func apply(
-    _ commit: CommitUpload, at time: UInt64
-  ) throws(DatabaseError) -> Applied {
-    guard var record = commit.record else {
-      return Applied(outcome: LogOutcome(.invalidArgument, "the commit has no record"))
-    }
+  func apply(_ upload: CommitUpload, at time: UInt64) throws -> Applied {
+    var record = upload.record ?? ObjectRecord()
     let id = record.objectID
+    if let reply = try firstReply(to: upload) {
+      try discard(id, epoch: upload.epoch)
+      return Applied(outcome: LogOutcome(existed: true, commit: reply))
+    }
     try database.query(
-      "DELETE FROM uploads WHERE object_id = ? AND epoch = ?",
-      [.blob(id), .integer(Int64(commit.epoch))])
-    guard database.changes == 1 else {
-      return Applied(
-        outcome: LogOutcome(.uploadSwept, "the upload was aborted"))
-    }
-    (record.storedAtMilliseconds, record.removedAtMilliseconds) = (time, 0)
-    var row = ImageRow(
-      record: record, epoch: commit.epoch, threshold: commit.encryptedThreshold)
-    var ending = try conflict(id, owner: record.owner, lostEpoch: commit.lostEpoch)
-    if ending == nil { ending = try records.refusal(of: record, under: row.keys) }
-    if ending == nil {
-      ending = try tokenTable.instanceRefusal(of: record, replacing: commit.replaces)
-    }
-    if let ending {
+      "DELETE FROM uploads WHERE object_id = ? AND epoch = ?", [.blob(id), .number(upload.epoch)])
+    guard database.changes == 1 else { throw RPCError(.uploadSwept, "the upload was aborted") }
+    let commit: CheckedCommit
+    do {
+      try keyTable.requireOpen([KeyID(sealing: upload.encryptedThreshold)])
+      commit = try checked(upload, at: time)
+    } catch let refusal as RPCError {
       // Something changed during the upload, so its shadows are garbage.
-      try placementTable.discardPlacements(of: id, epoch: commit.epoch)
-      return Applied(outcome: ending)
+      try placementTable.discardPlacements(of: id, epoch: upload.epoch)
+      throw refusal
     }
-    var (erased, changes): (AuditEvent?, [ImageEvent]) = (nil, [])
-    let (lost, lostMember) = (try imageTable.row(id), try packTable.member(id))
-    if let lost { try records.discard(lost) }
-    if let lostMember { changes = try packTable.forget([lostMember], isOrdered: false) }
-    if lost != nil || lostMember != nil {
-      erased = AuditEvent(
-        action: "erased", images: [id], detail: "an upload replaced a lost image", isAlarm: true)
-    }
-    let other = try records.removeOtherCopy(of: record, at: time)
-    changes = changes.filter { $0.objectID != other.changes.first?.objectID } + other.changes
-    try packTable.insertFiles(of: &row.record)
-    try imageTable.insert(row)
-    try ownerTable.count(
-      images: Int64(row.record.keptFiles), bytes: Int64(clamping: record.sealedBytes),
-      of: record.owner)
+    record.storedAtMilliseconds = time
+    try objectTable.insert(
+      record, in: commit.series, epoch: upload.epoch, threshold: upload.encryptedThreshold)
     // The commit has the last word about the places.
-    try placementTable.removePlacements(of: id, epoch: commit.epoch)
-    for placement in commit.placements {
-      try placementTable.insert(placement, of: id, epoch: commit.epoch)
+    try placementTable.removePlacements(of: id, epoch: upload.epoch)
+    for placement in upload.placements {
+      try placementTable.insert(placement, of: id, epoch: upload.epoch)
     }
-    return Applied(
-      outcome: LogOutcome(), changes: changes + [.stored(row.record)], replaced: other.replaced,
-      erased: erased)
+    let applied = try commit.apply()
+    try database.query(
+      "UPDATE epochs SET request = ?, reply = ? WHERE object_id = ?",
+      [
+        .blob(upload.commit?.requestID(at: record.site) ?? []),
+        .blob(applied.outcome?.commit?.encoded() ?? []), .blob(id),
+      ])
+    return applied
   }
 
   /// Discards an upload that will not be finished.
@@ -122,5 +116,12 @@ struct UploadTable: StateTable {
       "DELETE FROM uploads WHERE object_id = ? AND epoch = ?", [.blob(id), .integer(Int64(epoch))])
     // If the upload committed or was aborted before, its placements must stay.
     if database.changes == 1 { try placementTable.discardPlacements(of: id, epoch: epoch) }
+  }
+}
+
+extension RowCommit {
+  /// Identifies the commit among those of all sites.
+  package func requestID(at site: String) -> [UInt8] {
+    Array(sha256(commitID + site.utf8).prefix(16))
   }
 }

@@ -1,0 +1,73 @@
+import Keys
+import MasterState
+import Messages
+import RPC
+
+/// Answers `StreamChanges`.
+struct ChangeStream: Sendable {
+  private let queries: StateQueries
+  private let context: CallContext
+  /// The grants at the start of the call. The reader's position names them.
+  private let access: CollectionAccess
+
+  init(queries: StateQueries, context: CallContext) {
+    self.queries = queries
+    self.context = context
+    access = CollectionAccess(of: context.identity, grants: queries.keys.ring.grants)
+  }
+
+  /// Sends pages of changes until the reader has everything that was committed before the call.
+  func answer(_ request: StreamChangesRequest, to take: (ObjectChanges) async throws -> Void)
+    async throws
+  {
+    let caller = context.caller
+    // With other grants the reader's copy has too many objects, or too few.
+    let position = request.position.flatMap { $0.grants == access.digest ? $0 : nil }
+    let first = try await queries.gate.run(for: caller) {
+      try await queries.state.changes(
+        after: position ?? ChangePosition(), mayBeBehind: request.maximumAgeMilliseconds > 0)
+    }
+    var page = first.page
+    if first.startsAgain, !page.objectIDs.isEmpty {
+      context.audit(detail: "all records that it may open")
+    }
+    var message = ObjectChanges(startsAgain: first.startsAgain, position: position)
+    while true {
+      try await send(page, &message, to: take)
+      if page.isLast { return }
+      page = try await queries.gate.run(for: caller) { [page] in
+        try await queries.state.changes(at: page.next)
+      }
+    }
+  }
+
+  private func send(
+    _ page: ChangePage, _ message: inout ObjectChanges,
+    to take: (ObjectChanges) async throws -> Void
+  ) async throws {
+    let audience = Audience.user(site: context.identity.site, access)
+    let opened = page.files.filter { access.opens($0.key) }
+    let sites = Set(opened.keys.map(\.site))
+    message.files = opened.values.reduce(0, +)
+    var rest = page.objectIDs[...]
+    repeat {
+      message.changes = try await queries.nextBatch(of: &rest, context) { state, id in
+        if let record = try state.reader(for: audience).record(id) {
+          return ObjectChange(objectID: id, record: record)
+        }
+        if page.isListing { return nil }
+        // The reader may have had the object, if it opens anything of that site.
+        let mayHave = try state.objectTable.entry(id).map { sites.contains($0.site) }
+        return mayHave ?? !sites.isEmpty ? ObjectChange(objectID: id) : nil
+      }
+      // A position names a log entry, so it advances only after all changes of that entry.
+      if rest.isEmpty || page.isListing { message.position = page.next.position }
+      if page.isListing, !rest.isEmpty {
+        message.position?.listedThrough = page.objectIDs[rest.startIndex - 1]
+      }
+      message.position?.grants = access.digest
+      try await take(message)
+      message.startsAgain = false
+    } while !rest.isEmpty
+  }
+}

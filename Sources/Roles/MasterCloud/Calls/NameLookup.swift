@@ -1,0 +1,136 @@
+import Enrollment
+import MasterState
+import Messages
+import RPC
+
+/// Answers `Lookup`.
+struct NameLookup: Sendable {
+  let queries: StateQueries
+  let fetches: FetchPipeline
+  let request: LookupRequest
+  let call: ServerCall<LookupRequest, LookupReply>
+
+  /// A part of the answer to one name.
+  private enum Finding: Sendable {
+    case name(NameMatch)
+    case object(NameTable.Match, index: UInt32)
+    case consent(RowName)
+  }
+
+  private static let idsInMatch = 1000
+  private var context: CallContext { call.context }
+  private var site: String { context.identity.site }
+
+  func answer() async throws {
+    var matches: [NameMatch] = []
+    var objects: [UInt32: [[UInt8]]] = [:]
+    var files: [[UInt8]: Set<UInt32>] = [:]
+    var consents: Set<RowName> = []
+    for finding in try await queries.flatMap(Array(request.names.indices), context, findings) {
+      switch finding {
+      case .name(let match): matches.append(match)
+      case .consent(let name): consents.insert(name)
+      case .object(let match, let index):
+        objects[index, default: []].append(match.objectID)
+        files[match.objectID, default: []].formUnion(match.file.map { [$0] } ?? [])
+      }
+    }
+    var output = Output(call: call)
+    try await queries.stream(Array(consents), context) {
+      try $0.row($1, at: site)
+    } send: {
+      try await output.add(LookupReply(consents: $0))
+    }
+    // The matches come last, because an object may be erased during the call.
+    let sent = try await addRecords(naming: files, to: &output)
+    for var match in matches {
+      var ids = objects[match.index, default: []].filter(sent.contains)[...]
+      guard !ids.isEmpty || match.rejected || match.erased else { continue }
+      repeat {
+        match.objectIDs = Array(ids.prefix(Self.idsInMatch))
+        ids = ids.dropFirst(Self.idsInMatch)
+        try await output.add(LookupReply(matches: [match]))
+      } while !ids.isEmpty
+    }
+    try await call.send(output.reply)
+  }
+
+  private func findings(_ reader: RecordReader, _ place: Int) throws -> [Finding] {
+    let name = request.names[place]
+    let table = reader.nameTable(of: site)
+    let objects = try table.matches(of: name, samples: request.samples)
+    let match = NameMatch(
+      index: UInt32(place), counts: objects.isEmpty ? nil : try table.counts(of: name),
+      rejected: try reader.exclusionTable.isRejected(name, in: request.studyID, at: site),
+      erased: try reader.exclusionTable.isErased(name, at: site))
+    var findings = [Finding.name(match)] + objects.map { .object($0, index: match.index) }
+    if let row = try reader.row(RowName(.consent, name), at: site) {
+      findings.append(.consent(row.name))
+    }
+    return findings
+  }
+
+  /// Returns the ids of the objects that still exist.
+  private func addRecords(naming files: [[UInt8]: Set<UInt32>], to output: inout Output)
+    async throws -> Set<[UInt8]>
+  {
+    var sent: Set<[UInt8]> = []
+    try await queries.stream(files.keys.inOrder, context) { reader, id in
+      let numbers = files[id, default: []]
+      return try reader.record(id, pictures: request.withPictures ? .withoutRegions : .omitted) {
+        request.withAllFiles || numbers.contains($0)
+      }
+    } send: { records in
+      for record in records {
+        sent.insert(record.objectID)
+        let described = request.withDescriptions ? files[record.objectID, default: []] : []
+        try await add(record, describing: described, to: &output)
+      }
+    }
+    return sent
+  }
+
+  /// Repeats the record until each of these files has come with its description.
+  private func add(_ record: ObjectRecord, describing numbers: Set<UInt32>, to output: inout Output)
+    async throws
+  {
+    if numbers.isEmpty { return try await output.add(LookupReply(records: [record])) }
+    var rest = try await queries.read(context) { reader in
+      try reader.requestedFiles(of: record.objectID) { numbers.contains($0.number) }
+    }
+    context.audit(files: rest.map(\.file.fileID))
+    repeat {
+      var part = record
+      var files = rest.first(fitting: CallLimits.replyBytes - record.encoded().count)
+      rest.removeFirst(files.count)
+      try await fetches.describeIfReadable(&files, mayBeOld: false, within: context)
+      for file in files.map(\.file) {
+        guard let place = part.files.firstIndex(where: { $0.number == file.number }) else {
+          continue
+        }
+        part.files[place] = file
+        part.files[place].sealed?.sealedRemainder = []
+      }
+      try await output.add(LookupReply(records: [part]))
+    } while !rest.isEmpty
+  }
+}
+
+/// Joins small replies, so that most lookups need one message.
+private struct Output {
+  let call: ServerCall<LookupRequest, LookupReply>
+  var reply = LookupReply()
+  var bytes = 0
+
+  mutating func add(_ part: LookupReply) async throws {
+    let size = part.encoded().count
+    if bytes > 0, bytes + size > CallLimits.replyBytes {
+      try await call.send(exchange(&reply, with: LookupReply()))
+      bytes = 0
+    }
+    bytes += size
+    reply.matches += part.matches
+    reply.records += part.records
+    reply.consents += part.consents
+  }
+}

@@ -1,0 +1,163 @@
+import Base
+import Enrollment
+import Keys
+import MasterState
+import Messages
+import RPC
+
+/// Commits and reads the rows of the caller's site.
+struct RowCalls: Sendable {
+  let undoDays: Int
+  let log: any ReplicatedLog
+  let queries: StateQueries
+
+  private typealias Call = ServerCall<ReadRowsRequest, ReadRowsReply>
+  private static let maximumOutdated = 1000
+
+  func register(on router: inout Router) {
+    router.unary(MasterCloudMethods.commit) { try await commit($0, $1) }
+    router.streaming(MasterCloudMethods.readRows) { try await readRows($0) }
+  }
+
+  private func permits(_ kind: RowKind, _ context: CallContext) -> Bool {
+    kind.isForUsers || context.identity.role == .imageOwner
+  }
+
+  private func commit(_ commit: RowCommit, _ context: CallContext) async throws -> CommitReply {
+    try RowRules.check(commit)
+    let kinds = commit.rows.map(\.kind) + commit.conditions.map(\.kind)
+    guard kinds.allSatisfy({ permits($0, context) }),
+      commit.caller.isEmpty || context.identity.role == .imageOwner
+    else { throw RPCError(.permissionDenied, "a user's daemon changes only lists and settings") }
+    let site = context.identity.site
+    context.audit(
+      files: commit.rows.filter { [.labels, .series, .study].contains($0.kind) }.map(\.id),
+      detail: "\(commit.rows.count) rows")
+    try await log.readBarrier()
+    try await RowRules.checkKeys(of: commit, at: site, against: queries.keys)
+    let removed = try await queries.audit(commit, context)
+    let outcome = try await log.propose(
+      .commitRows(CommitRows(site: site, commit: commit)), client: commit.requestID(at: site))
+    try outcome.check()
+    for start in stride(from: 0, to: removed.count, by: ObjectLimits.files) where undoDays == 0 {
+      let erase = EraseFiles(
+        fileIDs: Array(removed[start...].prefix(ObjectLimits.files)),
+        removedUntilMilliseconds: Runtime.clock.wallMilliseconds() + 60_000)
+      try await log.propose(.eraseFiles(erase)).check()
+    }
+    var reply = outcome.commit ?? CommitReply()
+    reply.undoDays = UInt32(undoDays)
+    return reply
+  }
+
+  private func readRows(_ call: Call) async throws {
+    let request = try await call.receiveMessage()
+    let context = call.context
+    let site = context.identity.site
+    try await log.readBarrier()
+    var hasSent = false
+    func send(_ rows: [SealedRow]) async throws {
+      hasSent = true
+      try await call.send(ReadRowsReply(rows: rows, undoDays: UInt32(undoDays)))
+    }
+    var seen: Set<RowName> = []
+    let names = try await names(for: request, context).filter {
+      permits($0.kind, context) && seen.insert($0).inserted
+    }
+    switch request.selection {
+    case .kind, .outdated:
+      try await queries.stream(names, context, { try $0.row($1, at: site) }, send: send)
+    default:
+      let versions = try await queries.flatMap(names, context) {
+        try $0.rowTable(of: site).versions(of: $1)
+      }
+      try await queries.stream(versions, context, { try $0.row($1, at: site) }, send: send)
+    }
+    if !hasSent { try await send([]) }
+  }
+
+  /// The names may repeat, and their rows need not exist.
+  private func names(for request: ReadRowsRequest, _ context: CallContext) async throws -> [RowName]
+  {
+    let site = context.identity.site
+    switch request.selection {
+    case .kind(let kind):
+      guard permits(kind, context) else {
+        throw RPCError(.permissionDenied, "a user's daemon reads only lists and settings")
+      }
+      return request.id.isEmpty ? try await names(of: kind, context) : [RowName(kind, request.id)]
+    case .outdated:
+      return try await outdated(after: RowName(request.afterKind, request.id), context)
+    case .historyOf(let id):
+      let matches = try await queries.read(context) { try $0.nameTable(of: site).matches(of: id) }
+      let names = try await queries.flatMap(matches, context) {
+        try $0.rowTable(of: site).names(applyingTo: $1)
+      }
+      // A study or a patient may be left without objects, and a consent may have none yet.
+      return names + [RowKind.study, .labels, .consent].map { RowName($0, id) }
+    case .commandDigits(let digits):
+      let prefix = try CallLimits.prefix(digits)
+      let commands = try await queries.read(context) {
+        try $0.rowHistory.commands(startingWith: prefix, at: site)
+      }
+      return try await written(by: commands, since: 0, context)
+    case .sinceMilliseconds(let time): return try await written(by: [nil], since: time, context)
+    case nil: throw RPCError(.invalidArgument, "the request selects no rows")
+    }
+  }
+
+  private func page(after name: RowName, _ context: CallContext) async throws -> [RowName] {
+    try await queries.read(context) {
+      try $0.rowTable(of: context.identity.site).names(after: name, limit: CallLimits.maximumListed)
+    }
+  }
+
+  private func names(of kind: RowKind, _ context: CallContext) async throws -> [RowName] {
+    var names: [RowName] = []
+    while true {
+      let next = try await page(after: names.last ?? RowName(kind, []), context)
+      names += next.filter { $0.kind == kind }
+      guard next.last?.kind == kind else { return names }
+      try StateQueries.checkSelection(names.count)
+    }
+  }
+
+  private func outdated(after start: RowName, _ context: CallContext) async throws -> [RowName] {
+    let site = context.identity.site
+    let keys = try await queries.read(context) { try $0.keyTable.outdatedKeys(of: site) }
+    guard keys.contains(where: { $0.name.kind == .image }) else { return [] }
+    var after = permits(start.kind, context) ? start : RowName(.list, [])
+    var names: [RowName] = []
+    while names.count < Self.maximumOutdated, case let next = try await page(after: after, context),
+      let last = next.last
+    {
+      after = last
+      names += try await queries.flatMap(next, context) { reader, name in
+        let row = try reader.rowTable(of: site).present(name)
+        return keys.isDisjoint(with: row?.keys(at: site) ?? []) ? [] : [name]
+      }
+    }
+    return Array(names.prefix(Self.maximumOutdated))
+  }
+
+  /// - Parameter commands: nil stands for all commands.
+  private func written(by commands: [[UInt8]?], since time: UInt64, _ context: CallContext)
+    async throws -> [RowName]
+  {
+    let now = Runtime.clock.wallMilliseconds()
+    let since = max(time, now - min(now, UInt64(undoDays) * 86_400_000))
+    var names: [RowName] = []
+    for command in commands {
+      var writes: [RowHistory.Write] = []
+      repeat {
+        writes = try await queries.read(context) { [last = writes.last] in
+          try $0.rowHistory.writes(
+            by: command, at: context.identity.site, since: since, after: last)
+        }
+        names += writes.map(\.name)
+        try StateQueries.checkSelection(names.count)
+      } while !writes.isEmpty
+    }
+    return names
+  }
+}

@@ -1,0 +1,240 @@
+import Base
+import Keys
+import Messages
+import RPC
+import SQLite
+
+/// The caller of a method that returns records.
+package enum Audience: Sendable {
+  /// Sees all objects of its site and no others, whatever is granted.
+  case owner(site: String)
+  /// Sees the files of its site and of granted collections, unless they are removed.
+  case user(site: String, CollectionAccess)
+  /// Sees all objects, and nothing that is sealed.
+  case person
+
+  package init(_ caller: Identity, grants: [Grant]) {
+    self =
+      switch caller.role {
+      case .imageOwner: .owner(site: caller.site)
+      case .imageUser: .user(site: caller.site, CollectionAccess(of: caller, grants: grants))
+      default: .person
+      }
+  }
+
+  package func sees(_ entry: ObjectEntry) -> Bool {
+    switch self {
+    case .owner(let site): entry.site == site
+    case .user(let site, let access):
+      entry.visibleFiles > 0
+        && (entry.site == site || !entry.share.isEmpty && access.opens(entry.collection))
+    case .person: true
+    }
+  }
+
+  fileprivate var isOwner: Bool { if case .owner = self { true } else { false } }
+  fileprivate var isUser: Bool { if case .user = self { true } else { false } }
+
+  fileprivate var site: String? {
+    switch self {
+    case .owner(let site), .user(let site, _): site
+    case .person: nil
+    }
+  }
+}
+
+/// Makes the records of all answers: it attaches the rows, and leaves out what the caller must not
+/// get.
+package struct RecordReader: StateTable {
+  package let database: Database
+  let audience: Audience
+
+  package enum Pictures: Sendable { case omitted, withoutRegions, whole }
+
+  /// Returns nil also if the caller must not learn that the object exists.
+  package func entry(_ id: [UInt8]) throws -> ObjectEntry? {
+    try objectTable.entry(id).flatMap { audience.sees($0) ? $0 : nil }
+  }
+
+  /// The record with its usual files: the middle one, and those that have a picture or labels, or
+  /// are removed or gone.
+  ///
+  /// - Parameter isAdded: selects further files by their numbers.
+  package func record(
+    _ id: [UInt8], pictures wanted: Pictures = .withoutRegions,
+    adding isAdded: (UInt32) -> Bool = { _ in false }
+  ) throws -> ObjectRecord? {
+    guard let entry = try entry(id) else { return nil }
+    let files = try fileTable.files(of: entry)
+    let pictures = try pictureTable.pictures(of: entry, withRegions: wanted == .whole)
+    let visible = files.filter(\.isVisible)
+    let middle = visible.dropFirst(visible.count / 2).first?.number
+    let pictured = Set(pictures.map(\.file))
+    let hasLabels = try rowTable(of: entry.site).hasChild(.labels, of: entry.series)
+    var record = try bareRecord(of: entry)
+    for file in files {
+      let labels = hasLabels ? try labels(of: file, in: entry) : nil
+      let isUsual = !file.isVisible || file.number == middle || pictured.contains(file.number)
+      guard isUsual || labels != nil || isAdded(file.number) else { continue }
+      record.files.append(shown(file))
+      if let labels { record.rows.append(labels) }
+    }
+    if wanted != .omitted {
+      record.pictures = pictures.filter { audience.isOwner || files[Int($0.file)].isVisible }
+    }
+    return record
+  }
+
+  /// The record without files and pictures.
+  package func bareRecord(of entry: ObjectEntry) throws -> ObjectRecord {
+    var record = try objectTable.record(of: entry)
+    record.partBytes = []
+    if audience.site != entry.site { record.sealedSummary = [] }
+    if audience.site == entry.site || audience.site == nil { record.sharedSummary = [] }
+    record.rows = try entry.rowNames.compactMap { try row($0, at: entry.site) }
+    return record
+  }
+
+  /// A file with all that opens it, except the description in the shadows.
+  package func requested(_ file: ObjectFile, of object: StoredObject, _ entry: ObjectEntry) throws
+    -> RequestedFile
+  {
+    var shown = shown(file)
+    shown.salt = file.salt
+    shown.sealedBytes = object.record.partBytes[object.parts(ofFile: file.number).content]
+    return RequestedFile(object: object, file: shown, labels: try labels(of: file, in: entry))
+  }
+
+  /// The selected files of an object, in the order of their numbers.
+  package func requestedFiles(of id: [UInt8], where isSelected: (ObjectFile) -> Bool) throws
+    -> [RequestedFile]
+  {
+    guard let entry = try entry(id), let object = try objectTable.object(id) else { return [] }
+    return try fileTable.files(of: entry).filter { isNamed($0) && isSelected($0) }.map {
+      try requested($0, of: object, entry)
+    }
+  }
+
+  /// The objects that an id of any kind covers at any site.
+  package func objectIDs(coveredBy id: [UInt8]) throws -> [[UInt8]] {
+    try siteTable.sites().flatMap { try nameTable(of: $0.site).matches(of: id) }.map(\.objectID)
+  }
+
+  /// The copy that an id means. The caller's own site comes first, and then the oldest copy, so a
+  /// site cannot take over the id of another site's file.
+  ///
+  /// - Parameter objectID: if not empty, only this object counts, and an owner gets a removed file.
+  package func copy(of id: [UInt8], in objectID: [UInt8]) throws -> (ObjectFile, ObjectEntry)? {
+    let copies = try fileTable.copies(of: id).filter {
+      objectID.isEmpty ? $0.file.isVisible : $0.objectID == objectID && isNamed($0.file)
+    }
+    for copy in copies.filter({ $0.site == audience.site }) + copies {
+      if let entry = try entry(copy.objectID) { return (copy.file, entry) }
+    }
+    return nil
+  }
+
+  /// The regions of an object with the rows that open them; nil if it has none.
+  package func regions(of id: [UInt8]) throws -> ObjectRegions? {
+    guard let entry = try entry(id) else { return nil }
+    let regions = try pictureTable.visiblePictures(of: entry, withRegions: true)
+      .filter { !$0.sealedRegions.isEmpty }.map {
+        DescribedRegions(
+          objectID: id, file: $0.file, frame: $0.frame, encoder: $0.encoder,
+          sealedRegions: $0.sealedRegions)
+      }
+    if regions.isEmpty { return nil }
+    let rows = try entry.rowNames.filter { $0.kind != .labels }
+      .compactMap { try row($0, at: entry.site) }
+    return ObjectRegions(
+      regions: regions, keys: [ObjectRecord(objectID: id, site: entry.site, rows: rows)])
+  }
+
+  /// The ids of all kinds that the caller sees. Those of its own site hide all others.
+  package func ids(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
+    var found: [String: Set<[UInt8]>] = [:]
+    for copy in try fileTable.copies(.id, startingLike: prefix.first)
+    where try prefix.matches(copy.file.fileID) && isNamed(copy.file) && entry(copy.objectID) != nil
+    {
+      found[copy.site, default: []].insert(copy.file.fileID)
+    }
+    let objects = try objectTable.entries(
+      from: "objects o WHERE object_id BETWEEN ? AND ? LIMIT 100",
+      [.blob(prefix.first), .blob(prefix.last)])
+    for entry in objects where audience.sees(entry) {
+      found[entry.site, default: []].insert(entry.id)
+    }
+    for site in try siteTable.sites().map(\.site) {
+      let names = nameTable(of: site)
+      for id in try names.subjects(startingWith: prefix)
+      where try names.matches(of: id).contains(where: { try entry($0.objectID) != nil }) {
+        found[site, default: []].insert(id)
+      }
+    }
+    return (audience.site.flatMap { found[$0] } ?? Set(found.values.joined())).inOrder
+  }
+
+  /// A present row with the caller's sealed part.
+  package func row(_ name: RowName, at site: String) throws -> SealedRow? {
+    try rowTable(of: site).present(name).flatMap { shown($0, at: site) }
+  }
+
+  package func row(_ version: RowVersion, at site: String) throws -> SealedRow? {
+    try rowTable(of: site).row(version).flatMap { shown($0, at: site) }
+  }
+
+  private func shown(_ row: SealedRow, at site: String) -> SealedRow? {
+    var row = row
+    if audience.site != site { row.sealed = [] }
+    if audience.site != site, audience.isUser { return row.shared.isEmpty ? nil : row }
+    row.shared = []
+    return row
+  }
+
+  private func labels(of file: ObjectFile, in entry: ObjectEntry) throws -> SealedRow? {
+    guard isNamed(file), let row = try row(RowName(.labels, file.fileID), at: entry.site) else {
+      return nil
+    }
+    return row.stated.parent == entry.series ? row : nil
+  }
+
+  /// Whether the caller gets the file's id.
+  private func isNamed(_ file: ObjectFile) -> Bool {
+    audience.isUser ? file.isVisible : file.isKept
+  }
+
+  private func shown(_ file: ObjectFile) -> ObjectFile {
+    ObjectFile(
+      number: file.number, fileID: isNamed(file) ? file.fileID : [],
+      removedAtMilliseconds: file.removedAtMilliseconds, erased: file.erased && !audience.isUser,
+      instanceToken: audience.isOwner ? file.instanceToken : [])
+  }
+}
+
+/// A file that a caller wants to open.
+package struct RequestedFile: Sendable {
+  package let object: StoredObject
+  package var file: ObjectFile
+  let labels: SealedRow?
+
+  /// At least what the file, its description and its labels add to a record.
+  package var recordBytes: Int {
+    Int(object.record.partBytes[object.parts(ofFile: file.number).description])
+      + (labels?.answerBytes ?? 0) + 200
+  }
+}
+
+extension ObjectRecord {
+  /// Adds a file with its labels. Other sites get neither its identity nor its remainder.
+  package mutating func add(_ requested: RequestedFile, for audience: Audience) {
+    var file = requested.file
+    if audience.site != site {
+      file.sealed = file.sealed.map { FileDescription(sealedMetadata: $0.sealedMetadata) }
+    }
+    if file.sealed == nil { file.salt = [] }
+    files.append(file)
+    if let labels = requested.labels, !rows.contains(where: { $0.name == labels.name }) {
+      rows.append(labels)
+    }
+  }
+}

@@ -1,0 +1,45 @@
+import Base
+import Messages
+import RPC
+import SQLite
+
+/// What each caller of a site has changed. The sums start again 24 hours after their first change.
+struct BudgetTable: StateTable {
+  let database: Database
+  let site: String
+
+  private static let periodMilliseconds: Int64 = 86_400_000
+
+  /// The caller's sums with this commit. Throws `TooManyRemovals`.
+  func sums(with commit: RowCommit, at time: UInt64) throws -> CommitReply {
+    guard let effects = commit.effects, effects != ChangeEffects() else { return CommitReply() }
+    let earlier: CommitReply? = try database.message(
+      "SELECT sums FROM budgets WHERE site = ? AND caller = ? AND since > ?",
+      [.text(site), .blob(commit.caller), Self.periodBefore(time)]
+    )
+    let old = earlier?.sums ?? ChangeEffects()
+    let sums = ChangeEffects(
+      series: old.series.addingClamped(effects.series),
+      files: old.files.addingClamped(effects.files),
+      removedFiles: old.removedFiles.addingClamped(effects.removedFiles))
+    if commit.hasRemovalBudget, effects.removedFiles > 0, sums.removedFiles > commit.removalBudget {
+      throw RPCError(
+        .tooManyRemovals,
+        "this would remove or replace \(sums.removedFiles) files in 24 hours, and removals_per_day"
+          + " is \(commit.removalBudget)")
+    }
+    return CommitReply(sums: sums, sumsSinceMilliseconds: earlier?.sumsSinceMilliseconds ?? time)
+  }
+
+  func keep(_ reply: CommitReply, of caller: [UInt8], at time: UInt64) throws {
+    if reply.sums == nil { return }
+    try database.query("DELETE FROM budgets WHERE since <= ?", [Self.periodBefore(time)])
+    try database.query(
+      "INSERT OR REPLACE INTO budgets VALUES (?, ?, ?, ?)",
+      [.text(site), .blob(caller), .number(reply.sumsSinceMilliseconds), .blob(reply.encoded())])
+  }
+
+  private static func periodBefore(_ time: UInt64) -> DatabaseValue {
+    .integer(Int64(clamping: time) - periodMilliseconds)
+  }
+}

@@ -1,0 +1,207 @@
+import Base
+import Keys
+import Messages
+import RPC
+import SQLite
+
+/// A commit that the present state accepts (docs/formats/replicated-log.md).
+///
+/// The initializer only reads, and throws the refusal. So a commit applies wholly or not at all.
+struct CheckedCommit: StateTable {
+  let database: Database
+  private let site: String
+  private let commit: RowCommit
+  private let record: ObjectRecord?
+  private let time: UInt64
+  /// The rows of the commit, without the skipped ones.
+  private var written: [RowName: SealedRow] = [:]
+  /// The files that the commit removes or restores.
+  private var toggled: [FileTable.Copy] = []
+  private var reply = CommitReply()
+
+  private var rows: RowTable { rowTable(of: site) }
+  private var budgets: BudgetTable { BudgetTable(database: database, site: site) }
+  private var writtenInOrder: [SealedRow] { commit.rows.filter { written[$0.name] != nil } }
+
+  /// The series of the new object.
+  var series: [UInt8] { written[RowName(.object, record?.objectID ?? [])]?.stated.parent ?? [] }
+
+  /// - Parameter commit: has passed ``RowRules``.
+  init(
+    _ commit: RowCommit, of site: String, storing record: ObjectRecord? = nil,
+    overridesErasure: Bool = false, at time: UInt64, in database: Database
+  ) throws {
+    self.database = database
+    self.site = site
+    self.commit = commit
+    self.record = record
+    self.time = time
+    try checkVersions()
+    let keys = Set(written.values.flatMap { $0.keys(at: site) })
+    try keyTable.requireOpen(keys.union(record?.pictures.indexKeys ?? []))
+    for row in writtenInOrder {
+      try checkParent(of: row)
+      toggled += try fileTable.files(changedBy: row, at: site)
+    }
+    for row in writtenInOrder where row.kind == .object { try checkObject(row) }
+    try checkInstances(overridesErasure: overridesErasure)
+    for key in FileTable.Key.allCases { try checkUniqueness(of: key) }
+    try checkFileLabels()
+    reply = try budgets.sums(with: commit, at: time)
+  }
+
+  func apply() throws -> Applied {
+    var changed: Set<[UInt8]> = []
+    for row in writtenInOrder {
+      try rows.write(row, at: time)
+      if row.kind == .object {
+        changed.insert(row.id)
+      } else if row.kind == .labels, FileID.isMarked(row.id) {
+        changed.formUnion(try fileTable.copies(named: row.id, at: site).map(\.objectID))
+      } else if !row.kind.isForUsers {
+        changed.formUnion(try nameTable(of: site).objects(below: row.id).map(\.objectID))
+      }
+    }
+    for copy in toggled { try fileTable.toggle(copy, at: time) }
+    try budgets.keep(reply, of: commit.caller, at: time)
+    return Applied(outcome: LogOutcome(commit: reply), changed: changed)
+  }
+
+  // MARK: Rows
+
+  /// A row as it will be after the commit.
+  private func future(_ kind: RowKind, _ id: [UInt8]) throws -> SealedRow? {
+    try written[RowName(kind, id)] ?? rows.present(RowName(kind, id))
+  }
+
+  private mutating func checkVersions() throws {
+    func changed(_ name: RowName) -> RPCError {
+      RPCError(.rowChanged, "the row '\(name)' has changed meanwhile")
+    }
+    for condition in commit.conditions {
+      let name = RowName(condition.kind, condition.id)
+      guard try rows.version(of: name) == condition.version else { throw changed(name) }
+    }
+    for row in commit.rows {
+      if try Int(rows.version(of: row.name)) + 1 == row.version {
+        written[row.name] = row
+        continue
+      }
+      // Concurrent uploads all create their study and their series.
+      guard row.version == 1, row.kind == .study || row.kind == .series,
+        try rows.facts(row.kind, row.id) == row.stated
+      else { throw changed(row.name) }
+    }
+  }
+
+  private func checkParent(of row: SealedRow) throws {
+    let parent = row.stated.parent
+    if row.version > 1, row.kind == .object || row.kind == .labels {
+      if try rows.facts(row.kind, row.id).parent == parent { return }
+      throw RPCError(.invalidArgument, "the row '\(row.name)' cannot get another parent")
+    }
+    var exists = try row.kind.parentKind.map { try future($0, parent) != nil } ?? true
+    if row.kind == .object, row.id != record?.objectID { exists = false }
+    if row.kind == .labels { exists = try hasSubject(row) }
+    guard exists else {
+      throw RPCError(.rowChanged, "the row '\(row.name)' belongs to nothing that is stored")
+    }
+  }
+
+  private func hasSubject(_ labels: SealedRow) throws -> Bool {
+    let id = labels.id
+    switch Subject(id) {
+    case .patient:
+      return try rows.hasChild(.study, of: id) || written.values.contains { $0.stated.parent == id }
+    case .study: return try future(.study, id) != nil
+    case .series: return try future(.series, id) != nil
+    case .file, nil:
+      let parent = labels.stated.parent
+      if parent == series, record?.files.contains(where: { $0.fileID == id }) == true {
+        return true
+      }
+      return try fileTable.copies(named: id, at: site).contains {
+        try $0.file.fileID == id && objectTable.entry($0.objectID)?.series == parent
+      }
+    }
+  }
+
+  private func checkObject(_ row: SealedRow) throws {
+    let facts = row.stated
+    if let last = facts.removed.last, let entry = try objectTable.entry(row.id),
+      try last >= objectTable.record(of: entry).fileCount
+    {
+      throw RPCError(.invalidArgument, "\(row.name) has no file \(last)")
+    }
+    // An old share may stay in the row. It has no effect unless the rules below hold.
+    guard !facts.collection.isEmpty, try rows.facts(.object, row.id).collection != facts.collection
+    else { return }
+    let series = try future(.series, facts.parent)?.facts ?? RowFacts()
+    guard series.collection == facts.collection else {
+      throw RPCError(.rowChanged, "the series of \(row.name) is in another collection")
+    }
+    for consent in try future(.study, series.parent)?.stated.consents ?? []
+    where try future(.consent, consent)?.stated.withheld == true {
+      throw RPCError(.patientWithheld, "the patient's files are withheld")
+    }
+  }
+
+  // MARK: Files
+
+  private func checkInstances(overridesErasure: Bool) throws {
+    guard let record, let study = try future(.series, series)?.stated.parent else { return }
+    for token in record.files.map(\.instanceToken) where !token.isEmpty {
+      if try exclusionTable.isRejected(token, in: study, at: site) {
+        throw RPCError(.instanceRejected, "a rejection note names this instance")
+      }
+      if !overridesErasure, try exclusionTable.isErased(token, at: site) {
+        throw RPCError(.instanceErased, "officers have erased this instance")
+      }
+    }
+  }
+
+  private func checkUniqueness(of key: FileTable.Key) throws {
+    let files = toggled.map(\.file)
+    let freed = Set(files.filter(\.isVisible).map(key.value))
+    var taken: Set<[UInt8]> = []
+    var added: [ArraySlice<UInt8>: Int] = [:]
+    for file in (record?.files ?? []) + files.filter({ !$0.isVisible }) {
+      let name = key.value(of: file)
+      if name.isEmpty { continue }
+      let alike = try fileTable.copies(key, startingLike: name).filter { $0.site == site }
+      let isStored = alike.contains { $0.file.isVisible && key.value(of: $0.file) == name }
+      guard taken.insert(name).inserted, !isStored || freed.contains(name) else {
+        throw RPCError(.instanceExists, "another copy of file \(file.fileID.hex) is stored")
+      }
+      // A restored file is in the index already.
+      guard file.isVisible else { continue }
+      let prefix = name.prefix(FileTable.indexedBytes)
+      added[prefix, default: 0] += 1
+      guard alike.count + added[prefix, default: 0] <= FileTable.maximumAlike else {
+        throw RPCError(
+          .failedPrecondition,
+          "file \(file.fileID.hex) has \(FileTable.maximumAlike) copies; restore a removed one")
+      }
+    }
+  }
+
+  /// A record must fit one message together with the labels of all its files.
+  private func checkFileLabels() throws {
+    func check(_ files: [ObjectFile]) throws {
+      let bytes = try files.filter(\.isKept).reduce(0) {
+        try $0 + (future(.labels, $1.fileID)?.answerBytes ?? 0)
+      }
+      if bytes <= RowLimits.fileLabelBytes { return }
+      throw RPCError(
+        .unusableLabels, "the files of a series have too many labels; label the series")
+    }
+    let labelled = written.keys.filter { $0.kind == .labels && FileID.isMarked($0.id) }
+    if let record, try !labelled.isEmpty || rows.hasChild(.labels, of: series) {
+      try check(record.files)
+    }
+    let copies = try labelled.flatMap { try fileTable.copies(named: $0.id, at: site) }
+    for entry in try Set(copies.map(\.objectID)).compactMap(objectTable.entry) {
+      try check(fileTable.files(of: entry))
+    }
+  }
+}

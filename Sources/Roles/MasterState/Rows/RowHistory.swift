@@ -1,0 +1,83 @@
+import Base
+import Keys
+import Messages
+import SQLite
+
+/// Finds versions of rows by time and command, and deletes the former ones.
+package struct RowHistory: StateTable {
+  package let database: Database
+
+  /// The writing of a version. Writes are ordered by time, then by number.
+  package struct Write: Sendable {
+    package let name: RowName
+    let time: UInt64
+    let number: Int64
+  }
+
+  private static let versionsAtOnce = 1000
+
+  /// The site's commands whose ids begin with the digits. Honest daemons choose random ids.
+  package func commands(startingWith prefix: IDPrefix, at site: String) throws -> [[UInt8]] {
+    try database.all(
+      "SELECT DISTINCT command FROM rows WHERE site = ? AND command BETWEEN ? AND ? LIMIT 100",
+      [.text(site), .blob(prefix.first), .blob(prefix.last)]
+    ) { $0.blob(0) }
+  }
+
+  /// The next writes of one command, or of all.
+  package func writes(by command: [UInt8]?, at site: String, since: UInt64, after last: Write?)
+    throws -> [Write]
+  {
+    try database.all(
+      """
+      SELECT kind, id, written_at, number FROM rows
+      WHERE site = ? AND (written_at, number) > (?, ?) \(command == nil ? "" : "AND command = ?")
+      ORDER BY written_at, number LIMIT \(Self.versionsAtOnce)
+      """,
+      [.text(site), .number(last?.time ?? since), .integer(last?.number ?? 0)]
+        + (command.map { [.blob($0)] } ?? [])
+    ) { Write(name: RowName($0), time: UInt64($0.integer(2)), number: $0.integer(3)) }
+  }
+
+  private struct Former {
+    let name: RowName
+    let site: String
+    let parent: [UInt8]
+    let number: Int64
+  }
+
+  package func hasVersions(for forget: ForgetHistory) throws -> Bool {
+    try !versions(for: forget, limit: 1).isEmpty
+  }
+
+  /// The order is total, so that all masters delete the same versions.
+  private func versions(for forget: ForgetHistory, limit: Int) throws -> [Former] {
+    func select(_ condition: String, _ values: [DatabaseValue]) throws -> [Former] {
+      try database.all(
+        "SELECT kind, id, site, parent, number FROM rows WHERE replaced_at > 0 AND \(condition)"
+          + " LIMIT ?", values + [.number(limit)]
+      ) { Former(name: RowName($0), site: $0.text(2), parent: $0.blob(3), number: $0.integer(4)) }
+    }
+    let expired = try select(
+      "replaced_at <= ? ORDER BY replaced_at, number", [.number(forget.replacedUntilMilliseconds)])
+    guard expired.isEmpty, let key = forget.retiredKey, let collection = key.name.collection,
+      collection.name == CollectionName.defaultName
+    else { return expired }
+    return try select(
+      "site = ? AND key_version = ? ORDER BY number",
+      [.text(collection.site), .number(key.version)])
+  }
+
+  func apply(_ forget: ForgetHistory) throws {
+    for former in try versions(for: forget, limit: Self.versionsAtOnce) {
+      let rows = rowTable(of: former.site)
+      try database.query("DELETE FROM rows WHERE number = ?", [.integer(former.number)])
+      try rows.dropIfEmpty(former.parent, of: former.name.kind)
+      if former.name.kind.isForUsers, try rows.versions(of: former.name).count == 1,
+        try rows.present(former.name)?.stated.deleted == true
+      {
+        try rows.drop(former.name)
+      }
+    }
+  }
+}

@@ -1,0 +1,140 @@
+import Base
+import Keys
+import Messages
+import SQLite
+
+/// The present rows of one site, and their former versions (docs/formats/rows.md).
+package struct RowTable: StateTable {
+  package let database: Database
+  let site: String
+
+  private static let named = "rows WHERE site = ? AND kind = ? AND id = ?"
+
+  private func key(_ name: RowName) -> [DatabaseValue] {
+    [.text(site), .number(name.kind.rawValue), .blob(name.id)]
+  }
+
+  // MARK: Reads
+
+  package func present(_ name: RowName) throws -> SealedRow? {
+    try database.message("SELECT body FROM \(Self.named) ORDER BY version DESC LIMIT 1", key(name))
+  }
+
+  /// Returns 0 if the row does not exist.
+  func version(of name: RowName) throws -> UInt32 {
+    try database.first("SELECT max(version) FROM \(Self.named)", key(name)) {
+      UInt32($0.integer(0))
+    } ?? 0
+  }
+
+  /// Empty facts if the row does not exist.
+  func facts(_ kind: RowKind, _ id: [UInt8]) throws -> RowFacts {
+    try present(RowName(kind, id))?.facts ?? RowFacts()
+  }
+
+  package func row(_ wanted: RowVersion) throws -> SealedRow? {
+    try database.message(
+      "SELECT body FROM \(Self.named) AND version = ?",
+      key(RowName(wanted.kind, wanted.id)) + [.number(wanted.version)]
+    )
+  }
+
+  /// All kept versions, the oldest first.
+  package func versions(of name: RowName) throws -> [RowVersion] {
+    try database.all("SELECT version FROM \(Self.named) ORDER BY version", key(name)) {
+      RowVersion(kind: name.kind, id: name.id, version: UInt32($0.integer(0)))
+    }
+  }
+
+  /// The next names in the order of kinds and ids.
+  package func names(after name: RowName, limit: Int) throws -> [RowName] {
+    try database.all(
+      "SELECT DISTINCT kind, id FROM rows WHERE site = ? AND (kind, id) > (?, ?)"
+        + " ORDER BY kind, id LIMIT ?", key(name) + [.number(limit)], RowName.init)
+  }
+
+  /// The rows that apply to an object or to one of its files. Some may not exist.
+  package func names(applyingTo match: NameTable.Match) throws -> [RowName] {
+    guard let entry = try objectTable.entry(match.objectID) else { return [] }
+    guard try hasChild(.labels, of: entry.series) else { return entry.rowNames }
+    let files = try fileTable.files(of: entry).filter { $0.number == match.file ?? $0.number }
+    return entry.rowNames + files.map { RowName(.labels, $0.fileID) }
+  }
+
+  /// Whether a kept version of a row of this kind names the parent.
+  func hasChild(_ kind: RowKind, of parent: [UInt8]) throws -> Bool {
+    try database.hasRow(
+      "rows INDEXED BY rows_by_parent WHERE site = ? AND kind = ? AND parent = ? AND parent != x''",
+      key(RowName(kind, parent)))
+  }
+
+  // MARK: Changes
+
+  /// Makes this the present version.
+  package func write(_ row: SealedRow, at time: UInt64) throws {
+    let old = try present(row.name)
+    if var old {
+      try keyTable.count(Set(old.keys(at: site)), of: site, by: -1)
+      // Only the own site reads former versions. So they need no key of a collection.
+      old.shared = []
+      try database.query(
+        """
+        UPDATE rows SET replaced_at = ?, body = ?
+        WHERE site = ? AND kind = ? AND id = ? AND version = ?
+        """, [.number(max(1, time)), .blob(old.encoded())] + key(row.name) + [.number(old.version)])
+    }
+    try database.query(
+      "INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?)",
+      key(row.name) + [
+        .number(row.version), .blob(row.stated.parent), .blob(row.command),
+        .number(UInt32(bigEndian: row.sealed, at: 1) ?? 0), .number(time), .blob(row.encoded()),
+      ])
+    try keyTable.count(Set(row.keys(at: site)), of: site, by: 1)
+    if row.stated.withheld != (old?.stated.withheld ?? false) {
+      try exclusionTable.noteChange(of: row.id, at: site)
+    }
+  }
+
+  /// Deletes all versions of a row, and the rows above it that nothing else names.
+  func drop(_ name: RowName) throws {
+    guard let row = try present(name) else { return }
+    try keyTable.count(Set(row.keys(at: site)), of: site, by: -1)
+    let parents = try database.all("SELECT parent FROM \(Self.named)", key(name)) { $0.blob(0) }
+    try database.query("DELETE FROM \(Self.named)", key(name))
+    for parent in Set(parents) { try dropIfEmpty(parent, of: name.kind) }
+  }
+
+  /// Deletes the rows of a series, a study or a patient if no child of this kind is left.
+  func dropIfEmpty(_ parent: [UInt8], of childKind: RowKind) throws {
+    guard [.object, .series, .study].contains(childKind), try !hasChild(childKind, of: parent)
+    else { return }
+    try drop(RowName(.labels, parent))
+    if let kind = childKind.parentKind { try drop(RowName(kind, parent)) }
+  }
+
+  /// Deletes consents, lists and settings of a site that has no objects left.
+  func dropAll() throws {
+    if try database.hasRow("objects WHERE site = ?", [.text(site)]) { return }
+    for table in ["rows", "key_usage", "budgets"] {
+      try database.query("DELETE FROM \(table) WHERE site = ?", [.text(site)])
+    }
+    try exclusionTable.noteChange(of: [], at: site)
+  }
+}
+
+extension RowName {
+  /// Reads the columns `kind, id`.
+  init(_ row: Database.Row) { self.init(RowKind(rawValue: UInt32(row.integer(0))), row.blob(1)) }
+}
+
+extension RowKind {
+  /// The kind of the parent's row. A patient has none.
+  var parentKind: RowKind? { self == .object ? .series : self == .series ? .study : nil }
+
+  /// Users' daemons read and write only these kinds.
+  package var isForUsers: Bool { self == .list || self == .setting }
+}
+
+extension SealedRow {
+  var stated: RowFacts { facts ?? RowFacts() }
+}

@@ -1,0 +1,60 @@
+import Base
+import Messages
+import SQLite
+
+/// The instances that must not be stored again, and the files that must not be used for training.
+package struct ExclusionTable: StateTable {
+  package let database: Database
+
+  func reject(_ instances: [[UInt8]], by note: ObjectEntry) throws {
+    for token in instances {
+      try database.query(
+        "INSERT OR IGNORE INTO rejections VALUES (?, ?, ?)",
+        [.text(note.site), .blob(token), .integer(note.number)])
+    }
+  }
+
+  /// Whether a rejection note of the study names the instance, and is not removed.
+  package func isRejected(_ token: [UInt8], in study: [UInt8], at site: String) throws -> Bool {
+    try database.hasRow(
+      """
+      rejections r CROSS JOIN objects o ON o.number = object
+      WHERE r.site = ? AND instance = ? AND study = ? AND visible > 0
+      """, [.text(site), .blob(token), .blob(study)])
+  }
+
+  func keepTombstones(of file: ObjectFile, at site: String) throws {
+    for name in [file.fileID, file.instanceToken] where !name.isEmpty {
+      try database.query(
+        "INSERT OR IGNORE INTO tombstones VALUES (?, ?, ?)",
+        [.text(site), .blob(name), .integer(name == file.instanceToken ? 1 : 0)])
+    }
+    try noteChange(of: file.fileID, at: site)
+  }
+
+  /// Whether officers have erased the instance, and no person has stored it again.
+  package func isErased(_ token: [UInt8], at site: String) throws -> Bool {
+    try database.hasRow(
+      "tombstones WHERE site = ? AND name = ? AND is_instance", [.text(site), .blob(token)])
+      && !fileTable.has(token, at: site)
+  }
+
+  /// - Parameter name: a consent token, an instance token or a file id.
+  package func isExcluded(_ name: [UInt8], at site: String) throws -> Bool {
+    try database.hasRow("tombstones WHERE site = ? AND name = ?", [.text(site), .blob(name)])
+      || rowTable(of: site).facts(.consent, name).withheld
+      || fileTable.copies(named: name, at: site).contains {
+        try objectTable.entry($0.objectID)?.isWithheld == true
+      }
+  }
+
+  /// Changes whenever an answer of ``isExcluded(_:at:)`` may change.
+  package func version(at site: String) throws -> [UInt8] {
+    sha256(try database.consensus("exclusions of \(site)"))
+  }
+
+  /// A counter would repeat its values after masters are restored from a backup.
+  func noteChange(of id: [UInt8], at site: String) throws {
+    try database.setConsensus("exclusions of \(site)", sha256(version(at: site) + id))
+  }
+}

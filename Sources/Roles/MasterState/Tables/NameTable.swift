@@ -1,0 +1,108 @@
+import Base
+import Messages
+import SQLite
+
+/// Finds the objects of one site by ids and tokens.
+///
+/// The table has one row for each name and series, so that a series of many objects stays cheap.
+package struct NameTable: StateTable {
+  package let database: Database
+  let site: String
+
+  /// What a name covers of one object.
+  package struct Match: Sendable {
+    package let objectID: [UInt8]
+    /// The number of the named file; nil if the name covers all files.
+    package var file: UInt32?
+  }
+
+  /// - Parameter samples: as in `LookupRequest`.
+  package func matches(of name: [UInt8], samples: Bool = false) throws -> [Match] {
+    let copies = try fileTable.copies(named: name, at: site)
+    if let best = copies.first(where: \.file.isVisible) ?? copies.last {
+      return (samples ? [best] : copies).map { Match(objectID: $0.objectID, file: $0.file.number) }
+    }
+    if try objectTable.entry(name)?.site == site { return [Match(objectID: name)] }
+    return try objects(below: name, samples: samples)
+  }
+
+  /// The objects of a patient, a study, a series, a consent or a token of their records.
+  func objects(below name: [UInt8], samples: Bool = false) throws -> [Match] {
+    let groups = try database.all(
+      "SELECT series, study, files FROM names WHERE site = ? AND name = ? ORDER BY files = 0, series",
+      [.text(site), .blob(name)]
+    ) { (series: $0.blob(0), study: $0.blob(1), hasFiles: $0.integer(2) > 0) }
+    var studies: Set<[UInt8]> = []
+    return try groups.filter { !samples || studies.insert($0.study).inserted }.flatMap { group in
+      try database.all(
+        """
+        SELECT object_id FROM objects INDEXED BY objects_by_series
+        WHERE site = ?1 AND series = ?2 AND visible >= ?4
+          AND (?3 IN (series, study, patient) OR instr(consents, ?3) OR instr(tokens, ?3)) LIMIT ?5
+        """,
+        [
+          .text(site), .blob(group.series), .blob(name),
+          .integer(samples && group.hasFiles ? 1 : 0), .integer(samples ? 1 : -1),
+        ]
+      ) { Match(objectID: $0.blob(0)) }
+    }
+  }
+
+  /// All that a name covers, without removed files.
+  package func counts(of name: [UInt8]) throws -> SubjectCounts {
+    var files = try fileTable.has(name, at: site) ? 1 : 0
+    if let entry = try objectTable.entry(name), entry.site == site { files = entry.visibleFiles }
+    if files > 0 { return SubjectCounts(patients: 1, studies: 1, series: 1, files: UInt64(files)) }
+    return try database.first(
+      """
+      SELECT count(DISTINCT patient), count(DISTINCT study), count(*), sum(files) FROM names
+      WHERE site = ? AND name = ? AND files > 0
+      """, [.text(site), .blob(name)]
+    ) {
+      SubjectCounts(
+        patients: UInt64($0.integer(0)), studies: UInt64($0.integer(1)),
+        series: UInt64($0.integer(2)), files: UInt64($0.integer(3)))
+    } ?? SubjectCounts()
+  }
+
+  /// Ids of patients, studies and series. They are keyed hashes, so honest owners never reach the
+  /// limit.
+  func subjects(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
+    try database.all(
+      """
+      SELECT DISTINCT name FROM names
+      WHERE site = ? AND name BETWEEN ? AND ? AND name IN (series, study, patient) LIMIT 100
+      """, [.text(site), .blob(prefix.first), .blob(prefix.last)]
+    ) { $0.blob(0) }
+  }
+
+  /// Adds or subtracts an object, also in the cluster's numbers of patients, studies and series.
+  func count(_ entry: ObjectEntry, by step: Int64) throws {
+    let lineage = [entry.series, entry.study, entry.patient]
+    if step > 0 { try countSubjectsWithoutFiles(of: entry, by: step) }
+    for name in Set(lineage + entry.consents + entry.tokens) {
+      let key = [.text(site), .blob(name)] + lineage.map(DatabaseValue.blob)
+      try database.query(
+        """
+        INSERT INTO names VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT
+        DO UPDATE SET objects = objects + excluded.objects, files = files + excluded.files
+        """, key + [.integer(step), .integer(step * Int64(entry.visibleFiles))])
+      if step > 0 { continue }
+      try database.query(
+        """
+        DELETE FROM names
+        WHERE site = ? AND name = ? AND series = ? AND study = ? AND patient = ? AND objects = 0
+        """, key)
+    }
+    if step < 0 { try countSubjectsWithoutFiles(of: entry, by: step) }
+  }
+
+  private func countSubjectsWithoutFiles(of entry: ObjectEntry, by step: Int64) throws {
+    if entry.visibleFiles == 0 { return }
+    for (level, id) in zip(SubjectLevel.all, [entry.patient, entry.study, entry.series]) {
+      let rows = "names WHERE site = ? AND name = ? AND \(level.name) = name AND files > 0"
+      if try database.hasRow(rows, [.text(site), .blob(id)]) { continue }
+      try database.addToMeta(level.name, step)
+    }
+  }
+}

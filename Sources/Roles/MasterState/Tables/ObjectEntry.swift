@@ -1,0 +1,66 @@
+import Keys
+import Messages
+import SQLite
+
+/// What the state knows about an object without decoding its record.
+///
+/// Invariant: the variable fields follow from its files and rows. `ObjectTable.refresh` sets them.
+package struct ObjectEntry: Sendable, Equatable {
+  /// Later objects have higher numbers.
+  let number: Int64
+  package let id: [UInt8]
+  package let site: String
+  let storedAtMilliseconds: UInt64
+  package let series: [UInt8]
+  /// The tokens of its record.
+  let tokens: [[UInt8]]
+  var study: [UInt8]
+  var patient: [UInt8]
+  var consents: [[UInt8]]
+  var isWithheld: Bool
+  /// The collection through which other sites may open it now, or empty.
+  var share: String
+  /// The files that are not gone.
+  package var keptFiles: Int
+  /// The files that are neither removed nor gone.
+  package var visibleFiles: Int
+  /// An encoded `Coding`; empty without codes.
+  var coding: [UInt8]
+
+  static let columns = """
+    o.number, o.object_id, o.site, stored_at, o.series, tokens, o.study, o.patient, consents,
+    withheld, share, kept, visible, coding
+    """
+
+  init(_ row: Database.Row) {
+    number = row.integer(0)
+    id = row.blob(1)
+    site = row.text(2)
+    storedAtMilliseconds = UInt64(row.integer(3))
+    series = row.blob(4)
+    tokens = Self.tokens(in: row.blob(5))
+    study = row.blob(6)
+    patient = row.blob(7)
+    consents = Self.tokens(in: row.blob(8))
+    isWithheld = row.integer(9) != 0
+    share = row.text(10)
+    keptFiles = Int(row.integer(11))
+    visibleFiles = Int(row.integer(12))
+    coding = row.blob(13)
+  }
+
+  var collection: CollectionName { CollectionName(site: site, stated: share) }
+
+  /// The rows that apply to all its files. Consents and labels need not exist.
+  var rowNames: [RowName] {
+    [RowName(.object, id), RowName(.series, series), RowName(.study, study)]
+      + consents.map { RowName(.consent, $0) }
+      + [patient, study, series].map { RowName(.labels, $0) }
+  }
+
+  private static func tokens(in bytes: [UInt8]) -> [[UInt8]] {
+    stride(from: 0, to: bytes.count, by: ObjectLimits.tokenBytes).map {
+      Array(bytes[$0...].prefix(ObjectLimits.tokenBytes))
+    }
+  }
+}

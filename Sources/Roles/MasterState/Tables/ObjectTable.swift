@@ -1,0 +1,204 @@
+import Base
+import Keys
+import Messages
+import SQLite
+
+/// The stored objects, and the counts that follow from them.
+package struct ObjectTable: StateTable {
+  package let database: Database
+
+  // MARK: Reads
+
+  /// - Parameter source: tables and a condition. The table `objects` is named `o`.
+  func entries(from source: String, _ values: [DatabaseValue]) throws -> [ObjectEntry] {
+    try database.all("SELECT \(ObjectEntry.columns) FROM \(source)", values, ObjectEntry.init)
+  }
+
+  package func entry(_ id: [UInt8]) throws -> ObjectEntry? {
+    try entries(from: "objects o WHERE object_id = ?", [.blob(id)]).first
+  }
+
+  package func entries(after id: [UInt8], limit: Int) throws -> [ObjectEntry] {
+    try entries(
+      from: "objects o WHERE object_id > ? ORDER BY object_id LIMIT ?", [.blob(id), .number(limit)])
+  }
+
+  /// The site's next objects with this coding and a file that is not removed.
+  package func entries(with coding: Coding, at site: String, after id: [UInt8], limit: Int) throws
+    -> [ObjectEntry]
+  {
+    try entries(
+      from: """
+        objects o WHERE site = ? AND coding = ? AND visible > 0 AND coding != x'' AND object_id > ?
+        ORDER BY object_id LIMIT ?
+        """, [.text(site), .blob(coding.encoded()), .blob(id), .number(limit)])
+  }
+
+  func epoch(of id: [UInt8]) throws(DatabaseError) -> UInt32? {
+    try database.first("SELECT epoch FROM objects WHERE object_id = ?", [.blob(id)]) {
+      UInt32($0.integer(0))
+    }
+  }
+
+  /// The part of the record that never changes: no files, pictures, tokens or rows.
+  func record(of entry: ObjectEntry) throws -> ObjectRecord {
+    try database.message("SELECT record FROM records WHERE object = ?", [.integer(entry.number)])
+      ?? ObjectRecord()
+  }
+
+  /// What is needed to read the shadows of an object.
+  package func object(_ id: [UInt8]) throws -> StoredObject? {
+    guard let entry = try entry(id), let sharing = try placementTable.sharing(of: id) else {
+      return nil
+    }
+    var record = try record(of: entry)
+    if entry.keptFiles < record.fileCount {
+      record.files = try fileTable.files(of: entry).filter(\.erased)
+    }
+    return StoredObject(
+      record: record, epoch: sharing.epoch, encryptedThreshold: sharing.encryptedThreshold,
+      placements: sharing.places.map {
+        ShadowPlacement(index: $0.index, slave: $0.slave, name: $0.name)
+      })
+  }
+
+  /// The files that are not removed, by the collection through which they are shared.
+  func fileCounts() throws(DatabaseError) -> [CollectionName: UInt64] {
+    let counts = try database.all("SELECT site, share, files FROM collections", []) {
+      (CollectionName(site: $0.text(0), stated: $0.text(1)), UInt64($0.integer(2)))
+    }
+    return Dictionary(counts, uniquingKeysWith: +)
+  }
+
+  package func codings(of site: String) throws -> [CodingCount] {
+    try database.all("SELECT coding, files FROM codings WHERE site = ? LIMIT 1000", [.text(site)]) {
+      CodingCount(coding: try? Coding(decoding: $0.blob(0)), files: UInt64($0.integer(1)))
+    }
+  }
+
+  // MARK: Changes
+
+  /// Adds an object. It counts after its rows are written and ``refresh(_:)`` is called.
+  package func insert(_ record: ObjectRecord, in series: [UInt8], epoch: UInt32, threshold: [UInt8])
+    throws
+  {
+    try database.query(
+      "INSERT INTO objects VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, x'', x'', x'', 0, '', 0, 0, x'')",
+      [
+        .blob(record.objectID), .text(record.site), .number(epoch), .blob(threshold),
+        .number(record.sealedBytes), .number(record.storedAtMilliseconds), .blob(series),
+        .blob(record.tokens.flatMap { $0 }),
+      ])
+    guard let entry = try entry(record.objectID) else { preconditionFailure("no inserted object") }
+    var fixed = record
+    fixed.pictures = []
+    fixed.files = []
+    fixed.tokens = []
+    fixed.rejected = []
+    try database.query(
+      "INSERT INTO records VALUES (?, ?)", [.integer(entry.number), .blob(fixed.encoded())])
+    try pictureTable.replace([], by: record.pictures, of: entry)
+    try fileTable.insert(record.files, of: entry)
+    try exclusionTable.reject(record.rejected, by: entry)
+    try keyTable.count([KeyID(sealing: threshold)], of: entry.site, by: 1)
+    try siteTable.count(files: 0, bytes: Int64(record.sealedBytes), of: entry.site)
+  }
+
+  /// Makes entries and counts agree with the files, pictures and rows of these objects. Deletes an
+  /// object whose files are all gone.
+  package func refresh(_ ids: Set<[UInt8]>) throws {
+    for id in ids.inOrder {
+      guard let old = try entry(id), case let new = try derived(from: old), new != old else {
+        continue
+      }
+      try count(old, by: -1)
+      try count(new, by: 1)
+      if (old.isWithheld ? old.keptFiles : 0) != (new.isWithheld ? new.keptFiles : 0) {
+        try exclusionTable.noteChange(of: id, at: new.site)
+      }
+      try new.keptFiles > 0 ? update(new) : delete(new)
+    }
+  }
+
+  private func derived(from old: ObjectEntry) throws -> ObjectEntry {
+    let rows = rowTable(of: old.site)
+    let object = try rows.facts(.object, old.id)
+    let series = try rows.facts(.series, old.series)
+    let study = try rows.facts(.study, series.parent)
+    var new = old
+    new.study = series.parent
+    new.patient = study.parent
+    new.consents = study.consents
+    new.isWithheld = try study.consents.contains { try rows.facts(.consent, $0).withheld }
+    new.share = !new.isWithheld && object.collection == series.collection ? object.collection : ""
+    new.coding = try pictureTable.coding(of: old)
+    try database.query(
+      "SELECT sum(salt != x''), sum(removed_at = 0) FROM files WHERE object = ?",
+      [.integer(old.number)]
+    ) { (row) throws(DatabaseError) in
+      new.keptFiles = Int(row.integer(0))
+      new.visibleFiles = Int(row.integer(1))
+    }
+    return new
+  }
+
+  private func update(_ entry: ObjectEntry) throws {
+    try database.query(
+      """
+      UPDATE objects SET study = ?, patient = ?, consents = ?, withheld = ?, share = ?, kept = ?,
+        visible = ?, coding = ? WHERE number = ?
+      """,
+      [
+        .blob(entry.study), .blob(entry.patient), .blob(entry.consents.flatMap { $0 }),
+        .integer(entry.isWithheld ? 1 : 0), .text(entry.share), .number(entry.keptFiles),
+        .number(entry.visibleFiles), .blob(entry.coding), .integer(entry.number),
+      ])
+  }
+
+  /// The shadows become garbage. The pictures have gone with their files.
+  private func delete(_ entry: ObjectEntry) throws {
+    guard let sharing = try placementTable.sharing(of: entry.id) else { return }
+    try placementTable.discardPlacements(of: entry.id, epoch: sharing.epoch)
+    try keyTable.count([KeyID(sealing: sharing.encryptedThreshold)], of: entry.site, by: -1)
+    try siteTable.count(files: 0, bytes: -Int64(sharing.sealedBytes), of: entry.site)
+    for table in ["records", "files", "rejections"] {
+      try database.query("DELETE FROM \(table) WHERE object = ?", [.integer(entry.number)])
+    }
+    try database.query("DELETE FROM objects WHERE number = ?", [.integer(entry.number)])
+    try rowTable(of: entry.site).drop(RowName(.object, entry.id))
+  }
+
+  private func count(_ entry: ObjectEntry, by step: Int64) throws {
+    if entry.keptFiles == 0 { return }
+    try siteTable.count(files: step * Int64(entry.keptFiles), bytes: 0, of: entry.site)
+    try nameTable(of: entry.site).count(entry, by: step)
+    if entry.visibleFiles == 0 { return }
+    let files = DatabaseValue.integer(step * Int64(entry.visibleFiles))
+    let adding = "VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET files = files + excluded.files"
+    try database.query(
+      "INSERT INTO collections \(adding)", [.text(entry.site), .text(entry.share), files])
+    if entry.coding.isEmpty { return }
+    let key: [DatabaseValue] = [.text(entry.site), .blob(entry.coding)]
+    try database.query("INSERT INTO codings \(adding)", key + [files])
+    if step > 0 { return }
+    try database.query("DELETE FROM codings WHERE site = ? AND coding = ? AND files = 0", key)
+  }
+
+  func apply(_ reseal: ResealThreshold) throws {
+    let key = KeyID(sealing: reseal.encryptedThreshold)
+    guard let old = try placementTable.sharing(of: reseal.objectID), old.epoch == reseal.epoch,
+      try !keyTable.isClosed(key)
+    else { return }
+    try keyTable.count([KeyID(sealing: old.encryptedThreshold)], of: old.site, by: -1)
+    try keyTable.count([key], of: old.site, by: 1)
+    try database.query(
+      "UPDATE objects SET encrypted_threshold = ? WHERE object_id = ?",
+      [.blob(reseal.encryptedThreshold), .blob(reseal.objectID)])
+  }
+}
+
+extension KeyID {
+  init(sealing encryptedThreshold: [UInt8]) {
+    self.init(.threshold, UInt32(bigEndian: encryptedThreshold, at: 0) ?? 0)
+  }
+}
