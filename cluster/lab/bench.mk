@@ -49,7 +49,7 @@ failover: build ## measure the failover of masters and of etcd; ARGUMENTS='--kil
 	@cluster/install-dependencies.sh etcd-server python3
 	@python3 -m cluster.lab.bench.masters.failover $(ARGUMENTS)
 
-restart: build ## measure a master's start with a million images; ARGUMENTS='--records 100000'
+restart: build ## measure a master's start with a million files; ARGUMENTS='--records 100000'
 	@cluster/install-dependencies.sh python3
 	@python3 -m cluster.lab.bench.masters.restart $(ARGUMENTS)
 

@@ -100,11 +100,11 @@ struct BenchAuditCommand: ToolCommand {
         group.addTask {
           let query = SimilarityQuery(
             try connection.remote(.imageUser),
-            QueryImagesHeader(count: 10, withImages: originals, everySeries: true))
+            QueryImagesHeader(count: 10, withFiles: originals, everySeries: true))
           for number in 0..<Self.queriesOfClient {
             let item = items[(client * Self.queriesOfClient + number) % items.count]
             try await query.run(.file(item.path, sizeBytes: item.sizeBytes)) { result, call in
-              guard result.imageStatus == 0 else {
+              guard result.fileStatus == 0 else {
                 throw CommandFailure(.unavailable, result.problem)
               }
               try await call.receiveFile(count: result.fileBytes) { _ in }

@@ -49,7 +49,7 @@ struct BenchCatalogueCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
-    var archive = SyntheticArchive()
+    var archive = try SyntheticArchive()
     let index = ImageIndex(coding: Coding(codeSpace: SyntheticArchive.codeSpace))
     let clock = ContinuousClock()
     let memoryBefore = Self.residentMiB()
@@ -58,8 +58,8 @@ struct BenchCatalogueCommand: ToolCommand {
     for first in stride(from: 0, to: series * files, by: 200) {
       try Task.checkCancellation()
       // Masters list by id, so the files of a series do not arrive together.
-      let changes = (first..<min(first + 200, series * files)).map {
-        archive.change(series: $0 % series, file: $0 / series)
+      let changes = try (first..<min(first + 200, series * files)).map {
+        try archive.change(series: $0 % series, file: $0 / series)
       }
       let message = ObjectChanges(changes: changes).encoded()
       start += try await clock.measure { [keys = archive.keys] in

@@ -15,9 +15,10 @@ struct BenchFillCommand: ToolCommand {
     commandName: "fill",
     abstract: "Stop a development cluster, and fill its master with synthetic series.",
     discussion: """
-      The cluster must run with one master, and have one pack and nothing else. Each new series \
-      has as many files and key slices as that pack. Users can open their records, but slaves do \
-      not have their shadows. 'make bench WHAT=series STEPS=hospital' runs this command.
+      The cluster must run with one master, and have one object and nothing else. Each new \
+      series has as many files and key slices as that object. Users can open their records, but \
+      slaves do not have their shadows. 'make bench' runs this command for WHAT=restart and for \
+      WHAT=series STEPS=hospital.
 
       EXAMPLE
         sfmedir-lab bench fill --dir sfmedir-dev --series 400000
@@ -37,13 +38,16 @@ struct BenchFillCommand: ToolCommand {
     let state = try StateMachine(path: cluster.folder.state("mcs-1") + "/state.sqlite")
     let keys = try await ownersKeys(in: cluster)
     try cluster.stop(cluster.plan.nodes)
-    let ids = try state.imageTable.fileIDs(after: [], limit: 2)
-    guard cluster.plan.nodes(.master).count == 1, ids.count == 1,
-      let model = try state.imageTable.image(ids[0]), model.record.isPack,
-      var archive = SyntheticArchive(keys: keys)
-    else { throw ValidationError("The cluster must have one master and one pack.") }
+    let entries = try state.objectTable.entries(after: [], limit: 2)
+    guard cluster.plan.nodes(.master).count == 1, entries.count == 1,
+      let model = try state.objectTable.object(entries[0].id)
+    else { throw ValidationError("The cluster must have one master and one object.") }
+    var record = model.record
+    record.files = try state.fileTable.files(of: entries[0])
+    record.pictures = try state.pictureTable.pictures(of: entries[0])
+    var archive = try SyntheticArchive(keys: keys)
     try SyntheticState(database: state.database, model: model).fill(toSeries: series) {
-      archive.pack(series: $0, like: model.record)
+      try archive.object(series: $0, like: record)
     }
     let files = series * Int(model.record.fileCount)
     output.emit(["type": "state", "series": JSONValue(series), "files": JSONValue(files)])
@@ -53,7 +57,7 @@ struct BenchFillCommand: ToolCommand {
 
   private func ownersKeys(in cluster: DevCluster) async throws -> KeyRing {
     let (address, group) = (try cluster.node("kce-1").address, EventLoopGroup(count: 1))
-    guard let owner = Identity(cluster: "dev", role: .imageOwner, node: SyntheticArchive.owner)
+    guard let owner = Identity(cluster: "dev", role: .imageOwner, node: "mo-1")
     else { preconditionFailure("the names are valid") }
     let enrollment = Enrollment(
       stateDirectory: cluster.folder.state(owner.node), keyControl: address, cluster: owner.cluster,
@@ -67,12 +71,12 @@ struct BenchFillCommand: ToolCommand {
   }
 }
 
-/// Writes rows like those of the only pack. Through the log, a hospital would take hours.
-private struct SyntheticState {
+/// Writes objects like the only one. Through the log, a hospital would take hours.
+private struct SyntheticState: StateTable {
   let database: Database
   let model: StoredObject
 
-  func fill(toSeries count: Int, with pack: (_ series: Int) -> ObjectRecord) throws {
+  func fill(toSeries count: Int, with object: (_ series: Int) throws -> ObjectRecord) throws {
     // Sorting at the end is much faster than inserting at random places.
     let indexes = try database.all(
       "SELECT name, sql FROM sqlite_schema WHERE tbl_name = 'files' AND type = 'index'", []
@@ -81,63 +85,37 @@ private struct SyntheticState {
     for index in indexes { try database.execute("DROP INDEX \(index.name)") }
     for series in 1..<count {
       try Task.checkCancellation()
-      try insert(pack(series), as: .integer(Int64(series + 1)))
+      try insert(object(series))
     }
     for index in indexes { try database.execute(index.definition) }
     // With a full list of changes, a reader without a position gets a listing.
     try database.execute(
       """
-      UPDATE owners SET images = images * \(count), bytes = bytes * \(count);
-      UPDATE collections SET images = images * \(count);
-      UPDATE codings SET images = images * \(count);
-      UPDATE key_usage SET records = records * \(count);
       UPDATE meta SET value = value * \(count) WHERE key = 'shadows';
       UPDATE meta SET value = \(StateMachine.defaultKeptChanges) WHERE key = 'changes';
       COMMIT
       """)
   }
 
-  private func insert(_ pack: ObjectRecord, as number: DatabaseValue) throws {
-    let ids: [DatabaseValue] = [.blob(pack.fileID), .blob(model.record.fileID)]
-    try database.query("INSERT INTO packs VALUES (?, ?)", [number, ids[0]])
-    try database.query(
-      """
-      INSERT INTO files SELECT ?, number, randomblob(16), randomblob(16), randomblob(16), 0, 0
-      FROM files WHERE pack = 1
-      """, [number])
-    var pictures = ObjectRecord(
-      owner: pack.owner, pictures: pack.pictures, collection: pack.collection, files: pack.files)
-    for (at, file) in pack.files.enumerated() {
-      pictures.files[at].fileID =
-        try database.first(
-          "SELECT image_id FROM files WHERE pack = ? AND number = ?",
-          [number, .integer(Int64(file.number))]
-        ) { $0.blob(0) } ?? []
+  private func insert(_ object: ObjectRecord) throws {
+    var record = object
+    let rows = exchange(&record.rows, with: [])
+    let series = rows.first { $0.kind == .series }?.id ?? []
+    try objectTable.insert(
+      record, in: series, epoch: model.epoch, threshold: model.encryptedThreshold)
+    let table = rowTable(of: record.site)
+    for row in rows where try table.present(row.name) == nil {
+      try table.write(row, at: record.storedAtMilliseconds)
     }
-    var rest = pack
-    (rest.pictures, rest.files) = ([], [])
+    let ids: [DatabaseValue] = [.blob(record.objectID), .blob(model.record.objectID)]
+    try database.query(
+      "INSERT INTO epochs SELECT ?, epoch, changed, request, reply FROM epochs WHERE object_id = ?",
+      ids)
     try database.query(
       """
-      INSERT INTO images SELECT ?1, owner, epoch, ?3, encrypted_threshold, sealed_bytes
-      FROM images WHERE image_id = ?2
-      """, ids + [.blob(rest.encoded())])
-    try database.query(
-      "INSERT INTO pictures VALUES (?, 0, ?)", [ids[0], .blob(pictures.encoded())])
-    try database.query(
-      "INSERT INTO epochs SELECT ?1, epoch, changed FROM epochs WHERE image_id = ?2", ids)
-    try database.query(
-      """
-      INSERT INTO placements SELECT ?1, epoch, shadow, slave, randomblob(length(name))
-      FROM placements WHERE image_id = ?2
+      INSERT INTO placements SELECT ?, epoch, shadow, slave, randomblob(length(name))
+      FROM placements WHERE object_id = ?
       """, ids)
-    let tokens = pack.tokens ?? StudyTokens()
-    for token in [
-      pack.patientToken, tokens.study, tokens.series, tokens.accession,
-      pack.coding.token(of: pack.owner),
-    ] {
-      try database.query(
-        "INSERT INTO tokens VALUES (?, ?, ?)",
-        [.blob(token), .integer(TokenPurpose.describes.rawValue), ids[0]])
-    }
+    try objectTable.refresh([record.objectID])
   }
 }

@@ -116,8 +116,8 @@ struct BenchShadowsCommand: ToolCommand {
   private func measure(_ cell: Cell) throws -> Rates {
     let sharing = cell.sharing
     let secret = SystemEntropy().bytes(cell.byteCount)
-    guard let fileID = FileID(SystemEntropy().bytes(FileID.byteCount)) else {
-      preconditionFailure("\(FileID.byteCount) bytes are not an image id")
+    guard let objectID = ObjectID(SystemEntropy().bytes(ObjectID.byteCount)) else {
+      preconditionFailure("\(ObjectID.byteCount) bytes are not an id")
     }
     func rate(_ body: () throws -> Void) rethrows -> Double {
       try RepeatedMeasurement(repeats: 3, minimumSeconds: seconds, body)
@@ -125,8 +125,8 @@ struct BenchShadowsCommand: ToolCommand {
     }
     let layout = try StripeLayout(
       secretByteCount: UInt64(secret.count), threshold: sharing.threshold)
-    let key = SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: SystemEntropy())
-    let codec = ShadowCodec(layout, fileID: fileID, epoch: 1, tagKey: key)
+    let key = SecretBytes(randomCount: ShadowCodec.macKeyBytes, entropy: SystemEntropy())
+    let codec = ShadowCodec(layout, objectID: objectID, epoch: 1, macKey: key)
     let stripes = layout.stripes.map { $0..<$0 + 1 }
     func split(_ stripe: Range<Int>) -> [Shadow] {
       codec.split(
@@ -139,7 +139,7 @@ struct BenchShadowsCommand: ToolCommand {
     let plain = stripes.map { Array(secret[layout.secretRange(of: $0)]) }
     let bare = rate {
       for bytes in plain {
-        _ = BaiScheme().shares(of: bytes, sharing, fileID: fileID, entropy: SystemEntropy())
+        _ = BaiScheme().shares(of: bytes, sharing, objectID: objectID, entropy: SystemEntropy())
       }
     }
     let tagged = rate { for stripe in stripes { _ = split(stripe) } }

@@ -52,7 +52,7 @@ struct BenchVectorsCommand: ToolCommand {
       .init("engine"), .init("filter"), .init("recall", .right), .init("ms", .right),
     ])
     for (filter, labels) in Self.filters {
-      var truth: [Set<FileID>] = []
+      var truth: [Set<ObjectID>] = []
       for (index, engine) in zip(indexes, database + ["exact"]).reversed() {
         let (found, milliseconds) = try await search(index, Condition(SeriesFilter(labels: labels)))
         if truth.isEmpty { truth = found }
@@ -72,14 +72,18 @@ struct BenchVectorsCommand: ToolCommand {
   }
 
   private func fill(_ index: ImageIndex, _ output: Output) async throws {
-    var (archive, cloud, memory) = (SyntheticArchive(), ClusteredPictures(seed: 1), [Double]())
-    let (series, start) = (pictures / 10, ContinuousClock.now)
+    var archive = try SyntheticArchive()
+    var cloud = ClusteredPictures(seed: 1)
+    var memory: [Double] = []
+    let series = pictures / 10
+    let start = ContinuousClock.now
     _ = try await index.refresh()
     for first in stride(from: 0, to: series, by: 100) {
       try Task.checkCancellation()
-      let changes = (first..<min(first + 100, series)).map { number in
+      let changes = try (first..<min(first + 100, series)).map { number in
         if number % 2 == 0 { cloud.nextPatient() }
-        return archive.change(series: number, pictures: (0..<10).map { _ in cloud.nextPicture() })
+        return try archive.change(
+          series: number, pictures: (0..<10).map { _ in cloud.nextPicture() })
       }
       _ = try await index.apply(ObjectChanges(changes: changes), keys: archive.keys)
       if memory.isEmpty, first >= series / 10 { memory = [BenchCatalogueCommand.residentMiB()] }
@@ -96,11 +100,11 @@ struct BenchVectorsCommand: ToolCommand {
     output.print("filled in \(Int(seconds[0])) s, indexed in \(Int(seconds[1])) s")
   }
 
-  /// Returns the best image of the ten nearest patients for each query, and the median time.
+  /// Returns the best object of the ten nearest patients for each query, and the median time.
   private func search(_ index: ImageIndex, _ condition: Condition) async throws -> (
-    [Set<FileID>], Double
+    [Set<ObjectID>], Double
   ) {
-    var (cloud, found, times) = (ClusteredPictures(seed: 2), [Set<FileID>](), [Duration]())
+    var (cloud, found, times) = (ClusteredPictures(seed: 2), [Set<ObjectID>](), [Duration]())
     for _ in 0..<queries {
       cloud.nextPatient()
       let (picture, start) = (cloud.nextPicture(), ContinuousClock.now)
@@ -112,7 +116,7 @@ struct BenchVectorsCommand: ToolCommand {
       let result = search.nearest(
         10, oneFor: .patient, encoded: .init(embedding, spread: 1), isGuarded: false)
       times.append(.now - start)
-      found.append(Set(result.matches.map(\.image)))
+      found.append(Set(result.matches.map(\.object)))
     }
     return (found, times.sorted()[times.count / 2] / .milliseconds(1))
   }

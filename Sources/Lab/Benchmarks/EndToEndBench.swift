@@ -34,7 +34,7 @@ struct EndToEndFigures: Sendable {
 
   var report: BenchReport {
     var report = BenchReport()
-    report.add("upload_images_per_second", Double(images) / uploadSeconds, "uploads", "images/s")
+    report.add("upload_images_per_second", Double(images) / uploadSeconds, "uploads", "files/s")
     report.add(
       "cpu_ms_per_image", 1000 * processorSeconds / Double(images), "processor time per upload",
       "ms")
@@ -57,7 +57,7 @@ struct EndToEndFigures: Sendable {
   }
 
   var summary: String {
-    "\(Units.count(images, "image")), \(Units.bytes(bytes)), "
+    "\(Units.count(images, "file")), \(Units.bytes(bytes)), "
       + "\(Units.count(queries, "query", "queries")), \(Units.count(slaves, "slave")), "
       + "shadows \(sharing)"
   }
@@ -95,10 +95,10 @@ struct EndToEndBench: Sendable {
   private func upload(
     over connection: ClusterConnection, _ figures: inout EndToEndFigures
   ) async throws -> [UploadItem] {
-    output.remark("uploading \(Units.count(items.count, "image"))")
+    output.remark("uploading \(Units.count(items.count, "file"))")
     let uploader = Uploader(
       target: ImageOwnerTarget(try connection.remote(.imageOwner)),
-      concurrency: Self.concurrency, attempts: 1)
+      concurrency: Self.concurrency, patience: .zero)
     let before = processorSeconds()
     let start = SystemClock().monotonicNanoseconds()
     let outcomes = await uploader.run(items)

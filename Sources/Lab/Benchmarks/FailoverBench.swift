@@ -64,7 +64,7 @@ private final class ContinuousWriters: Sendable {
 
   init(_ masters: ServiceClient, count: Int) {
     self.count = count
-    writes = QuotaWrites(masters: masters, ownersPerCaller: 1)
+    writes = QuotaWrites(masters: masters, sitesPerCaller: 1)
     record = Locked(Record(acknowledged: [UInt64](repeating: 0, count: count)))
   }
 
@@ -256,12 +256,12 @@ struct FailoverBench: Sendable {
 
   /// The number of writers whose last acknowledged number is missing on the masters.
   private func lost(_ acknowledged: [UInt64], _ connection: ClusterConnection) async throws -> Int {
-    let owners = try await connection.remote(.master).call(
+    let reply = try await connection.remote(.master).call(
       MasterCloudMethods.listSites, Empty(), during: "reading the written quotas")
     let stored = Dictionary(
-      owners.owners.map { ($0.owner, $0.maximumBytes) }, uniquingKeysWith: { first, _ in first })
+      reply.sites.map { ($0.site, $0.maximumBytes) }, uniquingKeysWith: { first, _ in first })
     return acknowledged.enumerated().count { writer, number in
-      stored[QuotaWrites.owner(writer, 0), default: 0] < number
+      stored[QuotaWrites.site(writer, 0), default: 0] < number
     }
   }
 }

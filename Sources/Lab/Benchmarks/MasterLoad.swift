@@ -66,22 +66,22 @@ struct MasterLoad: Sendable {
   }
 }
 
-/// Makes small changes to the masters' state: each sets an owner's quota, which is one log entry.
+/// Makes small changes to the masters' state: each sets a site's quota, which is one log entry.
 struct QuotaWrites: Sendable {
   let masters: ServiceClient
-  /// Owners per caller; callers do not share owners.
-  var ownersPerCaller = 16
+  /// Sites per caller; callers do not share sites.
+  var sitesPerCaller = 16
   var timeout = Duration.seconds(10)
 
   /// A name with the maximum length of 63 characters.
-  static func owner(_ caller: Int, _ number: Int) -> String {
+  static func site(_ caller: Int, _ number: Int) -> String {
     let name = "bench-\(caller)-\(number)-"
     return name + String(repeating: "x", count: 63 - name.count)
   }
 
   func write(_ caller: Int, _ number: UInt64) async throws {
     let request = SetQuotaRequest(
-      owner: Self.owner(caller, Int(number % UInt64(ownersPerCaller))), maximumBytes: number + 1)
+      site: Self.site(caller, Int(number % UInt64(sitesPerCaller))), maximumBytes: number + 1)
     _ = try await masters.unary(
       MasterCloudMethods.setQuota, request, CallOptions(timeout: timeout))
   }

@@ -19,7 +19,7 @@ struct RepairFigures: Sendable {
     }
   }
 
-  var images = 0
+  var files = 0
   var slaves = 0
   var sharing = ""
   var quiet = Queries()
@@ -38,7 +38,7 @@ struct RepairFigures: Sendable {
 
   var report: BenchReport {
     var report = BenchReport()
-    report.add("images", images)
+    report.add("images", files)
     report.add("slaves", slaves)
     report.add("sharing", .string(sharing))
     report.add("repair_seconds", repairSeconds, "until everything was repaired", "s")
@@ -61,18 +61,18 @@ struct RepairFigures: Sendable {
     report.add("queries_quiet", quiet.times.totalCount)
     report.add("queries_repair", repair.times.totalCount)
     report.add("queries_failed", quiet.failed + repair.failed, "failed queries")
-    report.add("images_not_whole", notWhole, "incomplete images")
-    report.add("images_lost", lost, "lost images")
+    report.add("images_not_whole", notWhole, "incomplete files")
+    report.add("images_lost", lost, "lost files")
     return report
   }
 
   var summary: String {
-    "\(Units.count(images, "image")), \(Units.count(slaves, "slave")), shadows \(sharing), "
+    "\(Units.count(files, "file")), \(Units.count(slaves, "slave")), shadows \(sharing), "
       + "\(quiet.times.totalCount) and \(repair.times.totalCount) queries"
   }
 }
 
-/// Stores images, queries continuously, and breaks four slaves in different ways.
+/// Stores files, queries continuously, and breaks four slaves in different ways.
 struct RepairBench: Sendable {
   let cluster: DevCluster
   let items: [UploadItem]
@@ -101,9 +101,9 @@ struct RepairBench: Sendable {
     let master = try connection.remote(.master)
     var figures = RepairFigures()
     figures.slaves = cluster.plan.nodes(.slave).count
-    figures.sharing = "random per image, s - r at least 3, s at most \(figures.slaves - 4)"
+    figures.sharing = "random per object, s - r at least 3, s at most \(figures.slaves - 4)"
     let ids = try await Self.upload(items, over: connection, output)
-    figures.images = ids.count
+    figures.files = ids.count
     let before = try await shadowCounts(ids, master, verify: false)
     output.remark("querying before the failures")
     let user = try connection.remote(.imageUser)
@@ -156,7 +156,7 @@ struct RepairBench: Sendable {
     // Use the totals: the other counters restart with each change of the work.
     figures.totals.doneShadows = figures.totals.rebuiltShadows + figures.totals.copiedShadows
     figures.totals.doneBytes = figures.totals.madeBytes
-    figures.lost = Int(figures.totals.lostImages)
+    figures.lost = Int(figures.totals.lostFiles)
 
     output.remark("reading all shadows and originals")
     let after = try await shadowCounts(ids, master, verify: true)
@@ -168,7 +168,7 @@ struct RepairBench: Sendable {
   static func upload(
     _ items: [UploadItem], over connection: ClusterConnection, _ output: Output
   ) async throws -> [[UInt8]] {
-    output.remark("uploading \(Units.count(items.count, "image"))")
+    output.remark("uploading \(Units.count(items.count, "file"))")
     let uploader = Uploader(
       target: ImageOwnerTarget(try connection.remote(.imageOwner)),
       concurrency: Self.concurrency)
@@ -222,22 +222,22 @@ struct RepairBench: Sendable {
       status.slaves.allSatisfy({ $0.badShadows == 0 }),
       status.slaves[2].scrubbedBytes == 0, repair.rebuiltShadows > 0
     else { return false }
-    // The counters can be briefly zero: confirm with the list of endangered images.
+    // The counters can be briefly zero: confirm with the list of endangered objects.
     return try await connection.master().unary(
       MasterCloudMethods.listEndangered, ListEndangeredRequest(),
       CallOptions(timeout: .seconds(60))
-    ).images.isEmpty
+    ).objects.isEmpty
   }
 
-  /// The number of good shadows of each image.
+  /// The number of good shadows of each file.
   private func shadowCounts(
     _ ids: [[UInt8]], _ master: Remote, verify: Bool
   ) async throws -> [[UInt8]: UInt32] {
     var counts: [[UInt8]: UInt32] = [:]
     for id in ids {
-      let request = ExplainObjectRequest(fileID: id, verify: verify)
+      let request = ExplainObjectRequest(id: id, verify: verify)
       let reply = try await master.call(
-        MasterCloudMethods.explainObject, request, during: "explaining an image",
+        MasterCloudMethods.explainObject, request, during: "explaining a file",
         seconds: 120)
       counts[id] = UInt32(reply.shadows.count { $0.state == .good })
     }

@@ -1,6 +1,5 @@
 import Base
 import Dicom
-import Enrollment
 import Glibc
 import ImageCipher
 import ImagePipeline
@@ -12,9 +11,8 @@ import Similarity
 /// of a patient, a report of 100 words in each study, and a diagnosis in every third.
 struct SyntheticArchive {
   static let codeSpace = "radiology-1"
-  static let owner = "mo-1"
+  static let site = "main"
   static let encoder: UInt64 = 1
-  private static let keyName = KeyName.image(CollectionName(owner: owner))
   private static let kinds = [
     ("CT", "CHEST"), ("CT", "ABDOMEN"), ("CT", "HEAD"), ("MR", "BRAIN"), ("MR", "KNEE"),
     ("DX", "CHEST"), ("DX", "HAND"), ("US", "LIVER"),
@@ -25,112 +23,142 @@ struct SyntheticArchive {
     .split(separator: " ").map(String.init) + (16..<20_000).map { "term\($0)" }
 
   let keys: KeyRing
-  private let version: UInt32
-  private let key: SecretBytes
-  private let entropy = SystemEntropy()
+  private let naming: SiteNaming
+  private let command = PlainRow.Command(.store, by: "gateway-1")
   private var random = SplitMix64(seed: 1)
 
-  init() {
-    (version, key) = (1, SecretBytes(randomCount: 32, entropy: SystemEntropy()))
-    keys = KeyRing(keys: [KeyID(Self.keyName, version): key])
+  /// - Parameter keys: those of an owner of the site.
+  init(keys: KeyRing) throws {
+    self.keys = keys
+    naming = try SiteNaming(site: Self.site, keys: keys)
   }
 
-  /// Nil if these are not the keys of the first owner.
-  init?(keys: KeyRing) {
-    guard let current = keys.current(Self.keyName) else { return nil }
-    (self.keys, version, key) = (keys, current.version, current.key)
+  init() throws {
+    try self.init(
+      keys: KeyRing(keys: [
+        KeyID(.image(CollectionName(site: Self.site)), 1): Self.newKey(),
+        KeyID(.identity(of: Self.site), 1): Self.newKey(),
+      ]))
   }
 
-  mutating func change(series: Int, file: Int) -> ObjectChange {
+  /// An object of one file.
+  mutating func change(series: Int, file: Int) throws -> ObjectChange {
+    let code = MaskedCode(codeSpace: Self.codeSpace, indexKeyVersion: 1, bits: 16)
     var record = ObjectRecord(
-      owner: Self.owner,
-      pictures: [
-        SearchablePicture(code: MaskedCode(codeSpace: Self.codeSpace, indexKeyVersion: 1, bits: 16))
-      ], collection: CollectionName.defaultName)
-    seal(FileIdentity(tags: tags(series: series, file: file)), into: &record)
-    return ObjectChange(fileID: record.fileID, record: record)
+      pictures: [SearchablePicture(code: code)], fileCount: 1, files: [ObjectFile()])
+    let cipher = try seal(metadata(series: series, file: file), into: &record)
+    randomise(&record.pictures, cipher)
+    return Self.change(of: record)
   }
 
-  /// A series with as many files and key slices as the model. It keeps the ids of the model's
-  /// files.
-  mutating func pack(series: Int, like model: ObjectRecord) -> ObjectRecord {
-    var (record, tags) = (model, tags(series: series, file: 0))
-    (tags.fileName, tags.fileDigest) = ("", [])
-    tags.dicom?.instanceUid = ""
-    tags.fileBytes *= UInt64(model.fileCount)
-    tags.instanceNumbers = Array(1...model.fileCount)
-    tags.places = SlicePlaces(
-      tags.instanceNumbers.map { SlicePlace(position: .init(millimetres: Double($0))) })
-    seal(FileIdentity(tags: tags, packKey: bytes(32)), into: &record)
-    func token(_ name: String) -> [UInt8] { Array(sha256(Array(name.utf8)).prefix(16)) }
-    let dicom = tags.dicom ?? DicomAttributes()
-    record.patientToken = token(dicom.patientID)
-    record.tokens = StudyTokens(
-      study: token(dicom.studyUid), series: token(dicom.seriesUid),
-      accession: token(dicom.accession))
+  /// A series with as many files and key slices as the model, with its tokens and rows.
+  mutating func object(series: Int, like model: ObjectRecord) throws -> ObjectRecord {
+    var record = model
+    let metadata = metadata(series: series, file: 0)
+    let cipher = try seal(metadata, into: &record)
+    randomise(&record.pictures, cipher)
+    for index in record.files.indices { record.files[index].instanceToken = bytes(16) }
+    let dicom = metadata.dicom ?? DicomAttributes()
+    record.tokens = [
+      naming.token(.series, dicom.seriesUid), naming.token(.accession, dicom.accession),
+    ]
     return record
   }
 
-  /// A file whose frames have these descriptors and embeddings. Its labels `tenth` and `rare` are
-  /// those of 10 % and 0.5 % of the patients.
-  mutating func change(series: Int, pictures: [(descriptor: [UInt8], embedding: [UInt8])])
+  /// A file whose frames have these descriptors and embeddings. Here a patient has two series. The
+  /// labels `tenth` and `rare` are those of 10 % and 0.5 % of the patients.
+  mutating func change(series: Int, pictures: [(descriptor: [UInt8], embedding: [UInt8])]) throws
     -> ObjectChange
   {
-    var record = ObjectRecord(owner: Self.owner, collection: CollectionName.defaultName)
-    var (tags, patient) = (tags(series: series, file: 0), series / 2)
-    if patient % 10 == 0 { tags.labels.append(Label(key: "tenth", value: "yes")) }
-    if patient % 200 == 1 { tags.labels.append(Label(key: "rare", value: "yes")) }
-    tags.frames = UInt32(pictures.count)
-    self.seal(FileIdentity(tags: tags), into: &record)
-    guard let id = FileID(record.fileID) else { preconditionFailure("it was just made") }
-    func seal(_ text: [UInt8], _ part: SealedDescriptor.Part, _ place: SealedDescriptor.Place)
-      -> [UInt8]
-    {
-      SealedDescriptor.seal(
-        text, part, of: place, owner: Self.owner, under: key, keyVersion: version, entropy: entropy)
-    }
-    let token = Array(sha256(Array("\(patient)".utf8)).prefix(16))
+    let patient = series / 2
+    var metadata = metadata(series: 12 * patient + series % 4, file: 0)
+    if patient % 10 == 0 { metadata.labels.append(Label(key: "tenth", value: "yes")) }
+    if patient % 200 == 1 { metadata.labels.append(Label(key: "rare", value: "yes")) }
+    metadata.frames = UInt32(pictures.count)
+    var record = ObjectRecord(fileCount: 1, files: [ObjectFile()])
+    let cipher = try seal(metadata, into: &record)
     record.pictures = zip(UInt32(0)..., pictures).map { frame, picture in
-      var sealed = SearchablePicture(code: MaskedCode(codeSpace: Self.codeSpace))
-      (sealed.frame, sealed.encoder) = (frame, Self.encoder)
-      sealed.sealedDescriptor = seal(
-        picture.descriptor + token, .whole,
-        .init(fileID: id, frame: frame, codeSpace: Self.codeSpace))
-      sealed.sealedEmbedding = seal(
-        picture.embedding, .embedding, .init(fileID: id, frame: frame, encoder: Self.encoder))
+      var sealed = SearchablePicture(frame: frame, code: MaskedCode(codeSpace: Self.codeSpace))
+      sealed.encoder = Self.encoder
+      cipher.add(descriptor: picture.descriptor, to: &sealed)
+      cipher.add(embedding: picture.embedding, regions: [], to: &sealed)
+      sealed.sealedRegions = []
       return sealed
     }
-    return ObjectChange(fileID: record.fileID, record: record)
+    return Self.change(of: record)
+  }
+
+  /// Masters do not send a site the parts for other sites.
+  private static func change(of record: ObjectRecord) -> ObjectChange {
+    var record = record
+    record.sharedSummary = []
+    for index in record.rows.indices { record.rows[index].shared = [] }
+    return ObjectChange(objectID: record.objectID, record: record)
+  }
+
+  private static func newKey() -> SecretBytes {
+    SecretBytes(randomCount: QMS1.keyBytes, entropy: SystemEntropy())
   }
 
   private mutating func bytes(_ count: Int) -> [UInt8] {
     (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }
   }
 
-  /// Gives the record a new id and key, and its pictures random codes and descriptors.
-  private mutating func seal(_ identity: FileIdentity, into record: inout ObjectRecord) {
-    guard let id = FileID(bytes(16)) else { preconditionFailure("an id has 16 bytes") }
-    var shared = identity.tags ?? FileMetadata()
-    shared.labels.removeAll { $0.key != Label.diagnosis }
-    let (dataKey, patient) = (SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy), bytes(16))
-    for (at, picture) in record.pictures.enumerated() {
-      guard let code = picture.code else { continue }
-      record.pictures[at].code?.code = random.next() >> (64 - UInt64(code.bits))
-      record.pictures[at].sealedDescriptor = SealedDescriptor.seal(
-        bytes(Descriptor.byteCount).map { $0 / 2 } + patient, .whole,
-        of: .init(fileID: id, frame: picture.frame, codeSpace: code.codeSpace), owner: Self.owner,
-        under: key, keyVersion: version, entropy: entropy)
+  private mutating func randomise(_ pictures: inout [SearchablePicture], _ cipher: PictureCipher) {
+    for index in pictures.indices {
+      guard let bits = pictures[index].code?.bits else { continue }
+      pictures[index].code?.code = random.next() >> (64 - UInt64(bits))
+      cipher.add(descriptor: bytes(Descriptor.byteCount).map { $0 / 2 }, to: &pictures[index])
     }
-    (record.fileID, record.imageKeyVersion) = (id.bytes, version)
-    record.imageKeyFingerprint = KeyRing.fingerprint(of: key)
-    record.wrappedDataKey = DataKeyWrap.wrap(
-      dataKey, under: key, keyVersion: version, fileID: id, entropy: entropy)
-    record.sealedTags = SealedTags.seal(shared.encoded(), dataKey: dataKey, entropy: entropy)
-    record.sealedIdentity = SealedIdentity.description.seal(
-      identity.encoded(), of: id, under: key, keyVersion: version, entropy: entropy)
   }
 
-  private func tags(series: Int, file: Int) -> FileMetadata {
+  /// Gives the record new ids, a new key, summaries and rows.
+  private mutating func seal(_ metadata: FileMetadata, into record: inout ObjectRecord) throws
+    -> PictureCipher
+  {
+    record.objectID = ObjectID(marking: bytes(16)).bytes
+    record.site = Self.site
+    for index in record.files.indices {
+      record.files[index].fileID = FileID(marking: bytes(16)).bytes
+    }
+    let numbers = (0..<record.fileCount).map { $0 + (metadata.dicom?.instanceNumber ?? 0) }
+    var summary = ObjectSummary(
+      common: record.fileCount == 1 ? metadata : metadata.common, instanceNumbers: numbers,
+      places: SlicePlaces(numbers.map { SlicePlace(position: .init(millimetres: Double($0))) }),
+      fileID: record.fileCount == 1 ? record.files[0].fileID : [])
+    summary.common?.labels = []
+    summary.common?.fileBytes = metadata.fileBytes * UInt64(record.fileCount)
+    let key = Self.newKey()
+    let objectKeys = ObjectKeys(own: key)
+    record.sealedSummary = PartCipher(summaryUnder: key).seal(summary)
+    record.sharedSummary = PartCipher(summaryUnder: objectKeys.shared).seal(summary)
+    record.rows = try rows(of: record.objectID, key: key, metadata)
+    return PictureCipher(objectKeys)
+  }
+
+  private func rows(of id: [UInt8], key: SecretBytes, _ metadata: FileMetadata) throws
+    -> [SealedRow]
+  {
+    let lineage = naming.lineage(of: metadata)
+    var object = PlainRow(RowName(.object, id))
+    object.facts.parent = lineage.series.bytes
+    object.objectKey = key
+    var series = PlainRow(RowName(.series, lineage.series.bytes))
+    series.facts.parent = lineage.study.bytes
+    var study = PlainRow(RowName(.study, lineage.study.bytes))
+    study.content.patient = metadata.dicom?.patientID ?? ""
+    study.facts = RowFacts(
+      parent: lineage.patient.bytes, consents: [naming.consentToken(study.content.patient)])
+    var ofStudy = PlainRow(RowName(.labels, lineage.study.bytes))
+    ofStudy.content.labels = metadata.labels.filter { $0.key == Label.diagnosis }
+    var ofSeries = PlainRow(RowName(.labels, lineage.series.bytes))
+    ofSeries.content.labels = metadata.labels.filter { $0.key != Label.diagnosis }
+    let rows = [object, series, study] + [ofStudy, ofSeries].filter { !$0.content.labels.isEmpty }
+    return try RowCipher(site: Self.site, keys: keys).commit(of: rows.map { $0.next(by: command) })
+      .rows
+  }
+
+  private func metadata(series: Int, file: Int) -> FileMetadata {
     let study = series / 4
     var random = SplitMix64(seed: UInt64(study))
     func draw(_ range: ClosedRange<Int>) -> Int { Int.random(in: range, using: &random) }
@@ -147,7 +175,7 @@ struct SyntheticArchive {
       seriesDescription: "\(part) \(draw(1...5)) mm", instanceNumber: UInt32(file),
       plane: plane?[series % 4] ?? "", studyDescription: "\(modality) \(part) with contrast")
     var labels = study % 3 == 0 ? [Label(key: Label.diagnosis, value: "C\(draw(0...99))")] : []
-    if series % 4 == 0, file == 0 {
+    if series % 4 == 0 {
       let words = (0..<100).map { _ in
         Self.words[Int(pow(Double(Self.words.count), Double.random(in: 0..<1, using: &random))) - 1]
       }

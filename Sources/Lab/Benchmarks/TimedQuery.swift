@@ -13,14 +13,14 @@ struct TimedQuery {
   /// Throws if there are no results, or if an original is missing.
   init(_ item: UploadItem, over user: Remote, count: Int) async throws {
     let clock = SystemClock()
-    let query = SimilarityQuery(user, QueryImagesHeader(count: UInt32(count), withImages: true))
+    let query = SimilarityQuery(user, QueryImagesHeader(count: UInt32(count), withFiles: true))
     let start = clock.monotonicNanoseconds()
     try await query.run(.file(item.path, sizeBytes: item.sizeBytes)) { result, call in
-      guard result.imageStatus == 0, result.fileBytes > 0 else {
+      guard result.fileStatus == 0, result.fileBytes > 0 else {
         throw CommandFailure(.unavailable, "an original is missing: \(result.problem)")
       }
       let sink = try OriginalSink(
-        .nowhere, tags: result.tags ?? FileMetadata(), fileID: result.fileID)
+        .nowhere, metadata: result.metadata ?? FileMetadata(), fileID: result.fileID)
       try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
       try sink.finish()
       if results == 0 { firstNanoseconds = clock.monotonicNanoseconds() - start }

@@ -4,12 +4,12 @@ import PictureReading
 import TestSupport
 import Testing
 
-/// Pools of real readers in which every PNG file runs an attacker's code.
+/// Pools of real readers in which every PNG file and every archive runs an attacker's code.
 struct TakenOverReader {
   let folder: TemporaryDirectory
   let log = CapturedLog()
 
-  /// It replaces a function of libpng, so it runs after the reader has confined itself.
+  /// Replaces functions of libpng and libarchive, which run after the reader has confined itself.
   private static let library = """
     #define _GNU_SOURCE
     #include <fcntl.h>
@@ -30,6 +30,7 @@ struct TakenOverReader {
       ATTACK;
       return 0;
     }
+    void *archive_read_new(void) { return png_create_read_struct(); }
     """
 
   /// - Parameters:

@@ -8,7 +8,7 @@ import Similarity
 public struct PictureCipher {
   private let cipher: SealedDescriptor
 
-  init(_ keys: ObjectKeys) { cipher = SealedDescriptor(sharedKey: keys.shared) }
+  package init(_ keys: ObjectKeys) { cipher = SealedDescriptor(sharedKey: keys.shared) }
 
   /// For a record that has only its id, its site and the row of its object.
   public init(keysOf record: ObjectRecord, ring: KeyRing) throws(PipelineError) {
@@ -48,11 +48,15 @@ public struct PictureCipher {
   ) throws(PipelineError) -> SearchablePicture {
     var code = try CodeMasker(codeSpace: model.codeSpace, keys: keys).current(description.code)
     code.model = model.id
-    let sealed = cipher.seal(
-      description.descriptor.bytes, at: place(.descriptor, index, code.codeSpace),
-      entropy: Runtime.entropy)
-    return SearchablePicture(
-      file: index.file, frame: index.frame, code: code, sealedDescriptor: sealed)
+    var picture = SearchablePicture(file: index.file, frame: index.frame, code: code)
+    add(descriptor: description.descriptor.bytes, to: &picture)
+    return picture
+  }
+
+  /// The picture must have its code.
+  package func add(descriptor: [UInt8], to picture: inout SearchablePicture) {
+    let place = place(.descriptor, picture.index, picture.code?.codeSpace ?? "")
+    picture.sealedDescriptor = cipher.seal(descriptor, at: place, entropy: Runtime.entropy)
   }
 
   /// Makes the picture a key slice for its encoder.

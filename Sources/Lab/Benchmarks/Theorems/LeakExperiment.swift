@@ -27,9 +27,9 @@ struct LeakExperiment: Sendable {
     self.secret = secret.shuffled(using: &random)
     gallery = self.secret.flatMap { Self.edges(set.pixels($0), side: set.side) }
     classMeans = set.classes.indices.map { label in
-      let members = known.filter { set.labels[$0] == label }
-      return members.reduce([Float](zeros: set.imageElements)) {
-        $0.adding(set.pixels($1), times: 1 / Float(members.count))
+      let participants = known.filter { set.labels[$0] == label }
+      return participants.reduce([Float](zeros: set.imageElements)) {
+        $0.adding(set.pixels($1), times: 1 / Float(participants.count))
       }
     }
   }

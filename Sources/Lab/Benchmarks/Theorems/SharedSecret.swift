@@ -21,10 +21,11 @@ struct SharedSecret {
 
   init(_ secret: [UInt8], _ sharing: Sharing) throws {
     self.sharing = sharing
-    let fileID = FileID(SystemEntropy().bytes(FileID.byteCount))!
-    let bodies = BaiScheme().shares(of: secret, sharing, fileID: fileID, entropy: SystemEntropy())
+    let objectID = ObjectID(SystemEntropy().bytes(ObjectID.byteCount))!
+    let bodies = BaiScheme().shares(
+      of: secret, sharing, objectID: objectID, entropy: SystemEntropy())
     shadows = zip(1..., bodies).map {
-      Share(index: $0, body: $1, fileID: fileID, secretByteCount: secret.count)
+      Share(index: $0, body: $1, objectID: objectID, secretByteCount: secret.count)
     }
     // Use the last shadows, so that an attacker with the first ones does not repeat this sum.
     remainder = FieldBlock(in: secret) - .projection(onto: shadows.reversed().map(\.vector))
@@ -40,7 +41,7 @@ struct SharedSecret {
     }
     let digest = words.map { UInt32($0).littleEndian }.withUnsafeBytes { sha256([UInt8]($0)) }
     let key = HKDF.derive(
-      salt: first.fileID.bytes, inputKeyMaterial: digest, info: "SFMedIR/bai1/Rd",
+      salt: first.objectID.bytes, inputKeyMaterial: digest, info: "SFMedIR/bai1/Rd",
       byteCount: 32)
     let remainderBytes = first.blockCount * FieldBlock.byteCount
     var shard = Array(first.body.suffix((remainderBytes - 1) / sharing.threshold + 1))
@@ -65,7 +66,7 @@ struct SharedSecret {
     stride(from: 2, through: shadows.count, by: 1).lazy.compactMap { threshold in
       BaiScheme().stripe(
         from: shadows.prefix(threshold).map { ($0.index, $0.body) },
-        byteCount: shadows[0].secretByteCount, fileID: shadows[0].fileID)
+        byteCount: shadows[0].secretByteCount, objectID: shadows[0].objectID)
     }.first
   }
 }
@@ -74,7 +75,7 @@ struct SharedSecret {
 struct Share {
   let index: Int
   var body: [UInt8]
-  let fileID: FileID
+  let objectID: ObjectID
   let secretByteCount: Int
 
   /// The vector v_i of the attacked block.

@@ -45,7 +45,7 @@ def _start(run, cluster, key, text):
 
 def hospital(run):
     sources = slices.real(run.options.series)
-    # A nearly empty slice at the end would go into a second pack.
+    # A nearly empty slice at the end would go into a second object.
     paths = slices.write(sources[len(sources) // 2 :][:1], run.scratch / "series", SLICES)
     with run.cluster("--masters", 1, "--no-repair") as cluster:
         cluster.command("upload", *paths)

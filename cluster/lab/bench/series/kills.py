@@ -1,4 +1,4 @@
-"""The step that kills a daemon at each durable step of storing a pack and of erasing a slice."""
+"""The step that kills a daemon at each durable step of storing a series and of erasing a slice."""
 
 import contextlib
 import itertools
@@ -14,7 +14,7 @@ from cluster.lab.bench.series import slices
 from cluster.lab.harness import Failure
 
 SLICES = 6
-# So few that each has a shadow of each pack.
+# So few that each has a shadow of each object.
 SLAVES = 3
 # The layout of the plan in kill_at_sync.c.
 PLAN = struct.Struct("ii")
@@ -64,7 +64,7 @@ class _Trial:
         lines = self._cluster.command("ls", "--files", "--patient", patient, check=False)
         if not (count := sum("image_id" in line for line in lines)):
             return set()
-        self._cluster.command("admin", "study", "get", "--patient", patient, "--out", out)
+        self._cluster.command("get", "--patient", patient, "--out", out)
         fetched = [path.read_bytes() for path in out.iterdir()]
         shutil.rmtree(out)
         found = {path for path in paths if path.read_bytes() in fetched}
@@ -95,7 +95,7 @@ class _Trial:
             lines = self._cluster.command("upload", *paths)
             added = (now[len(before.get(path, b"")) :] for path, now in self._segments().items())
             shadows = sorted(added, key=len)[-SLAVES:]
-            # A compaction adds the bytes of older packs.
+            # A compaction adds the bytes of older objects.
             if len(shadows[-1]) < min(1.5 * len(shadows[0]), self._shadow_limit):
                 self._shadow_limit = 1.5 * len(shadows[0])
                 return paths, lines, shadows

@@ -43,7 +43,7 @@ def _frame_mib(cluster, image, number):
 
     with connect(cluster) as connection:
         before, call = read(), connection.open("sfmedir.v1.ImageUser/GetFrame", 120)
-        request = call.method.request(image_id=bytes.fromhex(image), frame_number=number, side=512)
+        request = call.method.request(file_id=bytes.fromhex(image), frame_number=number, side=512)
         call.send(request, end=True)
         connection.receive_bulk(call, connection.receive_message(call).size_bytes)
         return (read() - before) / 2**20
@@ -65,7 +65,7 @@ def large(run):
     sources, size = slices.real(run.options.series), int(run.options.gib * 2**30)
     path, copy = run.scratch / "large.dcm", run.scratch / "copy.dcm"
     with run.cluster("--pacs") as cluster:
-        # The first image loads code and fills caches.
+        # The first file loads code and fills caches.
         [first, _] = cluster.command("upload", sources[0])
         cluster.command("get", first["image_id"], "-o", copy)
         frames = slices.write_frames(sources, path, size)

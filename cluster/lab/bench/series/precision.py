@@ -54,7 +54,7 @@ def _shares(run, folder, rows, as_series):
                 _, results = query(connection, path.read_bytes(), RESULTS)
                 wanted = path.name.split("-")[0] + "-"
                 shares.append(
-                    statistics.mean(one.tags.file_name.startswith(wanted) for one in results))
+                    statistics.mean(one.metadata.file_name.startswith(wanted) for one in results))
     return shares
 
 

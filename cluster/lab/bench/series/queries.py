@@ -68,7 +68,7 @@ def query(connection, picture, count, **options):
     received = sum(len(part) for part in parts if isinstance(part, bytes))
     results = [one.result for one in results]
     if (len(results) != count or received != sum(one.file_bytes for one in results)
-            or bool(received) != options.get("with_images", False)):
+            or bool(received) != options.get("with_files", False)):
         raise Failure(f"a query has not returned {count} results as requested")
     return summary.summary, results
 
@@ -77,10 +77,10 @@ class _Site:
     def __init__(self, cluster, stored, pictures):
         self._cluster, self._pictures = cluster, pictures
         cluster.command("upload", *stored)
-        # The first fetch of an image checks its record.
+        # The first fetch of a file checks its record.
         with connect(cluster) as connection:
             for picture, by_code in itertools.product(pictures, (False, True)):
-                query(connection, picture, 10, with_images=True, by_code=by_code)
+                query(connection, picture, 10, with_files=True, by_code=by_code)
         self._meter = Meter(nodes(cluster))
 
     def cost(self, count, **options):
@@ -91,7 +91,7 @@ class _Site:
                 len(pictures))
 
     def cost_of_originals(self):
-        both, alone = self.cost(10, with_images=True), self.cost(10)
+        both, alone = self.cost(10, with_files=True), self.cost(10)
         return {role: both[role] - alone[role] for role in both}
 
 
@@ -114,7 +114,7 @@ def queries(run):
         ask_peer()
         peer = Meter({"server": pid})
         ratio, detail = compare(*zip(*(
-            (now.cost(5, with_images=True, by_code=True), peer.by_role(ask_peer, QUERIES * REPEATS))
+            (now.cost(5, with_files=True, by_code=True), peer.by_role(ask_peer, QUERIES * REPEATS))
             for _ in rounds)))
         text = "search by code with 5 originals, to one server"
         run.report("query_vs_server", text, ratio, 2, detail)

@@ -13,7 +13,7 @@ SLICES = 300
 
 
 def _fetch(cluster, paths, out):
-    cluster.command("admin", "study", "get", slices.study_of(paths[0]), "--out", out)
+    cluster.command("get", slices.study_of(paths[0]), "--out", out)
     if {path.read_bytes() for path in out.iterdir()} != {path.read_bytes() for path in paths}:
         raise Failure("the fetched series is not the stored one")
     shutil.rmtree(out)
@@ -97,7 +97,7 @@ def _repair(run, before):
         _store_series(run, cluster)
         shadows = _slaves(cluster, "shadows")
         victim = max(shadows, key=shadows.get)
-        slices_of_shadow = SLICES * run.options.rounds / _ask(cluster, "count(*) FROM images")
+        slices_of_shadow = SLICES * run.options.rounds / _ask(cluster, "count(*) FROM epochs")
         meter = Meter({node: pid for node, pid in nodes(cluster).items() if node != victim})
 
         def repaired():
