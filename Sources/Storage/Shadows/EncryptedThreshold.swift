@@ -20,34 +20,34 @@ public enum EncryptedThresholdError: Error, Equatable, Sendable, CustomStringCon
   }
 }
 
-/// An image's threshold r and the key of its shadows' tags, encrypted with AES-256-GCM under K_rEK.
+/// An image's threshold r and the key of its shadows' MACs, encrypted with AES-256-GCM under K_rEK.
 /// It is part of the placement record (`docs/formats/encrypted-threshold.md`).
 ///
 /// The plain text always has 48 bytes: r, fifteen zeros, the key. The seal covers the image and the
 /// epoch, so that the threshold of one record does not open in another.
 public struct EncryptedThreshold: Equatable, Sendable {
-  /// Key version, nonce, cipher text and tag.
-  public static let byteCount = 4 + AES256GCM.nonceBytes + plainByteCount + AES256GCM.tagBytes
+  /// Key version, nonce, cipher text and MAC.
+  public static let byteCount = 4 + AES256GCM.nonceBytes + plainByteCount + AES256GCM.macBytes
   private static let thresholdByteCount = 16
-  private static let plainByteCount = thresholdByteCount + ShadowCodec.tagKeyBytes
+  private static let plainByteCount = thresholdByteCount + ShadowCodec.macKeyBytes
 
   /// The version of K_rEK that opens it.
   public let keyVersion: UInt32
   private let nonce: [UInt8]
   private let sealed: [UInt8]
 
-  /// Seals `threshold`, 2 to 255, and the key of the tags with a new random nonce.
+  /// Seals `threshold`, 2 to 255, and the key of the MACs with a new random nonce.
   public init(
-    threshold: Int, tagKey: SecretBytes, key: SecretBytes, keyVersion: UInt32, objectID: ObjectID,
+    threshold: Int, macKey: SecretBytes, key: SecretBytes, keyVersion: UInt32, objectID: ObjectID,
     epoch: UInt32, entropy: some Entropy
   ) {
     precondition((2...255).contains(threshold), "threshold \(threshold)")
     precondition(
-      tagKey.count == ShadowCodec.tagKeyBytes, "the key of the tags has \(tagKey.count) bytes")
+      macKey.count == ShadowCodec.macKeyBytes, "the key of the MACs has \(macKey.count) bytes")
     var plain = [UInt8](repeating: 0, count: Self.thresholdByteCount)
     plain.reserveCapacity(Self.plainByteCount)
     plain[0] = UInt8(threshold)
-    tagKey.withBytes { plain += $0 }
+    macKey.withBytes { plain += $0 }
     defer { zero(&plain) }
     let nonce = entropy.bytes(AES256GCM.nonceBytes)
     self.keyVersion = keyVersion
@@ -68,7 +68,7 @@ public struct EncryptedThreshold: Equatable, Sendable {
     sealed = Array(bytes[(4 + AES256GCM.nonceBytes)...])
   }
 
-  /// Key version (big-endian), nonce, cipher text, tag: 80 bytes.
+  /// Key version (big-endian), nonce, cipher text, MAC: 80 bytes.
   public var bytes: [UInt8] {
     var bytes: [UInt8] = []
     bytes.reserveCapacity(Self.byteCount)
@@ -76,10 +76,10 @@ public struct EncryptedThreshold: Equatable, Sendable {
     return bytes + nonce + sealed
   }
 
-  /// Returns the threshold and the key of the tags. `key` is K_rEK of version ``keyVersion``.
+  /// Returns the threshold and the key of the MACs. `key` is K_rEK of version ``keyVersion``.
   public func open(
     key: SecretBytes, objectID: ObjectID, epoch: UInt32
-  ) throws(EncryptedThresholdError) -> (threshold: Int, tagKey: SecretBytes) {
+  ) throws(EncryptedThresholdError) -> (threshold: Int, macKey: SecretBytes) {
     let opened = key.withBytes { key in
       Result { () throws(AuthenticationFailure) in
         try AES256GCM.open(
@@ -91,9 +91,9 @@ public struct EncryptedThreshold: Equatable, Sendable {
     guard plain.count == Self.plainByteCount, plain[0] >= 2,
       plain[1..<Self.thresholdByteCount].allSatisfy({ $0 == 0 })
     else { throw .unknownForm }
-    var tagKey = Array(plain[Self.thresholdByteCount...])
-    defer { zero(&tagKey) }
-    return (Int(plain[0]), SecretBytes(tagKey))
+    var macKey = Array(plain[Self.thresholdByteCount...])
+    defer { zero(&macKey) }
+    return (Int(plain[0]), SecretBytes(macKey))
   }
 
   private static func bound(to objectID: ObjectID, _ epoch: UInt32) -> [UInt8] {

@@ -1,6 +1,6 @@
 import Base
 
-/// Consecutive stripes of one of the s shadows of a secret. Invariant: their tags are valid.
+/// Consecutive stripes of one of the s shadows of a secret. Invariant: their MACs are valid.
 public struct Shadow: Equatable, Sendable {
   /// 1 to 255.
   public let index: Int
@@ -18,17 +18,17 @@ public struct Shadow: Equatable, Sendable {
 /// All methods take time in proportion to the stripes, which must not be empty. Erased stripes are
 /// zeros in all results, whatever the shadows have there.
 public struct ShadowCodec: Sendable {
-  public static let tagKeyBytes = AES256GCM.keyBytes
+  public static let macKeyBytes = AES256GCM.keyBytes
 
   public let layout: StripeLayout
   private let objectID: ObjectID
-  private let tagKey: SecretBytes
-  /// What each tag covers besides its share.
+  private let macKey: SecretBytes
+  /// What each MAC covers besides its share.
   private let header: [UInt8]
 
-  /// - Parameter tagKey: random, and used for this sharing only.
-  public init(_ layout: StripeLayout, objectID: ObjectID, epoch: UInt32, tagKey: SecretBytes) {
-    (self.layout, self.objectID, self.tagKey) = (layout, objectID, tagKey)
+  /// - Parameter macKey: random, and used for this sharing only.
+  public init(_ layout: StripeLayout, objectID: ObjectID, epoch: UInt32, macKey: SecretBytes) {
+    (self.layout, self.objectID, self.macKey) = (layout, objectID, macKey)
     var header = objectID.bytes
     header.append(bigEndian: epoch)
     header.append(bigEndian: UInt64(layout.secretByteCount))
@@ -36,7 +36,7 @@ public struct ShadowCodec: Sendable {
   }
 
   /// Returns the shadows 1 to s. Split each stripe once: a second split would repeat the nonces of
-  /// its tags.
+  /// its MACs.
   ///
   /// - Parameter bytes: those of the secret in these stripes.
   public func split(
@@ -54,7 +54,7 @@ public struct ShadowCodec: Sendable {
           layout.scheme.split(
             UnsafeRawBufferPointer(rebasing: secret[place.secret]), of: objectID,
             threshold: layout.threshold, into: shares, entropy: entropy)
-          for (index, share) in zip(1..., shares) { appendTag(to: share, index, place) }
+          for (index, share) in zip(1..., shares) { appendMAC(to: share, index, place) }
         }
       }
     }
@@ -69,14 +69,14 @@ public struct ShadowCodec: Sendable {
     let isValid = withArrays([body]) { start in
       places(of: stripes).allSatisfy { place in
         if place.isErased { return true }
-        let stored = Array(body[place.share.upperBound...].prefix(AES256GCM.tagBytes))
-        return constantTimeEqual(tag(of: start[0] + place.share.lowerBound, index, place), stored)
+        let stored = Array(body[place.share.upperBound...].prefix(AES256GCM.macBytes))
+        return constantTimeEqual(mac(of: start[0] + place.share.lowerBound, index, place), stored)
       }
     }
     guard isValid else { return nil }
     var body = body
     for place in layout.erasedParts.isEmpty ? [] : places(of: stripes) where place.isErased {
-      body.replaceSubrange(place.tagged, with: repeatElement(0, count: place.tagged.count))
+      body.replaceSubrange(place.withMAC, with: repeatElement(0, count: place.withMAC.count))
     }
     return Shadow(index: index, stripes: stripes, body: body)
   }
@@ -106,9 +106,9 @@ public struct ShadowCodec: Sendable {
     let body = makeBytes(bodies[0].count) { body in
       withArrays(bodies) { bodies in
         places(of: stripes).allSatisfy { place in
-          if place.isErased { return Self.clear(place.tagged, in: body) }
+          if place.isErased { return Self.clear(place.withMAC, in: body) }
           let share = body.assumingMemoryBound(to: UInt8.self).baseAddress! + place.share.lowerBound
-          defer { appendTag(to: share, lost, place) }
+          defer { appendMAC(to: share, lost, place) }
           return layout.scheme.repair(
             lost, from: bodies.map { $0 + place.share.lowerBound }, indices: indices,
             stripeByteCount: place.secret.count, into: share)
@@ -147,7 +147,7 @@ public struct ShadowCodec: Sendable {
     let share: Range<Int>
     let isErased: Bool
 
-    var tagged: Range<Int> { share.lowerBound..<share.upperBound + AES256GCM.tagBytes }
+    var withMAC: Range<Int> { share.lowerBound..<share.upperBound + AES256GCM.macBytes }
   }
 
   private func places(of stripes: Range<Int>) -> [Place] {
@@ -156,7 +156,7 @@ public struct ShadowCodec: Sendable {
     )
     return stripes.map { number in
       let secret = layout.secretRange(of: number..<number + 1)
-      let share = layout.bodyRange(of: number..<number + 1).dropLast(AES256GCM.tagBytes)
+      let share = layout.bodyRange(of: number..<number + 1).dropLast(AES256GCM.macBytes)
       return Place(
         number: number, secret: secret.lowerBound - secretStart..<secret.upperBound - secretStart,
         share: share.lowerBound - bodyStart..<share.upperBound - bodyStart,
@@ -164,18 +164,18 @@ public struct ShadowCodec: Sendable {
     }
   }
 
-  private func tag(of share: UnsafePointer<UInt8>, _ index: Int, _ place: Place) -> [UInt8] {
+  private func mac(of share: UnsafePointer<UInt8>, _ index: Int, _ place: Place) -> [UInt8] {
     var nonce: [UInt8] = []
     nonce.append(bigEndian: UInt64(place.number))
     nonce.append(bigEndian: UInt32(index))
-    let code = tagKey.withBytes { GMAC(key: $0, nonce: nonce) }
+    let code = macKey.withBytes { GMAC(key: $0, nonce: nonce) }
     header.withUnsafeBytes { code.update($0) }
     code.update(UnsafeRawBufferPointer(start: share, count: place.share.count))
     return code.finalize()
   }
 
-  private func appendTag(to share: UnsafeMutablePointer<UInt8>, _ index: Int, _ place: Place) {
+  private func appendMAC(to share: UnsafeMutablePointer<UInt8>, _ index: Int, _ place: Place) {
     (share + place.share.count).update(
-      from: tag(of: share, index, place), count: AES256GCM.tagBytes)
+      from: mac(of: share, index, place), count: AES256GCM.macBytes)
   }
 }

@@ -4,7 +4,7 @@ public enum ShadowError: Error, Equatable, Sendable, CustomStringConvertible {
   case secretTooLarge(byteCount: UInt64)
   /// `have` counts different indices only.
   case notEnoughShadows(have: Int, need: Int)
-  /// The shadows have valid tags, but no split can have made them.
+  /// The shadows have valid MACs, but no split can have made them.
   case contradictoryShadows
 
   public var description: String {
@@ -13,7 +13,7 @@ public enum ShadowError: Error, Equatable, Sendable, CustomStringConvertible {
     case .secretTooLarge(let byteCount):
       "a secret of \(byteCount) bytes exceeds the limit of \(StripeLayout.maximumSecretBytes)"
     case .notEnoughShadows(let have, let need): "\(have) shadows are too few: \(need) are needed"
-    case .contradictoryShadows: "the shadows contradict each other although their tags are valid"
+    case .contradictoryShadows: "the shadows contradict each other although their MACs are valid"
     }
   }
 }

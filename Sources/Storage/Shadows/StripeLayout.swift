@@ -13,7 +13,7 @@ public struct StripeLayout: Sendable {
   let scheme: BaiScheme
   /// r
   public let threshold: Int
-  /// The parts whose shares and tags are zeros.
+  /// The parts whose shares and MACs are zeros.
   public let erasedParts: Set<Int>
   /// Where each part begins, and then the end.
   private var starts = [(stripe: 0, secret: 0, body: 0)]
@@ -34,14 +34,14 @@ public struct StripeLayout: Sendable {
       throw .impossibleThreshold(threshold)
     }
     (self.scheme, self.threshold, erasedParts) = (scheme, threshold, erased)
-    let step = taggedBytes(Self.stripeBytes)
+    let step = bytesWithMAC(Self.stripeBytes)
     for (part, count) in parts.enumerated() {
       let start = starts[part]
       guard count <= Self.maximumSecretBytes - UInt64(start.secret) else {
         throw .secretTooLarge(byteCount: count)
       }
       let whole = max(0, Int(count) - 1) / Self.stripeBytes
-      let last = taggedBytes(Int(count) - whole * Self.stripeBytes)
+      let last = bytesWithMAC(Int(count) - whole * Self.stripeBytes)
       starts.append(
         (start.stripe + whole + 1, start.secret + Int(count), start.body + whole * step + last))
     }
@@ -75,7 +75,7 @@ public struct StripeLayout: Sendable {
     offsets(of: stripes.lowerBound).secret..<offsets(of: stripes.upperBound).secret
   }
 
-  /// The shares of these stripes, with their tags.
+  /// The shares of these stripes, with their MACs.
   public func bodyRange(of stripes: Range<Int>) -> Range<Int> {
     offsets(of: stripes.lowerBound).body..<offsets(of: stripes.upperBound).body
   }
@@ -93,7 +93,7 @@ public struct StripeLayout: Sendable {
     let start = starts[lastStart { $0.stripe <= stripe }]
     let count = stripe - start.stripe
     return (
-      start.secret + count * Self.stripeBytes, start.body + count * taggedBytes(Self.stripeBytes)
+      start.secret + count * Self.stripeBytes, start.body + count * bytesWithMAC(Self.stripeBytes)
     )
   }
 
@@ -107,8 +107,8 @@ public struct StripeLayout: Sendable {
     return low
   }
 
-  private func taggedBytes(_ stripeByteCount: Int) -> Int {
+  private func bytesWithMAC(_ stripeByteCount: Int) -> Int {
     scheme.shareByteCount(stripeByteCount: stripeByteCount, threshold: threshold)
-      + AES256GCM.tagBytes
+      + AES256GCM.macBytes
   }
 }
