@@ -25,6 +25,8 @@ final class Draft {
   private var stored: [RowName: PlainRow] = [:]
   /// The rows that do not open. `stored` has harmless values in their place.
   private(set) var damaged: Set<RowName> = []
+  /// The ids of visible files that an upload must replace.
+  private(set) var lost: Set<[UInt8]> = []
   private var edited: [RowName: PlainRow] = [:]
   private var conditions: Set<RowName> = []
 
@@ -55,6 +57,14 @@ final class Draft {
       for object in objects { stored.merge(object.view?.rows ?? [:]) { known, _ in known } }
       try add(rows, keys: ring)
     }
+  }
+
+  /// Asks which of these stored files have lost their shadows or their key for good.
+  func findLost(among ids: [[UInt8]]) async throws {
+    if ids.isEmpty { return }
+    let reply = try await owner.ask(
+      MasterCloudMethods.hasFiles, HasFilesRequest(names: ids), context)
+    lost.formUnion(zip(ids, reply.stored).filter { !$1 }.map(\.0))
   }
 
   /// Reads a row that may have no object, such as a study that its series have left.

@@ -16,7 +16,7 @@ struct CopyRule {
   /// Throws if the file is refused or dropped.
   func verdict(on file: PreparedFile) throws -> Verdict {
     if let same = draft.found.copies(file.id.bytes).first(where: draft.isVisible) {
-      return .keep(same)
+      return draft.lost.contains(same.file.fileID) ? .store(replacing: same) : .keep(same)
     }
     let match = draft.found.match(file.instanceToken)
     if match.rejected { throw RPCError(.instanceRejected, "a rejection note names this instance") }
@@ -43,6 +43,13 @@ struct CopyRule {
   /// Whether a new copy of an instance takes the place of the stored one.
   private func supersedes(_ file: PreparedFile, _ stored: FileCopy, isRemoved: Bool) throws -> Bool
   {
+    // Otherwise any copy could replace the original while its slaves are away.
+    guard stored.file.sealed != nil || isRemoved else {
+      throw RPCError(
+        .notEnoughShadows,
+        "the file \(stored.file.fileID.hex) has the same instance UID, and cannot be read now;"
+          + " try again, or remove it if it is lost")
+    }
     // A copy that cannot be opened is of no use, and its removal can be undone.
     guard let old = stored.opened?.identity, let before = old.metadata else { return true }
     guard before.dicom?.instanceUid == file.metadata.dicom?.instanceUid else {

@@ -40,6 +40,10 @@ struct SeriesPlacement {
     // Consent matters only for files that may be shared, and a patient may have many studies.
     let mayBeShared = !requested.isEmpty || !draft.owner.rules.isEmpty
     try await draft.load(names + (mayBeShared ? consents : []), .descriptions, study: named.study)
+    try await draft.findLost(
+      among: files.map(\.id.bytes).filter {
+        draft.found.copies($0).contains(where: draft.isVisible)
+      })
     if !mayBeShared, !draft[.series(named.series)].facts.collection.isEmpty {
       try await draft.load(consents, .samples)
     }
@@ -153,9 +157,13 @@ struct SeriesPlacement {
         ],
         [Subject.study(lineage.study), .series(series), .file(id)])
       for case (let old?, let new) in pairs
-      where draft.labels(of: new).isEmpty && draft.found.counts(new.bytes).files == 0
+      where old != new && (new.level == .file || draft.labels(of: new).isEmpty)
+        && draft.found.counts(new.bytes).files == 0
         && (new.level != .study || copy.object.lineage.patient == lineage.patient)
       {
+        // A file that returns may have outdated labels of its own.
+        draft[.labels(new)].content.labels = []
+        draft.depend(on: .labels(old))
         try copying.set(draft.labels(of: old), of: new, in: series, describedBy: metadata)
       }
     }

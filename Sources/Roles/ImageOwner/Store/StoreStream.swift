@@ -98,8 +98,10 @@ struct StoreStream: Sendable {
         try await start(work(for: slot, first, bytes.reader))
       }
     } catch {
-      try await bytes.discardRest()
+      try bytes.checkStream()
+      // The sender need not transfer a large file to learn that it is refused.
       try await answers.send([slot.reply(error)])
+      try await bytes.discardRest()
     }
   }
 
@@ -234,6 +236,9 @@ private struct AnnouncedBytes {
       }
     }
   }
+
+  /// Throws if the stream is broken.
+  func checkStream() throws { _ = try left.withLock { $0 }.get() }
 
   func discardRest() async throws {
     while try left.withLock({ $0 }).get() > 0 { _ = try await reader.next(1 << 20) }

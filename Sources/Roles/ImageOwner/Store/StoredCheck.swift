@@ -18,11 +18,12 @@ struct StoredCheck {
     }
     let ids = digests.map { draft.naming.fileID(fileDigest: $0).bytes }
     try await draft.load(ids, .samples)
+    try await draft.findLost(among: ids.filter { !draft.found.copies($0).isEmpty })
     let replies = zip(UInt32(0)..., ids).map { index, id in
       var reply = StoreReply(index: index, fileID: id)
       if let copy = draft.found.copies(id).first(where: draft.isVisible) {
         reply.identify(id, in: copy.object.lineage)
-        reply.existed = copy.object.common.damage.isEmpty
+        reply.existed = copy.object.common.damage.isEmpty && !draft.lost.contains(id)
       }
       return reply
     }
