@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Demonstrates SFMedIR with a cluster of real daemons on this machine: stores images while a slave
-# and the leading master crash, finds similar images, compares every original, and erases an image.
+# Demonstrates SFMedIR with a cluster of real daemons on this machine: stores files while a slave
+# and the leading master crash, finds similar cases, compares every original, takes back two
+# mistakes, and erases a file.
 #
 # Usage: cluster/demo.sh             with a synthetic archive
-#        IMAGES=DIR cluster/demo.sh  with the images in DIR
+#        IMAGES=DIR cluster/demo.sh  with the files in DIR
 # SFMEDIR_BIN is a folder with built programs. Without it the script builds them, as 'make test'
 # does, with BUILD_OPTIONS.
 # On a terminal it ends with a link to the page, and serves that until Ctrl-C. The results stay in a
@@ -90,7 +91,7 @@ collect_images() {
   if [ -n "${IMAGES:-}" ]; then
     [ -d "$IMAGES" ] || fail "IMAGES=$IMAGES is not a folder"
     images=$(cd "$IMAGES" && pwd)
-    printf 'images of %s\n' "$images"
+    printf 'files of %s\n' "$images"
   else
     images=$work/images
     "$sfmedir" dev phantom --archive --out "$images" --count "$patients" --seed 7
@@ -114,7 +115,7 @@ leader() { state | { grep '"leads":true' || true; } | text node; }
 # already_stored.
 stored_files() { grep -E '"status":"(already_)?stored"' upload.json || true; }
 
-# Wait until this percentage of the images is stored or the upload has ended.
+# Wait until this percentage of the files is stored or the upload has ended.
 await_stored() {
   local stored
   while kill -0 "$upload" 2>/dev/null; do
@@ -128,7 +129,7 @@ await_stored() {
 
 # Kill a slave after 25 % of the upload, and the leading master after 50 %.
 store_and_kill() {
-  step "Storing the images while slave $victim and the leading master are killed"
+  step "Storing the files while slave $victim and the leading master are killed"
   local log=upload.json total stored status=0
   : >"$log"
   master=$(leader)
@@ -145,28 +146,28 @@ store_and_kill() {
   wait "$upload" || status=$?
   cat upload.errors >&2
   grep '"status":"failed"' "$log" | text error >&2 || true
-  # IMAGES may have files that are refused, such as archives, and damaged ones.
+  # IMAGES may have files that are refused, and damaged ones.
   local refused failed again
-  refused=$(grep -cE '"reason":"(UndecodableImage|NotAnImage)"' "$log" || true)
+  refused=$(grep -cE '"reason":"(UndecodableImage|NotAnImage|UnreadableArchive)"' "$log" || true)
   failed=$(grep -c '"status":"failed"' "$log" || true)
-  [ "$failed" -eq "$refused" ] || fail "not every image was stored (exit code $status)"
+  [ "$failed" -eq "$refused" ] || fail "not every file was stored (exit code $status)"
   [ "$status" -eq 0 ] || [ "$refused" -gt 0 ] || grep -q 'it is damaged' "$log" ||
     fail "the upload did not end (exit code $status)"
   stored_count=$(stored_files | wc -l)
-  [ "$stored_count" -gt 0 ] || fail 'no image was stored'
-  printf '%s images stored; %s was killed %s, the leader %s %s\n' \
+  [ "$stored_count" -gt 0 ] || fail 'no file was stored'
+  printf '%s files stored; %s was killed %s, the leader %s %s\n' \
     "$stored_count" "$victim" "$victim_moment" "$master" "$master_moment"
-  # A second upload must find all acknowledged images and send none. It waits for the embeddings.
+  # A second upload must find all acknowledged files and send none. It waits for the embeddings.
   again=$("$sfmedir" upload "$images" --wait --json 2>/dev/null |
     grep '"type":"summary"' || true)
-  [ "$(number stored <<<"$again")" = 0 ] || fail "images were stored twice: $again"
-  [ "$(number already_stored <<<"$again")" = "$stored_count" ] || fail "images are missing: $again"
-  printf 'a second upload found all images stored\n'
+  [ "$(number stored <<<"$again")" = 0 ] || fail "files were stored twice: $again"
+  [ "$(number already_stored <<<"$again")" = "$stored_count" ] || fail "files are missing: $again"
+  printf 'a second upload found all files stored\n'
   if [ -f "$images/labels.csv" ]; then "$sfmedir" label --import "$images/labels.csv"; fi
 }
 
 query_some() {
-  step 'Finding similar images while the slave and the master are down'
+  step 'Finding similar cases while the slave and the master are down'
   local query index stride start=0
   answered=0
   mapfile -t files < <(stored_files | text path | sort -u)
@@ -197,7 +198,8 @@ get_all() {
     id=$(text image_id <<<"$line")
     path=$(text path <<<"$line")
     "$sfmedir" get "$id" -o "originals/$id" >/dev/null
-    [ "$(sha256sum <"$path")" = "$(sha256sum <"originals/$id")" ] ||
+    # A file from an archive has no path of its own. 'get' has verified its SHA-256.
+    [ ! -f "$path" ] || cmp -s "$path" "originals/$id" ||
       fail "the original of $path differs from the file"
     identical=$((identical + 1))
   done < <(stored_files)
@@ -223,18 +225,33 @@ bring_back() {
   printf '%s has all %s log entries; %s leads\n' "$master" "$commit" "$(leader)"
 }
 
+undo_mistakes() {
+  step 'Giving a series a wrong diagnosis, removing it, and taking both back'
+  local series before label removal
+  series=$(stored_files | sed -n 1p | text series_id)
+  before=$("$sfmedir" ls "$series" --json)
+  label=$("$sfmedir" label "$series" diagnosis=wrong --json | text command_id)
+  removal=$("$sfmedir" rm "$series" --json | text command_id)
+  "$sfmedir" history "$series"
+  "$sfmedir" undo "$removal" --yes >/dev/null
+  printf '\n'
+  "$sfmedir" undo "$label" --yes
+  [ "$("$sfmedir" ls "$series" --json)" = "$before" ] || fail 'the undo has not restored the series'
+  printf 'the series has its files and labels again\n'
+}
+
 remove_one() {
-  step 'Removing one image, and asking who has used it'
+  step 'Removing one file, and asking who has used it'
   local id status=0
   id=$(stored_files | head -n 1 | text image_id)
   "$sfmedir" rm "$id"
   "$sfmedir" get "$id" -o removed 2>/dev/null || status=$?
-  [ "$status" -eq 66 ] || fail "the removed image can still be fetched (exit code $status)"
-  if "$sfmedir" ls --json | grep -q "$id"; then fail 'the removed image is still listed'; fi
+  [ "$status" -eq 66 ] || fail "the removed file can still be fetched (exit code $status)"
+  if "$sfmedir" ls --json | grep -q "$id"; then fail 'the removed file is still listed'; fi
   printf 'it can no longer be fetched or listed\n'
   # The audit and the erasure need all nodes.
   "$sfmedir" dev restart --dir "$work/cluster" "$victim" >/dev/null
-  "$sfmedir" admin audit --image "$id"
+  "$sfmedir" admin audit --id "$id"
   step 'Erasing it from all disks'
   "$sfmedir" rm --erase --receipt receipt.txt "$id" >/dev/null
   [ -s receipt.txt ] || fail 'the receipt is missing'
@@ -266,14 +283,16 @@ store_and_kill
 query_some
 get_all
 bring_back
+undo_mistakes
 remove_one
 
 step 'Done'
-printf '%s images were stored, and all originals are identical to their files\n' "$identical"
+printf '%s files were stored, and all originals are identical to their files\n' "$identical"
 printf 'slave %s was killed %s\n' "$victim" "$victim_moment"
 printf 'leading master %s was killed %s; the other master took over\n' "$master" "$master_moment"
 printf '%s queries were answered; montage: %s\n' "$answered" "$work/montage-1.png"
-printf 'one image was erased, with a signed receipt\n'
+printf 'a wrong label and a removal were taken back\n'
+printf 'one file was erased, with a signed receipt\n'
 show_page
 "$sfmedir" dev down --dir "$work/cluster" --wipe
 up=no

@@ -19,7 +19,7 @@ FORBIDDEN = "sfmedir.v1.SlaveCloud/DeleteShadows"
 UNKNOWN = "sfmedir.v1.SlaveCloud/NoSuchMethod"
 # These two end only when their caller cancels them. The second one does not read its request.
 HANGING = "sfmedir.v1.SlaveCloud/SlaveStatus"
-HANGING_UNREAD = "sfmedir.v1.ImageUser/GetImage"
+HANGING_UNREAD = "sfmedir.v1.ImageUser/GetFile"
 JOIN = "sfmedir.v1.KeyControl/Join"
 DRAIN = "sfmedir.v1.ImageUser/UserStatus"
 

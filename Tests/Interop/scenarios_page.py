@@ -8,9 +8,9 @@ from sfmedir_frames import (
     ProtocolViolation, encode_frame)
 from sfmedir_session import Session
 
-HAS_IMAGES = "sfmedir.v1.MasterCloud/HasImages"
+HAS_FILES = "sfmedir.v1.MasterCloud/HasFiles"
 PUT = "sfmedir.v1.SlaveCloud/PutShadow"
-IMAGE = bytes(range(16))
+FILE = bytes(range(16))
 NAME = bytes(range(0x10, 0x20))
 
 
@@ -48,9 +48,9 @@ def worked_examples(environment):
     session.start()
     same(sent(session), hello, "hello")
     session.receive(hello)
-    call = session.open(HAS_IMAGES, 5)
+    call = session.open(HAS_FILES, 5)
     same(sent(session), header, "header")
-    call.send(environment.message("HasImagesRequest", image_ids=[IMAGE]), end=True)
+    call.send(environment.message("HasFilesRequest", names=[FILE]), end=True)
     credit = session.send_credit
     same(sent(session), message, "message")
     expect(credit - session.send_credit == 18 + 64, "the charge")
@@ -68,14 +68,14 @@ def worked_examples(environment):
     # The refusal is for stream 1, which only a new session can use.
     session = Session(environment.schemas)
     session.receive(hello)
-    call = session.open(HAS_IMAGES, 5)
+    call = session.open(HAS_FILES, 5)
     session.receive(refusal)
     expect(call.error.status == "PERMISSION_DENIED", f"the refusal was {call.error}")
-    expect(call.error.message == f"role scs may not call {HAS_IMAGES}", f"it was {call.error}")
+    expect(call.error.message == f"role scs may not call {HAS_FILES}", f"it was {call.error}")
 
     session = Session(environment.schemas)
     session.receive(hello)
-    call = session.open(HAS_IMAGES, 5)
+    call = session.open(HAS_FILES, 5)
     session.out.clear()
     session.write(WINDOW, 0, (4 << 20).to_bytes(4, "big"))
     call.abandon()
@@ -120,7 +120,7 @@ def violations(environment):
         try:
             if data.startswith(first):
                 session.receive(first)
-                session.open(HAS_IMAGES, 5)
+                session.open(HAS_FILES, 5)
                 data = data[len(first):]
             session.receive(data)
         except ProtocolViolation:

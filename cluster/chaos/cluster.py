@@ -125,7 +125,7 @@ class Cluster:
         self.programs.run(program.name, *words, "--initialize")
 
     def erase_at_once(self):
-        """Otherwise the upload of a removed image only restores it, and writes no shadow."""
+        """Otherwise no removed file expires during a scenario, and no shadow is deleted."""
         for node in self.of_role("mcs"):
             file = self.folder / "cluster" / "config" / f"{node}.toml"
             file.write_text("undo_days = 0\n" + file.read_text())

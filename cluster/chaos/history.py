@@ -30,7 +30,7 @@ class History:
         self._log = open(self.folder / "operations.jsonl", "w", buffering=1, encoding="utf-8")
 
     def add(self, client, kind, invoked, completed, outcome, effects):
-        """Adds a call of a client and its effects: image, input and output of each."""
+        """Adds a call of a client and its effects: file, input and output of each."""
         status, text = outcome
         with self._lock:
             if self._log.closed:
@@ -44,12 +44,12 @@ class History:
                     self.odd.append(f"client {client}: {kind} ended with {status}: {text[:300]}")
             if kind == "upload stored" or any(output == "removed" for _, _, output in effects):
                 self._writes.append(invoked)
-            for image, takes, output in effects:
+            for file, takes, output in effects:
                 if output == "altered":
-                    self.altered.append(image)
+                    self.altered.append(file)
                 self._lines.append(
                     {
-                        "image": image,
+                        "image": file,
                         "client": client,
                         "input": takes,
                         "output": output,
@@ -84,23 +84,23 @@ class History:
             )
 
     def writes_since(self, nanoseconds):
-        """Returns how many of these operations changed an image."""
+        """Returns how many of these operations changed a file."""
         with self._lock:
             return sum(invoked >= nanoseconds for invoked in self._writes)
 
     def surely_stored(self):
-        """Returns the images whose last upload was acknowledged and cannot have been undone."""
+        """Returns the files whose last upload was acknowledged and cannot have been undone."""
         uploads, removals = {}, {}
         with self._lock:
             for line in self._lines:
-                image, takes, output = line["image"], line["input"], line["output"]
+                file, takes, output = line["image"], line["input"], line["output"]
                 if takes == "upload" and output == "stored":
-                    uploads[image] = max(line["invoked"], uploads.get(image, 0))
+                    uploads[file] = max(line["invoked"], uploads.get(file, 0))
                 elif takes == "remove" and output in ("removed", None):
                     # Without a reply the removal may take effect at any time.
                     end = math.inf if output is None else line["completed"]
-                    removals[image] = max(end, removals.get(image, 0))
-        return {image for image, invoked in uploads.items() if removals.get(image, 0) < invoked}
+                    removals[file] = max(end, removals.get(file, 0))
+        return {file for file, invoked in uploads.items() if removals.get(file, 0) < invoked}
 
     def close(self):
         """Closes the log and writes the input file of the checker."""
@@ -131,8 +131,8 @@ class Findings:
 
 def check(checker, path):
     """Runs the checker. Raises CheckFailed if its result is not valid."""
-    images = {json.loads(line)["image"] for line in path.read_text().splitlines()}
-    if not images:
+    files = {json.loads(line)["image"] for line in path.read_text().splitlines()}
+    if not files:
         raise CheckFailed("the history is empty")
 
     def run(*options):
@@ -145,27 +145,27 @@ def check(checker, path):
             is_clean = all(line["verdict"] == "linearizable" for line in findings.values())
         except (ValueError, KeyError) as problem:
             raise CheckFailed(f"cannot parse the output of the checker: {problem!r}") from None
-        if set(findings) != images or is_clean != (done.returncode == 0):
+        if set(findings) != files or is_clean != (done.returncode == 0):
             raise CheckFailed(
                 f"the checker exited with {done.returncode} and verdicts for {len(findings)} of "
-                f"{len(images)} images"
+                f"{len(files)} files"
             )
         return findings
 
     strict = run()
-    violated = [image for image, line in strict.items() if line["verdict"] == "violated"]
-    undecided = [image for image, line in strict.items() if line["verdict"] == "undecided"]
+    violated = [file for file, line in strict.items() if line["verdict"] == "violated"]
+    undecided = [file for file, line in strict.items() if line["verdict"] == "undecided"]
     lenient = run("--repeats") if violated else {}
-    doubled = [image for image in violated if lenient[image]["verdict"] == "linearizable"]
+    doubled = [file for file in violated if lenient[file]["verdict"] == "linearizable"]
     lines = []
-    for image in violated + undecided:
+    for file in violated + undecided:
         lines.append(
-            f"{image}: {strict[image]['verdict']}, {strict[image]['operations']} operations, "
-            f"{strict[image]['unknown']} of unknown outcome"
+            f"{file}: {strict[file]['verdict']}, {strict[file]['operations']} operations, "
+            f"{strict[file]['unknown']} of unknown outcome"
         )
         lines += [
             f"  client {line['client']}: {line['input']}, {line.get('output', 'no reply')}, "
             f"{line['invoked']} to {line['completed']}"
-            for line in strict[image]["unplaced"]
+            for line in strict[file]["unplaced"]
         ]
     return Findings(violated, doubled, undecided, lines)

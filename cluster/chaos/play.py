@@ -26,7 +26,7 @@ class Result:
     operations: int = 0
     unknown: int = 0
     elections: int = 0
-    # The number of images whose history is not linearizable, and of those that were acknowledged
+    # The number of files whose history is not linearizable, and of those that were acknowledged
     # but do not exist at the end.
     linearizability_violations: int = 0
     acknowledged_images_lost: int = 0
@@ -116,19 +116,19 @@ class Play:
         result, history = self.result, self.history
         result.operations, result.unknown = history.operations, history.unknown
         result.problems += [
-            f"{image} was fetched with other content" for image in history.altered
+            f"{file} was fetched with other content" for file in history.altered
         ] + history.odd
         findings = check(self.stage.programs.checker, history.close())
         if self.must_fail:
             # Count only certain losses, not undecided histories or calls that took effect twice.
             seen = {*findings.violated} - {*findings.doubled} | {*self.lost}
             if seen:
-                result.remarks.append(f"the expected loss was detected: {len(seen)} images")
+                result.remarks.append(f"the expected loss was detected: {len(seen)} files")
             else:
                 result.problems += ["the expected loss was not detected", *findings.lines]
             return
         result.acknowledged_images_lost = len(self.lost)
-        result.problems += [f"{image} was acknowledged and is lost" for image in self.lost]
+        result.problems += [f"{file} was acknowledged and is lost" for file in self.lost]
         is_repetition = findings.violated and findings.violated == findings.doubled
         if is_repetition and self.stage.allows_repeats and not findings.undecided:
             result.remarks.append("a call took effect twice before its reply")

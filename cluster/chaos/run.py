@@ -1,13 +1,13 @@
 """Runs a cluster of real daemons under faults of network, disks and processes.
 
 Each daemon runs in its own network namespace. The scenarios in scenarios/ run one after another. At
-the end of each, the faults are healed, all voters must agree, every acknowledged image is fetched
-and compared, and the history of each image is checked for linearizability. Needs root, iproute2,
+the end of each, the faults are healed, all voters must agree, every acknowledged file is fetched
+and compared, and the history of each file is checked for linearizability. Needs root, iproute2,
 nftables and util-linux.
 
 JSON: a line {"type":"scenario"} for each scenario with name, operations, unknown (operations of
 unknown outcome), elections, linearizability_violations and acknowledged_images_lost (numbers of
-images, without the losses that a canary expects), seconds, problems, remarks and verdict; then one
+files, without the losses that a canary expects), seconds, problems, remarks and verdict; then one
 line {"type":"summary"} with scenarios, passed, failed, failed_scenarios (names), operations,
 unknown, elections, linearizability_violations, acknowledged_images_lost, seconds and seed, and
 skipped with the reason if no scenario could run.
@@ -269,7 +269,7 @@ class Run:
                 f"{sums['operations']} calls, "
                 f"{sums['unknown']} with unknown outcome, {sums['elections']} elections, "
                 f"{sums['linearizability_violations']} histories not linearizable, "
-                f"{sums['acknowledged_images_lost']} acknowledged images lost, "
+                f"{sums['acknowledged_images_lost']} acknowledged files lost, "
                 f"{seconds:.0f} s, seed {self.arguments.seed}",
                 flush=True,
             )

@@ -1,4 +1,4 @@
-"""Clients that upload, fetch, list, search, remove and erase images with the command line."""
+"""Clients that upload, fetch, list, search, remove and erase files with the command line."""
 
 import filecmp
 import json
@@ -9,7 +9,7 @@ import time
 
 from cluster.lab.harness import Failure, join
 
-# Percentages of the operations. Removals are rare, so that most images exist most of the time.
+# Percentages of the operations. Removals are rare, so that most files exist most of the time.
 MIX = {"upload": 36, "remove": 18, "get": 22, "list": 8, "query": 8, "series": 8}
 CALL_SECONDS = 4
 # An upload retries after temporary errors. A call that takes longer than this hangs.
@@ -17,16 +17,18 @@ PATIENCE_SECONDS = 25
 OWN, SHARED = 2, 4
 # No client writes these again, so no later call can hide their loss.
 UNTOUCHED = 1
-# Each is uploaded as a pack. Then one slice is removed, and officers erase another one.
+# Each is uploaded at once. Then one slice is removed, and officers erase another one.
 SERIES = 4
+# The outcome of `rm` by its exit status and the status of its line.
+REMOVALS = {(0, "removed"): "removed", (0, "unchanged"): "absent", (66, "not_found"): "absent"}
 
 
-class Image:
+class File:
     def __init__(self, path, prefix=""):
         self.path = path
         self.name = prefix + path.name
         self.id = None
-        # According to the last call that wrote the image.
+        # According to the last call that wrote the file.
         self.is_stored = False
 
 
@@ -36,7 +38,7 @@ class Workload:
         self.history = history
         self.folder = folder
         self.seed = seed
-        self.images = []
+        self.files = []
         self.series = []
         self._clients = []
         self._stop = threading.Event()
@@ -55,18 +57,18 @@ class Workload:
             "--side",
             64,
         )
-        self.images = [Image(path) for path in sorted((self.folder / "images").iterdir())]
+        self.files = [File(path) for path in sorted((self.folder / "images").iterdir())]
         Caller(self, 0).upload_all()
         self.cluster.programs.run(
             "sfmedir", "dev", "phantom", "--out", self.folder / "series", "--archive",
             "--count", SERIES, "--seed", self.seed + 1, "--side", 64,
         )
         for folder in sorted((self.folder / "series").glob("*/")):
-            slices = [Image(path, f"{folder.name}-") for path in sorted(folder.glob("*.dcm"))]
+            slices = [File(path, f"{folder.name}-") for path in sorted(folder.glob("*.dcm"))]
             self.series += [slices] if slices else []
-        shared = self.images[:SHARED]
+        shared = self.files[:SHARED]
         for number in range(1, count + 1):
-            own = self.images[SHARED + (number - 1) * OWN : SHARED + number * OWN]
+            own = self.files[SHARED + (number - 1) * OWN : SHARED + number * OWN]
             caller = Caller(self, number)
             thread = threading.Thread(target=self._run, args=(caller, own, shared), daemon=True)
             thread.start()
@@ -77,12 +79,12 @@ class Workload:
         kinds, weights = list(MIX), list(MIX.values())
         try:
             while not self._stop.is_set():
-                image = chance.choice(own if chance.random() < 0.5 else shared)
+                file = chance.choice(own if chance.random() < 0.5 else shared)
                 kind = chance.choices(kinds, weights)[0]
-                if kind in ("upload", "remove") and image in own:
+                if kind in ("upload", "remove") and file in own:
                     # 'writes go on' needs calls that change something.
-                    kind = "remove" if image.is_stored else "upload"
-                getattr(caller, kind)(image)
+                    kind = "remove" if file.is_stored else "upload"
+                getattr(caller, kind)(file)
         except Exception as problem:  # pylint: disable=broad-except
             # A missing client would weaken the test.
             self.history.odd.append(f"client {caller.number} ended: {problem!r}")
@@ -94,21 +96,21 @@ class Workload:
         self._clients = []
 
     def fetch_all(self):
-        """Fetches all images. Returns the problems and the acknowledged images that are lost."""
+        """Fetches all files. Returns the problems and the acknowledged files that are lost."""
         stored = self.history.surely_stored()
         caller = Caller(self, 0)
         problems, lost = [], []
-        for image in self.images:
+        for file in self.files:
             for _ in range(3):
-                outcome, text = caller.get(image)
+                outcome, text = caller.get(file)
                 if outcome is not None:
                     break
             else:
-                problems.append(f"cannot fetch {image.name}: {text}")
-            if image.name in stored and outcome != "found":
-                lost.append(image.name)
+                problems.append(f"cannot fetch {file.name}: {text}")
+            if file.name in stored and outcome != "found":
+                lost.append(file.name)
         if caller.list(None) is None:
-            problems.append("cannot list the images")
+            problems.append("cannot list the files")
         return problems, lost
 
 
@@ -153,32 +155,32 @@ class Caller:
         self.history.add(self.number, kind, invoked, completed, (status, text), effects)
         return status, text
 
-    def upload(self, image):
-        call = self._call("upload", image.path)
+    def upload(self, file):
+        call = self._call("upload", file.path)
         line = next((line for line in call[1] if line.get("type") == "file"), {})
         is_stored = call[0] == 0 and line.get("status") in ("stored", "already_stored")
         if is_stored:
-            image.id = line["image_id"]
-            image.is_stored = True
+            file.id = line["image_id"]
+            file.is_stored = True
         return self._record(
             f"upload {line.get('status')}",
             call,
-            [(image.name, "upload", "stored" if is_stored else None)],
+            [(file.name, "upload", "stored" if is_stored else None)],
         )
 
     def upload_all(self):
-        """Uploads all images before the first fault, so that their ids are known."""
-        images = {str(image.path): image for image in self.workload.images}
+        """Uploads all files before the first fault, so that their ids are known."""
+        files = {str(file.path): file for file in self.workload.files}
         call = self._call("upload", self.workload.folder / "images")
         for line in call[1]:
             if line.get("status") == "stored":
-                images[line["path"]].id = line["image_id"]
-                images[line["path"]].is_stored = True
-        missing = [image.name for image in self.workload.images if image.id is None]
+                files[line["path"]].id = line["image_id"]
+                files[line["path"]].is_stored = True
+        missing = [file.name for file in self.workload.files if file.id is None]
         if missing:
-            raise Failure(f"cannot upload images before any fault: {missing}; {call[2]}")
+            raise Failure(f"cannot upload files before any fault: {missing}; {call[2]}")
         self._record(
-            "upload all", call, [(image.name, "upload", "stored") for image in self.workload.images]
+            "upload all", call, [(file.name, "upload", "stored") for file in self.workload.files]
         )
 
     def series(self, _):
@@ -191,9 +193,9 @@ class Caller:
                 slices = self.workload.series.pop()
             except IndexError:
                 return
-            while not all(image.id for image in slices):
+            while not all(file.id for file in slices):
                 yield self._upload_slices(slices)
-            self.workload.images += slices
+            self.workload.files += slices
             yield self.remove(slices[0])
             # The masters erase it when they get the order, so the time is unknown.
             call = self._call("rm", "--erase", slices[1].id)
@@ -202,65 +204,63 @@ class Caller:
             yield self.get(slices[2])
 
     def _upload_slices(self, slices):
-        call = self._call("upload", *[image.path for image in slices])
+        call = self._call("upload", *[file.path for file in slices])
         lines = {line.get("path"): line for line in call[1]}
         effects = []
-        for image in slices:
-            line = lines.get(str(image.path), {})
+        for file in slices:
+            line = lines.get(str(file.path), {})
             is_stored = line.get("status") in ("stored", "already_stored")
-            image.id = line["image_id"] if is_stored else image.id
-            effects.append((image.name, "upload", "stored" if is_stored else None))
+            file.id = line["image_id"] if is_stored else file.id
+            effects.append((file.name, "upload", "stored" if is_stored else None))
         # Exit status 1 says that only some files are stored.
         return self._record("upload series", (75 if call[0] == 1 else call[0], *call[1:]), effects)
 
-    def remove(self, image):
-        call = self._call("rm", image.id)
+    def remove(self, file):
+        call = self._call("rm", file.id)
         line = next((line for line in call[1] if line.get("type") == "image"), {})
-        outcome = {(0, "removed"): "removed", (66, "not_found"): "absent"}.get(
-            (call[0], line.get("status"))
-        )
+        outcome = REMOVALS.get((call[0], line.get("status")))
         if outcome is not None:
-            image.is_stored = False
-        return self._record("rm", call, [(image.name, "remove", outcome)])
+            file.is_stored = False
+        return self._record("rm", call, [(file.name, "remove", outcome)])
 
-    def get(self, image):
+    def get(self, file):
         target = self.workload.folder / f"fetched-{self.number}"
         target.unlink(missing_ok=True)
-        call = self._call("get", image.id, "-o", target)
+        call = self._call("get", file.id, "-o", target)
         outcome = None
         if call[0] == 0:
-            is_same = filecmp.cmp(target, image.path, shallow=False)
+            is_same = filecmp.cmp(target, file.path, shallow=False)
             outcome = "found" if is_same else "altered"
         elif call[0] == 66 and "NOT_FOUND" in call[2]:
             outcome = "absent"
-        _, text = self._record("get", call, [(image.name, "read", outcome)])
+        _, text = self._record("get", call, [(file.name, "read", outcome)])
         return outcome, text
 
     def list(self, _):
-        images = list(self.workload.images)
+        files = list(self.workload.files)
         call = self._call("ls", "--files")
         if call[0] != 0:
-            self._record("ls", call, [(self.workload.images[0].name, "read", None)])
+            self._record("ls", call, [(self.workload.files[0].name, "read", None)])
             return None
         ids = {line["image_id"] for line in call[1] if line.get("type") == "image"}
         self._record(
             "ls",
             call,
             [
-                (image.name, "read", "found" if image.id in ids else "absent")
-                for image in images
+                (file.name, "read", "found" if file.id in ids else "absent")
+                for file in files
             ],
         )
         return ids
 
-    def query(self, image):
-        call = self._call("query", image.path, "-k", 5)
+    def query(self, file):
+        call = self._call("query", file.path, "-k", 5)
         if call[0] != 0:
-            return self._record("query", call, [(image.name, "read", None)])
+            return self._record("query", call, [(file.name, "read", None)])
         ids = {line["image_id"] for line in call[1] if line.get("type") == "result"}
-        # An image that is missing in the result may exist and be less similar.
+        # A file that is missing in the result may exist and be less similar.
         return self._record(
             "query",
             call,
-            [(image.name, "read", "found") for image in self.workload.images if image.id in ids],
+            [(file.name, "read", "found") for file in self.workload.files if file.id in ids],
         )

@@ -69,6 +69,11 @@ dicom: python ## test DICOM's rules, and DICOMweb with real clients; DATA= SERIE
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/dicom
 
+archive: python ## test undo, alarms, leaving and all doors; ARGUMENTS=--vendors=DIR STEPS=short
+	@cluster/install-dependencies.sh $(DICOM_PACKAGES)
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/archive
+
 buckets: python ## test slaves with real S3 servers; DATA=folder with pictures, STEPS=short
 	@cluster/install-dependencies.sh
 	@cluster/lab/conda-environment.sh .build-servers/s3 seaweedfs \
@@ -104,7 +109,7 @@ versions: python ## upgrade and downgrade a cluster, with a build that has one m
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/versions
 
-trust: ## attack real daemons, rewrap 1,000 images, and print the figures
+trust: ## attack real daemons, rewrap 1,000 files, and print the figures
 	@cluster/install-dependencies.sh
 	@$(PROGRAMS)
 	swift build --build-tests $(BUILD_OPTIONS)

@@ -30,11 +30,12 @@ struct Person: Sendable {
     return outcome.lines
   }
 
-  /// The image ids in the output of a command, in order.
+  /// The file ids in the output of a command, in order.
   func ids(_ arguments: String...) async throws -> [String] {
     let outcome = try await run(arguments)
     try #require(outcome.status == 0, "\(arguments): \(outcome.errors)")
-    return outcome.lines.compactMap { $0["image_id"]?.text }
+    // The line of a series repeats the id of its central file.
+    return outcome.lines.filter { $0["type"]?.text != "series" }.compactMap { $0["image_id"]?.text }
   }
 
   func status(_ arguments: String...) async throws -> Int32 { try await run(arguments).status }
@@ -110,7 +111,7 @@ extension TestCluster {
     }
   }
 
-  /// How many of the images are identical to their files.
+  /// How many of the stored files are identical to their originals.
   func identical(_ ids: [String: String]) async throws -> Int {
     var count = 0
     for (path, id) in ids where try await get(id, like: path).isIdentical { count += 1 }
@@ -249,16 +250,34 @@ final class Thief: Sendable {
       channel: channel(to: "kce-1"), identity: identity, timeout: Self.options.timeout)
   }
 
-  /// All records that the masters list for the member.
+  /// A record for each object that the masters list for the member. Owners get the pictures too.
   func records() async throws -> [ObjectRecord] {
     var records: [ObjectRecord] = []
+    var request = ListFilesRequest(withRemainders: true)
     while true {
-      let request = ListFilesRequest(after: records.last?.fileID ?? [])
       let page = try await atLeader {
         try await call(MasterCloudMethods.listFiles, request, at: $0)
       }
-      records += page.records
+      for var record in page.records {
+        request.after = record.listPosition(ofFile: try #require(record.files.last).number)
+        if record.objectID == records.last?.objectID {
+          records[records.count - 1].files += record.files
+          continue
+        }
+        if identity.role == .imageOwner { record.pictures = try await pictures(of: record) }
+        records.append(record)
+      }
       if !page.more { return records }
+    }
+  }
+
+  private func pictures(of record: ObjectRecord) async throws -> [SearchablePicture] {
+    try await atLeader { master in
+      let call = try await channel(to: master).open(MasterCloudMethods.lookup, Self.options)
+      try await call.sendLast(LookupRequest(names: [record.objectID], withPictures: true))
+      var records: [ObjectRecord] = []
+      while let reply = try await call.receiveMessage() { records += reply.records }
+      return records.first?.pictures ?? []
     }
   }
 

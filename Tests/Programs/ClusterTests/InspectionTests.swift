@@ -35,10 +35,10 @@ import Testing
       let bytes = try Data(contentsOf: URL(fileURLWithPath: file))
       let header = #"{"file_name":"x.png","file_bytes":\#(bytes.count)}"#
       #expect(
-        try await status("StoreImage", "--node", "mo", "--bulk-in", file, "--json-in", header) == 0)
+        try await status("Store", "--node", "mo", "--bulk-in", file, "--json-in", header) == 0)
       let id = try #require(
         try await cluster.lines(of: ["ls"]).compactMap { $0["image_id"]?.text }.first)
-      let (out, request) = (cluster.directory.path("out"), #"{"image_id":"\#(id)"}"#)
+      let (out, request) = (cluster.directory.path("out"), #"{"file_id":"\#(id)"}"#)
       // The second call keeps the existing file.
       for code: Int32 in [0, 74] {
         #expect(
@@ -57,10 +57,10 @@ import Testing
     #expect(try await cluster.lines(of: get(String(id.prefix(13))))[0]["image_id"]?.text == id)
     #expect(try await cluster.run(get(String(id.prefix(11)))).status == 64)
     #expect(try await cluster.run(get(other)).status == 66)
-    #expect(try await cluster.lines(of: ["why", short]).last?["image_id"]?.text == id)
+    #expect(try await cluster.lines(of: ["why", short]).last?["id"]?.text == id)
     #expect(try await cluster.lines(of: ["label", short, "a=b"]).last?["changed"]?.number == 1)
     try await cluster.lines(of: ["query", short])
-    #expect(try await cluster.lines(of: ["audit", "--image", short]).count > 1)
+    #expect(try await cluster.lines(of: ["audit", "--id", short]).count > 1)
     #expect(try await cluster.run(["rm", other]).status == 66)
     #expect(try await cluster.lines(of: ["rm", short])[0]["image_id"]?.text == id)
     #expect(try await cluster.run(get(short)).status == 66)

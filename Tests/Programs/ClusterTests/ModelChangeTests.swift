@@ -39,10 +39,10 @@ extension EndToEndTests {
         try await cluster.eventually { try await cluster.backlogs("images_to_recode") == [0, 4] }
         #expect(try await cluster.admin.status("status") != 0)
         let status = try await cluster.follow(["sfmedir status 2>&1"]).text
-        #expect(status.contains("may miss 4 images") && status.contains("different models"))
+        #expect(status.contains("may miss 4 files") && status.contains("different models"))
         for option in ["", "--by-code"] {
           let text = try await cluster.follow(["sfmedir query \(query) \(option) 2>&1"]).text
-          #expect(text.contains("may have missed 4 images"))
+          #expect(text.contains("may have missed 4 files"))
         }
 
         try await cluster.restart("mo-1", setting: "model", to: "'\(model)'")

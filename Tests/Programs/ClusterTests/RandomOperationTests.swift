@@ -9,7 +9,7 @@ import Testing
 /// Random sequences of what administrators do to keys and backups, and of what happens to their
 /// machines. SFMEDIR_SEEDS=FIRST-LAST chooses the sequences.
 @Suite(.calls) struct RandomOperationTests {
-  @Test func everyImageOfARestoredBackupOpensAndTheStatusDoesNotLie() async throws {
+  @Test func everyFileOfARestoredBackupOpensAndTheStatusDoesNotLie() async throws {
     let bounds = ProcessInfo.processInfo.environment["SFMEDIR_SEEDS"]?.split(separator: "-")
       .compactMap { UInt64($0) }
     let seeds = Locked(Array((bounds?.first ?? 1)...(bounds?.last ?? 1))[...])
@@ -37,9 +37,9 @@ private final class Operations {
   private let seed: UInt64
   private let random: SeededEntropy
   private var files: [String: String] = [:]
-  /// The images that the masters should have, and those that officers have erased.
+  /// The files that the masters should have, and those that officers have erased.
   private var (stored, erased) = (Set<String>(), Set<String>())
-  private var backups: [(name: String, images: Set<String>)] = []
+  private var backups: [(name: String, ids: Set<String>)] = []
   private var history: [String] = []
   /// Most sequences stay with one kind of key, so that they reach its retirement.
   private var kind: String
@@ -75,7 +75,7 @@ private final class Operations {
     switch step {
     case .store:
       let folder = try await cluster.phantoms(2, seed: UInt64(history.count))
-      // A pack beside the single files.
+      // A series beside the single files.
       for (number, slice) in TestFiles.series(2, number: history.count).enumerated() {
         try Data(slice).write(to: URL(fileURLWithPath: "\(folder)/slice-\(number).dcm"))
       }
@@ -136,9 +136,9 @@ private final class Operations {
     try await verify(recovered: state?.name)
   }
 
-  private func recover(from backup: (name: String, images: Set<String>)) async throws {
+  private func recover(from backup: (name: String, ids: Set<String>)) async throws {
     history.append("state of \(backup.name)")
-    stored = backup.images.subtracting(erased)
+    stored = backup.ids.subtracting(erased)
     let command =
       "sfmedir-mcs --config /etc/sfmedir/mcs.toml --recover --yes"
       + " --from \(backup.name)/state.sqlite"
@@ -175,7 +175,7 @@ private final class Operations {
     history.append("forced")
     try await cluster.eventually {
       let status = try await cluster.follow(["sfmedir status"])
-      // The images under the missing key may have been erased meanwhile.
+      // The files under the missing key may have been erased meanwhile.
       if status.status == 0 { try await expectAllOpen() }
       guard status.text.contains("keys are missing") else { return status.status == 0 }
       let backup = try await cluster.follow(["sfmedir admin backup --folder more --to safe.key.pub"]
@@ -208,7 +208,7 @@ private final class Operations {
   }
 
   /// The first status that exits with 0 must be true. If masters and key store are both older than
-  /// an erasure, its image is lost, and officers repeat the erasure.
+  /// an erasure, its file is lost, and officers repeat the erasure.
   private func verify(recovered: String?) async throws {
     let deadline = ContinuousClock.now + .seconds(120)
     while case let status = try await cluster.follow(["sfmedir status"]), status.status != 0 {

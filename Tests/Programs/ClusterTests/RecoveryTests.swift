@@ -38,11 +38,11 @@ import Testing
       try await cluster.kill("witness-1")
       if remains != .master { try cluster.clear(recovering) }
       let recovered = try await cluster.require(recovery, master: recovering)
-      #expect(recovered.contains("has \(remains == .backup ? 3 : 5) images"), "\(recovered)")
+      #expect(recovered.contains("has \(remains == .backup ? 3 : 5) files"), "\(recovered)")
       for node in [joining, "witness-1"] { try cluster.clear(node) }
       try await cluster.require(try runbook.commands("The other voters"), master: joining)
       try await cluster.up()
-      #expect(try await images(cluster) == (remains == .backup ? 3 : 5))
+      #expect(try await files(cluster) == (remains == .backup ? 3 : 5))
       if remains == .backup {
         ids.merge(try await cluster.upload(folder)) { $1 }
       } else {
@@ -50,6 +50,20 @@ import Testing
       }
       #expect(ids.count == 5)
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
+    }
+  }
+
+  @Test func theRunbookTakesBackTheChangesOfOnePerson() async throws {
+    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+      let ids = try await cluster.upload(cluster.phantoms(2))
+      let sorted = ids.values.sorted()
+      try await cluster.person("alice", "uploader").lines("rm", sorted[0])
+      try await cluster.admin.lines("rm", sorted[1])
+      let runbook = try Runbook("wrong-change")
+      #expect(try await cluster.require(runbook.commands("Find the changes")).contains("alice"))
+      try await cluster.require(runbook.commands("Take them back").map { $0 + " --yes" })
+      #expect(try await cluster.admin.ids("ls") == [sorted[0]])
+      #expect(try await cluster.identical(ids) == 1)
     }
   }
 
@@ -89,7 +103,7 @@ import Testing
     }
   }
 
-  private func images(_ cluster: TestCluster) async throws -> Int {
+  private func files(_ cluster: TestCluster) async throws -> Int {
     try await cluster.run(["ls", "--all"]).lines.count { $0["type"]?.text == "image" }
   }
 

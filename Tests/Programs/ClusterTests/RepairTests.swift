@@ -5,7 +5,7 @@ import Testing
 
 /// Slaves that are drained, lost and reactivated, as an operator sees it.
 extension InspectionTests {
-  @Test func imagesStayCompleteWhenSlavesAreDrainedOrLost() async throws {
+  @Test func filesStayCompleteWhenSlavesAreDrainedOrLost() async throws {
     try await TestCluster.run(
       slaves: 6, threshold: 2, shadows: 4, options: ["--repair-after", "600"]
     ) { cluster in
@@ -22,7 +22,7 @@ extension InspectionTests {
 
       try await cluster.kill("scs-5")
       let lost = try await cluster.run(["node", "replace", "scs-5", "--wait"])
-      // With two of six slaves gone, each image has a shadow on each of the other four.
+      // With two of six slaves gone, each object has a shadow on each of the other four.
       #expect(lost.status == 0, "\(lost.errors)")
       let listed = try await cluster.run(["endangered"])
       #expect(listed.status == 0)
@@ -32,7 +32,7 @@ extension InspectionTests {
         #expect(why.status == 0, "\(why.errors)")
       }
 
-      // If one more fails, no slave can take its shadows: 'endangered' lists the images.
+      // If one more fails, no slave can take its shadows: 'endangered' lists the objects.
       try await cluster.kill("scs-1")
       #expect(try await cluster.run(["node", "replace", "scs-1"]).status == 0)
       let endangered = try await cluster.run(["endangered"])
@@ -58,16 +58,16 @@ extension InspectionTests {
 
   @Test func quotasAreEnforced() async throws {
     try await TestCluster.run(slaves: 3) { cluster in
-      #expect(try await cluster.run(["quota", "set", "mo-1", "1KiB"]).status == 0)
+      #expect(try await cluster.run(["quota", "set", "main", "1KiB"]).status == 0)
       let folder = try await cluster.phantoms(2)
       let refused = try await cluster.run(["upload", folder])
       #expect(refused.status == 1)
       #expect(refused.lines.contains { $0["reason"]?.text == "QuotaExceeded" })
-      #expect(try await cluster.run(["quota", "set", "mo-1", "1GiB"]).status == 0)
+      #expect(try await cluster.run(["quota", "set", "main", "1GiB"]).status == 0)
       #expect(try await cluster.upload(folder).count == 2)
-      let owner = try #require(try await cluster.run(["quota", "list"]).lines.first)
-      #expect(owner["images"]?.number == 2)
-      #expect(owner["maximum_bytes"]?.number == Double(1 << 30))
+      let site = try #require(try await cluster.run(["quota", "list"]).lines.first)
+      #expect(site["images"]?.number == 2)
+      #expect(site["maximum_bytes"]?.number == Double(1 << 30))
     }
   }
 }

@@ -109,7 +109,7 @@ def change_state(cluster):
     cluster.daemons["mcs-2"].stop()
     file = cluster.disks["mcs-2"].folder / "state.sqlite"
     with contextlib.closing(sqlite3.connect(file)) as state, state:
-        state.execute("UPDATE owners SET maximum_images = 1")
+        state.execute("UPDATE sites SET maximum_files = 1")
     cluster.daemons["mcs-2"].start()
     # Only mcs-2 refuses these uploads. Each has two entries, and masters compare every 64th.
     cluster.upload(32)

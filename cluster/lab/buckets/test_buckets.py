@@ -56,7 +56,8 @@ def wait_until_uploaded(cluster, **limit):
 def upload(cluster, *paths):
     """Returns the ids of the images that are stored afterwards."""
     cluster.command("upload", *paths, check=False)
-    return [line["image_id"] for line in cluster.command("ls", "--files") if "image_id" in line]
+    lines = cluster.command("ls", "--files")
+    return [line["image_id"] for line in lines if line["type"] == "image"]
 
 
 def add_picture(lab, cluster):

@@ -1,8 +1,10 @@
-"""Synthetic DICOM objects."""
+"""Synthetic and real DICOM objects."""
 
 import copy
+import gzip
 import io
 import itertools
+import random
 
 import numpy as np
 import pydicom
@@ -13,10 +15,10 @@ _numbers = itertools.count(1)
 
 def picture(side=64):
     """Another one at each call, with 12 bits."""
-    random = np.random.default_rng(next(_numbers))
+    chance = np.random.default_rng(next(_numbers))
     y, x = np.mgrid[-1:1:side * 1j, -1:1:side * 1j]
-    values = 1000 * (x ** 2 + y ** 2 < 0.8) + random.integers(0, 60, x.shape)
-    for across, down, radius, level in random.uniform(-0.6, 0.6, (5, 4)):
+    values = 1000 * (x ** 2 + y ** 2 < 0.8) + chance.integers(0, 60, x.shape)
+    for across, down, radius, level in chance.uniform(-0.6, 0.6, (5, 4)):
         values += int(600 + 900 * level) * ((x - across) ** 2 + (y - down) ** 2 < radius ** 2 / 4)
     return values.clip(0, 4095).astype("<u2")
 
@@ -49,6 +51,13 @@ def scan(pixels=None, syntax=uid.ExplicitVRLittleEndian, **values):
     return made
 
 
+def tiny_series(slices, **values):
+    """The slices of a new patient, with 16 by 16 pixels."""
+    same = patient() | {"ImageOrientationPatient": [1, 0, 0, 0, 1, 0]} | values
+    return [scan(picture(16), InstanceNumber=number, ImagePositionPatient=[0, 0, number], **same)
+            for number in range(1, slices + 1)]
+
+
 def document(class_uid, **values):
     made = attributes(SOPClassUID=class_uid, SOPInstanceUID=uid.generate_uid(), **patient())
     made.file_meta = pydicom.FileMetaDataset()
@@ -75,3 +84,18 @@ def encoded(content):
 
 def decoded(file):
     return pydicom.dcmread(io.BytesIO(file))
+
+
+def depth_of(one):
+    """The position of a slice along its normal."""
+    cosines = np.array(one.ImageOrientationPatient, float)
+    return round(np.cross(cosines[:3], cosines[3:]) @ np.array(one.ImagePositionPatient, float), 2)
+
+
+def exported_files(folder):
+    """The bytes of the DICOM files that a scanner has exported, shuffled."""
+    files = [gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
+             for path in sorted(folder.rglob("*")) if path.is_file() and path.name != "DICOMDIR"]
+    files = [file for file in files if file[128:132] == b"DICM"]
+    random.Random(1).shuffle(files)
+    return files

@@ -1,6 +1,7 @@
 """A cluster with a gateway and a web server, and a second site with a grant."""
 
 import functools
+import socket
 import time
 
 import httpx
@@ -17,9 +18,9 @@ COMMITMENT = sop_class.StorageCommitmentPushModel
 
 
 class Sites:
-    def __init__(self, lab):
+    def __init__(self, lab, *options, **tables):
         self._lab = lab
-        self.cluster = lab.cluster("--slaves", 3, "--masters", 1)
+        self.cluster = lab.cluster("--slaves", 3, "--masters", 1, *options, **tables)
         self.run = self.cluster.attempt
 
     def lines(self, kind, *words, config=None):
@@ -46,27 +47,28 @@ class Sites:
     def share(self, contents, *options):
         return self.north and self.upload(contents, "--collection", "research", *options)
 
-    def get(self, image, config=None):
+    def get(self, file, config=None):
         """Returns the file, or None if this site may not open it."""
         path = self._lab.root / "fetched"
-        code, _, messages = self.run("get", image, "-o", path, "--force", config=config)
+        code, _, messages = self.run("get", file, "-o", path, "--force", config=config)
         assert code in (0, 66), messages
         return None if code else path.read_bytes()
 
     @functools.cached_property
     def north(self):
-        """The configuration of a reader at the site that may open the collection `research`."""
+        """The configuration of a person at the site that may open the collection `research`."""
+        owner, _ = self._lab.add_node(self.cluster, "north/mo-2", "mo")
         user, _ = self._lab.add_node(self.cluster, "north/mu-2", "mu")
         page = f"{HOST}:{free_port()}"
-        names = {"image_user": user, "image_user_node": "north/mu-2"}
+        names = {"image_user": user, "image_user_node": "north/mu-2",
+                 "image_owner": owner, "image_owner_node": "north/mo-2"}
         server, _ = self._lab.add_node(
-            self.cluster, "north/web-2", "web", http_listen=page, url=f"http://{page}",
-            image_owner_node="north/mo-2", **names)
+            self.cluster, "north/web-2", "web", http_listen=page, url=f"http://{page}", **names)
         config = self.cluster.admit(
-            "north/nora", "reader,officer", web=server, web_node="north/web-2", **names)
+            "north/nora", "reader,uploader,officer", web=server, web_node="north/web-2", **names)
         self.cluster.command("admin", "collection", "add", "research")
         self.cluster.command("admin", "grant", "add", "research", "north")
-        self.cluster.command("admin", "grant", "accept", "mo-1:research", config=config)
+        self.cluster.command("admin", "grant", "accept", "main:research", config=config)
         return config
 
     def login(self, config=None, roles=("reader", "uploader")):
@@ -102,6 +104,17 @@ class Sites:
         return Gateway(self.cluster)
 
 
+def associate(port, contexts, title="SFMEDIR"):
+    """Connects to a gateway as its PACS."""
+    node = application("PACS")
+    for context in contexts:
+        node.add_requested_context(*context)
+    association = node.associate(HOST, port, ae_title=title)
+    assert association.is_established
+    association.dul.socket.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return association
+
+
 class Archive:
     """Runs a gateway and a PACS of pynetdicom until `lab` closes. Handlers are named as C_FIND."""
 
@@ -132,10 +145,7 @@ class Archive:
         return 0, None
 
     def associate(self, contexts, title="SFMEDIR"):
-        node = application("PACS")
-        for context in contexts:
-            node.add_requested_context(*context)
-        return node.associate(HOST, self._port, ae_title=title)
+        return associate(self._port, contexts, title)
 
     def send(self, objects, title="SFMEDIR", pause=0):
         """Sends over one association, and returns each status."""

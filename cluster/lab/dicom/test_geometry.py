@@ -1,14 +1,14 @@
 """The order, the middle and the compared picture of a series (docs/design/geometry.md)."""
 
 import collections
-import gzip
 import random
 
 import numpy as np
 import pytest
 from pydicom import uid
 
-from cluster.lab.dicom.objects import attributes, decoded, encoded, patient, picture, scan
+from cluster.lab.dicom.objects import (
+    attributes, decoded, depth_of, encoded, exported_files, patient, picture, scan)
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import http
 
@@ -29,9 +29,9 @@ def _first(sites, query):
 
 def _series(sites, image, login=None):
     """The ids of a series in order, and the id that stands for it."""
-    about = sites.api("GET", f"cases/{image}", login)
-    [own] = [one for one in about["study"] if one["series_uid"] == about["case"]["series_uid"]]
-    return [file["id"] for file in about["files"]], own["id"]
+    series = sites.api("GET", f"cases/{image}", login)["case"]["id"]
+    about = sites.api("GET", f"cases/{series}", login)
+    return [file["id"] for file in about["files"]], about["case"]["file_id"]
 
 
 @pytest.mark.short
@@ -51,8 +51,8 @@ def test_interleaved_volumes_have_one_order_at_both_sites(sites, uploads):
         assert place_of[middle] in [(0, 3), (0, 4), (0, 5)]
     for volume, body in enumerate(bodies):
         found = _first(sites, _slice(body))
-        assert place_of[found["id"]][0] == volume
-        assert found["slice"] == order.index(found["id"]) + 1
+        assert place_of[found["file_id"]][0] == volume
+        assert found["slice"] == order.index(found["file_id"]) + 1
     starts = [encoded(one)[:2000] for _, one in files]
     body = b"".join(len(start).to_bytes(4, "big") + start for start in starts)
     assert files[sites.api("POST", "middle", content=body)["files"][0]][0] == (0, 4)
@@ -72,7 +72,7 @@ def test_the_frames_of_an_enhanced_object_form_volumes(sites):
     [file] = sites.api("GET", f"cases/{image}")["files"]
     assert file["frame_order"] == [1, 3, 5, 7, 9, 2, 4, 6, 8, 10]
     found = _first(sites, whole)
-    assert (found["id"], found["frame"], found["slice"]) == (image, file["middle_frame"], 3)
+    assert (found["file_id"], found["frame"], found["slice"]) == (image, file["middle_frame"], 3)
 
 
 @pytest.mark.short
@@ -85,12 +85,12 @@ def test_a_mosaic_is_compared_by_its_middle_tile(sites):
         one.private_block(0x0019, "SIEMENS MR HEADER", create=True).add_new(0x0A, "US", 7)
     ids = sites.upload(mosaics)
     found = _first(sites, _slice(tiles[3]))
-    assert found["id"] in ids and found["similarity"] > 95
+    assert found["file_id"] in ids and found["similarity"] > 95
     assert np.array_equal(sites.python.pixels(ids[0]), grid + 1)
 
 
 @pytest.mark.short
-def test_a_long_header_in_a_pack_can_be_read(sites):
+def test_a_long_header_in_a_series_can_be_read(sites):
     # The name in a kept attribute prevents pseudonymisation, so no remainder has the header.
     same = patient() | {"PatientName": "Okonkwo^Ada", "ScanOptions": "OKONKWO"}
     slices = [_slice(picture(), depth, IssuerOfPatientID="WEST", **same) for depth in range(3)]
@@ -103,9 +103,9 @@ def test_a_long_header_in_a_pack_can_be_read(sites):
     assert row["00100021"]["Value"] == ["WEST"]
 
 
-def test_an_unreadable_pack_costs_only_its_own_attributes(lab):
+def test_an_unreadable_series_costs_only_its_own_attributes(lab):
     sites = Sites(lab)
-    # The masters have the header of a single file, and the slaves those of a pack.
+    # The masters have the header of a single file, and the slaves those of several.
     for day, files in enumerate([1, 2, 1], 20260301):
         same = patient() | {"StudyDate": str(day), "IssuerOfPatientID": "WEST"}
         sites.upload([_slice(picture(), depth, **same) for depth in range(files)])
@@ -116,17 +116,9 @@ def test_an_unreadable_pack_costs_only_its_own_attributes(lab):
     assert "Unreadable objects: 1." in answer.headers["Warning"]
 
 
-def _depth(one):
-    cosines = np.array(one.ImageOrientationPatient, float)
-    return round(np.cross(cosines[:3], cosines[3:]) @ np.array(one.ImagePositionPatient, float), 2)
-
-
 def test_whole_exports_of_scanners(sites, options):
     folder = options.vendors or pytest.skip("needs real series: set ARGUMENTS=--vendors=FOLDER")
-    files = [gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
-             for path in sorted(folder.rglob("*")) if path.is_file() and path.name != "DICOMDIR"]
-    files = [file for file in files if file[128:132] == b"DICM"]
-    random.Random(1).shuffle(files)
+    files = exported_files(folder)
     series = collections.defaultdict(dict)
     for image, file in zip(sites.upload(files), files):
         if "PixelData" in (one := decoded(file)):
@@ -137,17 +129,17 @@ def test_whole_exports_of_scanners(sites, options):
         assert sites.get(middle) in files
         path = f"studies/{slices[middle].StudyInstanceUID}/series/{name}/metadata"
         assert len(http(*sites.home).get(path).raise_for_status().json()) == len(order)
-        depths = [_depth(slices[image]) for image in order
+        depths = [depth_of(slices[image]) for image in order
                   if "ImagePositionPatient" in slices.get(image, [])]
         volume = list(dict.fromkeys(depths))
         queries = [middle]
         if len(volume) > 2:
             assert volume in (sorted(volume), sorted(volume, reverse=True))
             assert depths == volume * (len(depths) // len(volume))
-            assert 1 / 3 <= (volume.index(_depth(slices[middle])) + 0.5) / len(volume) <= 2 / 3
+            assert 1 / 3 <= (volume.index(depth_of(slices[middle])) + 0.5) / len(volume) <= 2 / 3
             queries.append([image for image in order if image in slices][-len(volume) // 2])
         found = [_first(sites, slices[image]) for image in queries]
         print(f"  {slices[middle].SeriesDescription}: {len(order)} files at {len(volume)} places;",
-              *(f"{'itself' if one['id'] in slices else one['series_description']}"
+              *(f"{'itself' if one['file_id'] in slices else one['series_description']}"
                 f" ({one['similarity']})" for one in found))
-        assert found[0]["id"] in slices
+        assert found[0]["file_id"] in slices

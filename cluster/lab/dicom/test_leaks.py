@@ -188,3 +188,19 @@ def test_large_headers_are_pseudonymised_and_listed_whole(sites):
         assert found.PatientID == one.PatientID
         assert found.get("PerFrameFunctionalGroupsSequence") == one.get(
             "PerFrameFunctionalGroupsSequence")
+
+
+def test_well_formed_values_do_not_carry_name_id_or_date_to_another_site(sites):
+    name, number, day = "VANTERPOOL", "48201937", "20260301"
+    person = {"PatientName": "Vanterpool^Ida", "PatientID": number, "StudyDate": day}
+    places = {
+        "ImageType": ["DERIVED", "SECONDARY", name], "ScanOptions": name,
+        "AcquisitionNumber": number, "SeriesNumber": day,
+        "AnatomicRegionSequence": [attributes(CodeValue=number, CodingSchemeDesignator="DCM")],
+        "ReferencedImageSequence": [attributes(ReferencedSOPClassUID=f"1.2.3.{day}.1")]}
+    clean, *ids = sites.share(
+        [scan(**person)] + [scan(**person, **{key: value}) for key, value in places.items()])
+    assert sites.get(clean, sites.north)
+    for key, file in zip(places, ids):
+        there = sites.get(file, sites.north) or b""
+        assert not any(text.encode() in there for text in (name, number, day)), key

@@ -77,9 +77,10 @@ def test_a_patient_is_the_same_in_every_character_set(sites):
                       for line in sites.lines("series", "ls", *ids, config=sites.north)}
         assert len(pseudonyms) == 1 and name not in pseudonyms, pseudonyms
         assert {line["patient"] for line in sites.lines("series", "ls", *ids)} == {name}
-        ids += sites.share([scan(PatientID="", **study), scan(**study)])
+        ids += sites.share([scan(PatientID="", **study)])
+        assert "SeveralPatients" in str(sites.run("upload", *sites.write([scan(**study)])))
         sites.cluster.command("admin", "study", "withhold", "--patient", f"{name} ")
-        ids += sites.share([scan(**study)])
+        ids += sites.share([scan(PatientID="", **study)])
         assert not any(sites.get(image, sites.north) for image in ids), name
 
 
@@ -91,7 +92,7 @@ def test_a_placeholder_as_id_joins_no_patients(sites):
                      "--label", label)
         [query] = sites.write([scan()])
         assert len(sites.lines("result", "query", query, "--label", label)) >= 4, text
-    code, _, messages = sites.run("admin", "study", "rm", "--patient", "ANONYMOUS")
+    code, _, messages = sites.run("rm", "--patient", "ANONYMOUS")
     assert code and "placeholder" in messages, messages
 
 
@@ -234,7 +235,7 @@ def test_the_latest_final_hl7_result_sets_the_diagnosis(sites):
     def labels(*messages):
         [path] = sites.write({"results.hl7": "".join(messages).encode()})
         [summary] = sites.lines("summary", "label", "--import", path)
-        assert sum(n for n in summary.values() if n != "summary") == len(messages)
+        assert sum(n for n in summary.values() if isinstance(n, int)) == len(messages)
         return sites.lines("series", "ls", image)[0]["labels"]
 
     cancer = _result("A1", "202603050900", "F", ("CE", "C64^Kidney cancer^I10", "F"))

@@ -123,7 +123,7 @@ def four_sites(train, test, lab):
     terms = json.loads((pathlib.Path(__file__).parents[1] / "train/head-terms.json").read_text())
     terms |= {"name": "heads", "classes": classes,
               "head": {"label": "diagnosis", "encoder": encoder},
-              "members": ["participant-1"] + [f"{site}/participant-1" for site in SITES[1:]]}
+              "participants": ["participant-1"] + [f"{site}/participant-1" for site in SITES[1:]]}
     pathlib.Path("terms.json").write_text(json.dumps(terms))
     sfmedir("campaign", "start", "terms.json")
     approve_head()

@@ -24,23 +24,24 @@ def application(title):
 class Gateway:
     """Listens on `port`, and knows one archive with the title PACS on `pacs_port`."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, node="gateway-1"):
+        """The cluster's command line calls the newest gateway."""
         self.cluster = cluster
         self.port = free_port()
         self.pacs_port = free_port()
         self.process = None
-        self._config = cluster.folder / "gateway.toml"
+        self._config = cluster.folder / f"{node}.toml"
         address = f"{HOST}:{free_port()}"
-        token = cluster.folder / "gateway.join"
-        cluster.command("admin", "member", "add", "gateway-1", "--role", "gateway", "--out", token)
-        client = cluster.config.read_text()
-        cluster.config.write_text(f'gateway = "{address}"\ngateway_node = "gateway-1"\n{client}')
+        token = cluster.folder / f"{node}.join"
+        cluster.command("admin", "member", "add", node, "--role", "gateway", "--out", token)
+        client = re.sub(r"(?m)^gateway(_node)? = .*\n", "", cluster.config.read_text())
+        cluster.config.write_text(f'gateway = "{address}"\ngateway_node = "{node}"\n{client}')
         peers = re.findall(
             r"(?m)^(?:cluster|key_control|image_owner|image_user)(?:_node)? = .*\n", client)
         self._identity = "".join(peers) + f"""
-            node = "gateway-1"
+            node = "{node}"
             listen = "{address}"
-            state_directory = "{cluster.folder}/gateway"
+            state_directory = "{cluster.folder}/{node}"
             join_file = "{token}"
             """
 

@@ -94,7 +94,7 @@ def row(step, *cells):
 @pytest.mark.timeout(2 * 3600)
 def test_a_cluster_can_be_downgraded_until_its_level_is_raised(lab, next_version):
     cluster = lab.cluster()
-    files, new_command = {}, ["quota", "set", "mo-1", "1GiB"]
+    files, new_command = {}, ["quota", "set", "main", "1GiB"]
     row("step", *VOTERS, "level", "pictures", "states")
     verify(cluster, files, "before")
     install(cluster, NEW, ["witness-1", "mcs-2"])

@@ -32,7 +32,7 @@ class Store:
         self.originals = {}
         self.connect, self.pid = lambda: connect(cluster), cluster.pid
         self._cluster = cluster
-        self._request = schemas().message("GetImageRequest")
+        self._request = schemas().message("GetFileRequest")
 
     def upload(self, paths):
         for line in self._cluster.command("upload", *paths)[:-1]:
@@ -40,9 +40,9 @@ class Store:
 
     def read(self, connection, key, seconds):
         """Returns the picture, or None after an error."""
-        request = self._request(image_id=bytes.fromhex(key))
+        request = self._request(file_id=bytes.fromhex(key))
         try:
-            call = connection.get("sfmedir.v1.ImageUser/GetImage", request, seconds)
+            call = connection.get("sfmedir.v1.ImageUser/GetFile", request, seconds)
             content = connection.receive_bulk(call, connection.receive_message(call).file_bytes)
             connection.finish(call)
         except CALL_ERRORS:

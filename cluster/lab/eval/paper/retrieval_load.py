@@ -176,13 +176,13 @@ class ClusterClient:
     def _send(self, connection, query, with_files):
         file = query.read_bytes()
         call = connection.open("sfmedir.v1.ImageUser/QueryImages", DEADLINE_SECONDS)
-        options = {"with_images": with_files, "by_code": self._by_code}
+        options = {"with_files": with_files, "by_code": self._by_code}
         call.send(call.method.request(count=RESULTS, file_bytes=len(file), **options))
         call.send_bulk(file, end=True)
         return call
 
     def _answer(self, query, due, end, parts):
-        ranked, stored = parts[0].summary.ranked_images, len(self._pictures.stored)
+        ranked, stored = parts[0].summary.ranked_files, len(self._pictures.stored)
         if not self._by_code and ranked != stored:
             raise Failure(f"the cluster searched {ranked} of {stored} pictures; run this again")
         answer = Answer(query, due, end, [], [], [])
@@ -192,7 +192,7 @@ class ClusterClient:
                 continue
             if part.result.problem:
                 raise Failure(f"a result for {query} is missing: {part.result.problem}")
-            answer.numbers.append(self._pictures.numbers[part.result.tags.file_digest])
+            answer.numbers.append(self._pictures.numbers[part.result.metadata.file_digest])
             answer.distances.append(part.result.distance)
             if part.result.file_bytes:
                 answer.files.append(b"")

@@ -1,0 +1,112 @@
+"""The ways into an archive, and the ways out, which return the bytes of all files."""
+
+import json
+import shutil
+from unittest import mock
+
+import httpx
+import pynetdicom
+import sfmedir
+
+from cluster.lab.dicom.sites import associate
+from cluster.lab.dicom.web import http, stow
+from cluster.lab.harness import HOST, free_port, listens
+
+LONG_SECONDS = 3000
+
+
+def by_command(_, sites, export):
+    sites.cluster.command("upload", export.folder, seconds=LONG_SECONDS)
+
+
+def by_zip(lab, sites, export):
+    path = shutil.make_archive(lab.root / "export", "zip", export.folder)
+    sites.cluster.command("upload", path, seconds=LONG_SECONDS)
+
+
+def by_python(_, sites, export):
+    table = sites.python.upload(export.folder)
+    assert not {"failed", "damaged"} & set(table.outcome)
+
+
+def by_stow(_, sites, export):
+    for first in range(0, len(export.files), 200):
+        files = export.files[first:first + 200]
+        assert stow(sites.home, files) == len(files)
+
+
+def by_gateway(lab, sites, export):
+    sites.gateway.start(lab)
+    association = associate(sites.gateway.port, {
+        (one.SOPClassUID, one.file_meta.TransferSyntaxUID) for one in export.instances.values()})
+    # Otherwise pynetdicom encodes each data set anew.
+    with mock.patch.object(pynetdicom._config, "STORE_SEND_CHUNKED_DATASET", True):
+        statuses = {association.send_c_store(path).Status for path in sites.write(export.files)}
+    association.release()
+    assert statuses == {0}
+    assert not sites.gateway.drain(seconds=LONG_SECONDS)["problems"]
+
+
+class Reader:
+    """Fetches all that a site may open."""
+
+    WAYS = ("get", "export", "http_zip", "wado")
+
+    def __init__(self, lab, sites, config, login):
+        self.config = config
+        self.login = login
+        self.series = sites.lines("series", "ls", "--all", config=config)
+        self._lab = lab
+        self._sites = sites
+        self._patients = sorted({one["patient_id"] for one in self.series})
+
+    def get(self):
+        return self._written(lambda folder: self._command("get", *self._patients, "-o", folder))
+
+    def export(self):
+        return self._written(lambda folder: self._command("export", folder, *self._patients))
+
+    def http_zip(self):
+        with sfmedir.connect(*self.login) as python:
+            return self._written(lambda folder: python.export(self._patients, folder))
+
+    def wado(self):
+        kind = 'multipart/related; type="application/dicom"; transfer-syntax=*'
+        files = []
+        with http(*self.login) as client:
+            for study in client.get("studies?includefield=00100021").raise_for_status().json():
+                url = study["00081190"]["Value"][0]
+                answer = client.get(url, headers={"Accept": kind}).raise_for_status()
+                boundary = answer.content.split(maxsplit=1)[0]
+                files += [part.partition(b"\r\n\r\n")[2].removesuffix(b"\r\n")
+                          for part in answer.content.split(boundary)[1:-1]]
+        return files
+
+    def _command(self, *words):
+        self._sites.cluster.command(*words, config=self.config, seconds=LONG_SECONDS)
+
+    def _written(self, write):
+        folder = self._lab.folder()
+        write(folder)
+        files = [path.read_bytes() for path in folder.rglob("*")
+                 if path.is_file() and path.name != "manifest.csv"]
+        shutil.rmtree(folder)
+        return files
+
+
+def send_to_pacs(lab, sites):
+    """Fills an empty Orthanc. Returns the command's summary, and the files that Orthanc has."""
+    gateway = sites.gateway
+    gateway.start(lab)
+    port = free_port()
+    [config] = sites.write({"orthanc.json": json.dumps({
+        "DicomAet": "PACS", "DicomPort": gateway.pacs_port, "HttpPort": port,
+        "DicomModalities": {"sfmedir": ["SFMEDIR", HOST, gateway.port]}, "DicomScuTimeout": 120,
+        "UnknownSopClassAccepted": True, "SyncStorageArea": False}).encode()})
+    lab.start("/usr/sbin/Orthanc", config, cwd=config.parent, environment={"TCP_NODELAY": "1"},
+              ready=lambda: listens(port) and listens(gateway.pacs_port))
+    lines = sites.cluster.command(
+        "admin", "study", "send", "--all", "--to", "PACS", seconds=LONG_SECONDS)
+    with httpx.Client(base_url=f"http://{HOST}:{port}", trust_env=False, timeout=60) as client:
+        names = client.get("instances").json()
+        return lines[-1], [client.get(f"instances/{name}/file").content for name in names]

@@ -1,0 +1,91 @@
+"""A label of a series is stored once (docs/formats/rows.md)."""
+
+import collections
+import re
+
+import httpx
+import pytest
+
+from cluster.lab.dicom.objects import tiny_series
+from cluster.lab.harness import timed
+
+
+def _log_growth(sites, *commands):
+    """The entries and bytes that the cheapest command adds. Background jobs write entries too."""
+    def size():
+        [leader] = [line for line in sites.run("status")[1] if line.get("leads")]
+        return leader["commit_index"], leader["log_bytes"]
+
+    sizes = [size()]
+    for words in commands:
+        sites.cluster.command(*words)
+        sizes.append(size())
+    return min((new[0] - old[0], new[1] - old[1]) for old, new in zip(sizes, sizes[1:]))
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("uploads", [1, 12], ids=["together", "one by one"])
+def test_a_series_is_the_same_however_it_arrives(sites, uploads):
+    north = sites.north
+    *slices, late = tiny_series(13)
+    ids = [file for first in range(uploads) for file in sites.upload(slices[first::uploads])]
+    [row] = sites.lines("series", "ls", "--patient", late.PatientID)
+    series = row["series_id"]
+
+    entries, size = _log_growth(
+        sites, *(["label", series, f"diagnosis={word}"] for word in ("cyst", "stone", "glioma")))
+    print(f"  the label of {row['files']} files adds {entries} log entry with {size} bytes")
+    assert entries == 1 and 0 < size <= 1024
+
+    sites.cluster.command("admin", "collection", "move", "research", ids[0], refusal="11 other")
+    sites.cluster.command("admin", "collection", "move", "research", series)
+    [last] = sites.upload([late])
+    sites.cluster.command("rm", *ids)
+    for config in (None, north):
+        [row] = sites.lines("series", "ls", series, config=config)
+        assert (row["files"], row["image_id"], row["labels"]["diagnosis"]) == (1, last, "glioma")
+    sites.cluster.command("rm", "--undo", series)
+    assert sites.cluster.command("rm", series)[-1]["removed"] == 13
+
+
+@pytest.mark.short
+def test_the_length_of_a_log_entry_does_not_reveal_the_diagnosis(sites):
+    def growth(label):
+        scans = [tiny_series(1)[0] for _ in range(2)]
+        sites.share(scans)
+        return _log_growth(sites, *(["label", one.SeriesInstanceUID, label] for one in scans))[1]
+
+    # Other sites get only a diagnosis of one word.
+    words = ["C71", "meningioma", "no sign of a tumour or of a bleeding"]
+    sizes = [growth(f"diagnosis={word}") for word in words]
+    print(f"  diagnoses of {[len(word) for word in words]} letters add {sizes} bytes to the log")
+    assert len(set(sizes)) == 1
+    assert growth("report=" + "long " * 400) > sizes[0], "the measurement sees no lengths"
+
+
+def _calls(address):
+    """The calls that the master has answered, by method."""
+    page = httpx.get(f"http://{address}/metrics", trust_env=False, timeout=60).text
+    calls = collections.Counter()
+    for method, count in re.findall(r'rpc_calls_total\{.*MasterCloud/(\w+).*\} (\d+)', page):
+        calls[method] += int(count)
+    return calls
+
+
+@pytest.mark.timeout(3600)
+def test_10000_rows_of_a_table_take_at_most_100_calls(sites, master_metrics):
+    ids = sites.upload([one for _ in range(100) for one in tiny_series(100)], "--label", "set=rows")
+    findings = {file: f"finding-{number}" for number, file in enumerate(ids)}
+    rows = "".join(f"{file},{finding}\n" for file, finding in findings.items())
+    [table] = sites.write({"findings.csv": f"id,finding\n{rows}".encode()})
+
+    before = _calls(master_metrics)
+    seconds, _ = timed(sites.cluster.command, "label", "--import", table)
+    calls = _calls(master_metrics) - before
+    print(f"  {len(findings)} rows in {seconds:.1f} s; all daemons together made {calls.total()}"
+          f" calls to the master meanwhile: {dict(calls)}")
+    assert calls["Commit"] and calls.total() <= 100
+    files = sites.lines("image", "ls", "--files", "--label", "set=rows")
+    assert {file["image_id"]: file["labels"]["finding"] for file in files} == findings
+    # Later tests export and list the whole site.
+    sites.cluster.command("rm", *{file["series_id"] for file in files})
