@@ -116,7 +116,7 @@ public final class SlaveService: Sendable {
 
   private func noVoter(_ context: CallContext) -> RPCError {
     RPCError(
-      .notAVoter, "\(node) does not know \(context.identity.node) as a member of the masters' log")
+      .notAVoter, "\(node) does not know \(context.identity.node) as a voter of the masters' log")
   }
 
   private func putShadow(_ call: ServerCall<PutShadowHeader, PutShadowReply>) async throws {

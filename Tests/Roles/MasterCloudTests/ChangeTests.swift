@@ -13,7 +13,7 @@ import Testing
 /// The copy that a user's daemon keeps, built from the changes it receives.
 struct ChangeReader {
   var position = ChangePosition()
-  private(set) var images: [[UInt8]: [SearchablePicture]] = [:]
+  private(set) var objects: [[UInt8]: [SearchablePicture]] = [:]
   /// How often the reader had to discard its copy.
   private(set) var restarts = 0
   private(set) var messages = 0
@@ -22,11 +22,11 @@ struct ChangeReader {
     messages += 1
     #expect(message.encoded().count < 900_000)
     if message.startsAgain {
-      images = [:]
+      objects = [:]
       restarts += 1
     }
     for change in message.changes {
-      images[change.objectID] = change.record?.pictures
+      objects[change.objectID] = change.record?.pictures
     }
     position = message.position ?? ChangePosition()
   }
@@ -36,25 +36,32 @@ struct ChangeReader {
     _ state: ClusterState, messages: Int = .max, mayBeBehind: Bool = false,
     between: () async throws -> Void = {}
   ) async throws {
-    var (page, startsAgain) = try await state.changes(after: position, mayBeBehind: mayBeBehind)
-    let user = try #require(Identity(cluster: "test", role: .imageUser, node: "mu-1"))
-    let access = CollectionAccess(of: user, grants: [])
-    for _ in 0..<messages {
-      let changes = try ObjectChanges(page, startsAgain: startsAgain, for: user, with: access)
-      for part in changes.parts(after: startsAgain ? nil : position) { take(part) }
-      if page.isLast { return }
-      try await between()
-      page = try await state.changes(at: page.next)
-      startsAgain = false
-    }
+    struct Interrupted: Error {}
+    let user = Identity(cluster: "test", role: .imageUser, node: "mu-1")
+    let stream = ChangeStream(
+      queries: StateQueries(
+        state: state, keys: .unchanging(.master()),
+        gate: AdmissionGate(name: "queries", places: 16, bytes: 1, queueLimit: 16)),
+      context: CallContext(method: "", caller: user, deadlineNanoseconds: .max))
+    let request = StreamChangesRequest(
+      position: position, maximumAgeMilliseconds: mayBeBehind ? 1 : 0)
+    var left = messages
+    do {
+      try await stream.answer(request) { message in
+        take(message)
+        left -= 1
+        if left == 0 { throw Interrupted() }
+        try await between()
+      }
+    } catch is Interrupted {}
   }
 }
 
-/// A state in which images are stored and deleted, with the copy that a reader should have.
+/// A state in which objects are stored and deleted, with the copy that a reader should have.
 struct ChangingState {
   let folder: TemporaryDirectory
   private(set) var state: ClusterState
-  private(set) var images: [[UInt8]: [SearchablePicture]] = [:]
+  private(set) var objects: [[UInt8]: [SearchablePicture]] = [:]
   private var next: UInt64 = 1
   private var epochs: [Int: UInt32] = [:]
   private var seed: UInt64 = 1
@@ -72,7 +79,7 @@ struct ChangingState {
   }
 
   static func id(_ number: Int) -> [UInt8] {
-    [UInt8(number >> 8), UInt8(number & 0xff)] + [UInt8](repeating: 7, count: 14)
+    [0xB0 | UInt8(number >> 8), UInt8(number & 0xff)] + [UInt8](repeating: 7, count: 14)
   }
 
   private mutating func apply(_ commands: [LogCommand]) async throws {
@@ -80,25 +87,20 @@ struct ChangingState {
     next += UInt64(commands.count)
   }
 
-  /// Stores a new image under the id of `number`, which may have been used before.
+  /// Stores a new object under the id of `number`, which may have been used before.
   mutating func store(_ number: Int, pictures: Int = 1) async throws {
     seed += 1
     epochs[number, default: 0] += 1
     let entropy = SeededEntropy(seed: seed)
-    var record = TestImage(seed: seed, bytes: 10).record
-    (record.objectID, record.owner) = (Self.id(number), "mo-1")
-    record.pictures = (0..<pictures).map { frame in
+    var object = SampleObject(seed: seed, bytes: 10, id: Self.id(number))
+    object.record.pictures = (0..<pictures).map { frame in
       SearchablePicture(
         frame: UInt32(frame), code: MaskedCode(test: UInt64(number)), entropy: entropy,
-        hasRegions: true)
+        hasRegions: frame < 32)
     }
-    let epoch = epochs[number]!
-    let begin = BeginUpload(objectID: record.objectID, epoch: epoch, owner: "mo-1")
-    let commit = CommitUpload(record: record, epoch: epoch)
-    try await apply([
-      LogCommand(command: .beginUpload(begin)), LogCommand(command: .commitUpload(commit)),
-    ])
-    images[record.objectID] = record.pictures.map {
+    for place in 0..<pictures { object.record.pictures[place].encoder = 7 }
+    try await apply(object.upload(epoch: epochs[number]!).map { LogCommand(command: $0) })
+    objects[object.id] = object.record.pictures.map {
       SearchablePicture(
         frame: $0.frame, code: $0.code, sealedDescriptor: $0.sealedDescriptor,
         sealedEmbedding: $0.sealedEmbedding, encoder: $0.encoder)
@@ -115,7 +117,7 @@ struct ChangingState {
         command: .erase(Self.id(number)),
         client: request == nil ? [] : [UInt8](repeating: 3, count: 16), sequence: request ?? 0)
     ])
-    if !isRepetition { images[Self.id(number)] = nil }
+    if !isRepetition { objects[Self.id(number)] = nil }
   }
 }
 
@@ -125,12 +127,12 @@ struct ChangingState {
     var reader = ChangeReader()
     // An empty state sends one message too.
     try await reader.read(changing.state)
-    #expect(reader.messages == 1 && reader.images.isEmpty)
+    #expect(reader.messages == 1 && reader.objects.isEmpty)
     for number in 0..<5 { try await changing.store(number, pictures: number) }
     try await reader.read(changing.state)
-    #expect(reader.images == changing.images)
+    #expect(reader.objects == changing.objects)
     let restarts = reader.restarts
-    // Image 1 is deleted, image 2 is replaced three times, and image 9 is deleted before the reader
+    // Object 1 is deleted, object 2 is replaced three times, and object 9 is deleted before the reader
     // sees it.
     try await changing.delete(1)
     for _ in 0..<3 {
@@ -140,19 +142,18 @@ struct ChangingState {
     try await changing.store(9)
     try await changing.delete(9)
     let page = try await changing.state.changes(after: reader.position, mayBeBehind: false).page
-    #expect(page.items.map(\.objectID) == [1, 2, 9].map(ChangingState.id))
-    #expect(page.items.map { $0.record == nil } == [true, false, true])
-    #expect(page.isLast && page.images == [CollectionName(owner: "mo-1"): 4])
+    #expect(page.objectIDs == [1, 2, 9].map(ChangingState.id))
+    #expect(page.isLast && page.files == [CollectionName(site: "main"): 4])
     try await reader.read(changing.state)
-    #expect(reader.images == changing.images)
+    #expect(reader.objects == changing.objects)
     #expect(reader.restarts == restarts)
     // Without changes the reader gets one empty message.
     let empty = try await changing.state.changes(after: reader.position, mayBeBehind: false)
-    #expect(empty.page.items.isEmpty && empty.page.isLast && !empty.startsAgain)
+    #expect(empty.page.objectIDs.isEmpty && empty.page.isLast && !empty.startsAgain)
     #expect(empty.page.next.position == reader.position)
   }
 
-  /// An owner's daemon may repeat a deletion after another daemon has stored the image again.
+  /// An owner's daemon may repeat a deletion after another daemon has stored the object again.
   @Test func aRepeatedDeletionChangesNothing() async throws {
     var changing = try ChangingState()
     try await changing.state.fillIndex()
@@ -164,36 +165,36 @@ struct ChangingState {
     let position = reader.position
     try await changing.delete(1, request: 1, isRepetition: true)
     try await reader.read(changing.state)
-    #expect(reader.images == changing.images && reader.position == position)
+    #expect(reader.objects == changing.objects && reader.position == position)
     let found = try await changing.state.search([MaskedCode(test: 1)], count: 5)
-    #expect(found.map(\.record.objectID) == [ChangingState.id(1)])
+    #expect(found.map(\.id.bytes) == [ChangingState.id(1)])
   }
 
-  /// With 64 pictures for each image, a page has a few dozen images.
+  /// With 64 pictures for each object, a message has a few objects.
   @Test func anInterruptedReaderContinues() async throws {
     var changing = try ChangingState()
     for number in 0..<100 { try await changing.store(number, pictures: 64) }
     var reader = ChangeReader()
     try await reader.read(changing.state, messages: 2)
     #expect(reader.position.listedThrough.count == 16)
-    #expect((2..<99).contains(reader.images.count))
-    // Images before and after the reader's position are deleted, replaced and added.
+    #expect((2..<99).contains(reader.objects.count))
+    // Objects before and after the reader's position are deleted, replaced and added.
     try await changing.delete(0)
     try await changing.delete(99)
     try await changing.delete(1)
     try await changing.store(1, pictures: 2)
     try await changing.store(200)
     try await reader.read(changing.state)
-    #expect(reader.images == changing.images)
+    #expect(reader.objects == changing.objects)
     #expect(reader.restarts == 1)
     #expect(reader.position.listedThrough.isEmpty)
     // The same during the transfer of changes.
     for number in 300..<400 { try await changing.store(number, pictures: 64) }
-    let before = reader.images.count
+    let before = reader.objects.count
     try await reader.read(changing.state, messages: 1)
-    #expect((1..<99).contains(reader.images.count - before))
+    #expect((1..<99).contains(reader.objects.count - before))
     try await reader.read(changing.state)
-    #expect(reader.images == changing.images && reader.restarts == 1)
+    #expect(reader.objects == changing.objects && reader.restarts == 1)
   }
 
   @Test func changesDuringTheListingAreSentAfterIt() async throws {
@@ -202,7 +203,7 @@ struct ChangingState {
     var reader = ChangeReader()
     var count = 0
     try await reader.read(changing.state) {
-      // Delete images that were listed already, too.
+      // Delete objects that were listed already, too.
       try await changing.delete(count)
       try await changing.store(1000 + count)
       count += 1
@@ -211,7 +212,7 @@ struct ChangingState {
     // Changes after the start of the last page wait for the next call, so a fast writer cannot keep
     // the reader busy.
     try await reader.read(changing.state)
-    #expect(reader.images == changing.images && reader.restarts == 1)
+    #expect(reader.objects == changing.objects && reader.restarts == 1)
   }
 
   @Test func onlyTheLastChangesAreKept() async throws {
@@ -228,14 +229,14 @@ struct ChangingState {
     #expect(readers[1].restarts == 2)
     try await readers[0].read(changing.state)
     #expect(readers[0].restarts == 1)
-    for reader in readers { #expect(reader.images == changing.images) }
+    for reader in readers { #expect(reader.objects == changing.objects) }
   }
 
   /// Changes are forgotten faster than the reader receives them. It must notice and must not miss
   /// any.
   @Test func aReaderStartsAgainIfItsPositionIsNoLongerStored() async throws {
     var changing = try ChangingState(kept: 5)
-    for number in 0..<100 { try await changing.store(number, pictures: 64) }
+    for number in 0..<600 { try await changing.store(number) }
     var reader = ChangeReader()
     let error = await #expect(throws: RPCError.self) {
       try await reader.read(changing.state) {
@@ -248,7 +249,7 @@ struct ChangingState {
     #expect(error?.code == .unavailable && error?.reason == .changesForgotten)
     #expect(!reader.position.listedThrough.isEmpty)
     try await reader.read(changing.state)
-    #expect(reader.restarts == 2 && reader.images == changing.images)
+    #expect(reader.restarts == 2 && reader.objects == changing.objects)
   }
 
   /// A master that was restored from a backup has another history. The reader must discard
@@ -266,15 +267,15 @@ struct ChangingState {
       try ClusterState(path: lost.folder.path("backup.sqlite")), continuing: past, seed: 900)
     // The reader is ahead of the restored master.
     try await current.read(restored.state)
-    #expect(current.restarts == 2 && current.images == restored.images)
-    // The restored master now has more changes than the reader, but other images.
+    #expect(current.restarts == 2 && current.objects == restored.objects)
+    // The restored master now has more changes than the reader, but other objects.
     try await current.read(lost.state)
     for number in 3..<9 { try await restored.store(number + 10) }
     try await current.read(restored.state)
-    #expect(current.images == restored.images)
+    #expect(current.objects == restored.objects)
     // A reader that stopped before the backup continues.
     try await old.read(restored.state)
-    #expect(old.restarts == 1 && old.images == restored.images)
+    #expect(old.restarts == 1 && old.objects == restored.objects)
   }
 
   /// A follower cannot distinguish a reader that is ahead from one with another history.
@@ -285,14 +286,14 @@ struct ChangingState {
     let follower = try ClusterState(path: leader.folder.path("follower.sqlite"))
     var reader = ChangeReader()
     try await reader.read(follower, mayBeBehind: true)
-    #expect(reader.images == leader.images)
+    #expect(reader.objects == leader.objects)
     try await leader.store(2)
     try await reader.read(leader.state)
     let error = await #expect(throws: RPCError.self) {
       try await reader.read(follower, mayBeBehind: true)
     }
     #expect(error?.code == .unavailable && error?.reason == .behind)
-    #expect(reader.images == leader.images && reader.restarts == 1)
+    #expect(reader.objects == leader.objects && reader.restarts == 1)
   }
 
   @Test func invalidPositionsStartFromTheBeginning() async throws {
@@ -312,19 +313,19 @@ struct ChangingState {
       change(&reader.position)
       try await reader.read(changing.state)
       #expect(reader.restarts == 1, "change \(number)")
-      #expect(reader.images == changing.images && reader.position == known.position)
+      #expect(reader.objects == changing.objects && reader.position == known.position)
     }
   }
 
-  /// Readers start and stop at random times. In the end each has the stored images.
-  @Test func readersEndWithTheStoredImages() async throws {
+  /// Readers start and stop at random times. In the end each has the stored objects.
+  @Test func readersEndWithTheStoredObjects() async throws {
     let entropy = SeededEntropy.announced()
     for _ in 0..<5 {
       var changing = try ChangingState(kept: 40)
       var readers = Array(repeating: ChangeReader(), count: 3)
       for _ in 0..<300 {
         let number = Int(entropy.uniform(below: 60))
-        if changing.images[ChangingState.id(number)] == nil {
+        if changing.objects[ChangingState.id(number)] == nil {
           try await changing.store(number, pictures: Int(entropy.uniform(below: 65)))
         } else {
           try await changing.delete(number)
@@ -337,21 +338,8 @@ struct ChangingState {
       }
       for index in readers.indices {
         try await readers[index].read(changing.state)
-        #expect(readers[index].images == changing.images)
+        #expect(readers[index].objects == changing.objects)
       }
     }
-  }
-}
-
-@Suite(.calls) struct ChangeMessageTests {
-  /// One entry of the log can re-code a thousand images.
-  @Test func aLargePageIsSplitAndOnlyItsLastPartAdvancesTheReader() {
-    let record = ObjectRecord(sealedTags: [UInt8](repeating: 1, count: 64 << 10))
-    let changes = (0..<40).map { ObjectChange(objectID: [$0], record: record) }
-    let (before, after) = (ChangePosition(index: 1), ChangePosition(index: 2))
-    let parts = ObjectChanges(changes: changes, position: after).parts(after: before)
-    #expect(
-      parts.flatMap(\.changes) == changes && parts.allSatisfy { $0.encoded().count < 900_000 })
-    #expect(parts.map(\.position) == Array(repeating: before, count: parts.count - 1) + [after])
   }
 }

@@ -37,19 +37,19 @@ import Testing
       payload: .command(LogCommand(command: command, proposedAtMilliseconds: time).encoded()))
   }
 
-  @Test(arguments: [Payload.command([]), .membership(Membership([Member(id: "a", role: .data)]))])
+  @Test(arguments: [Payload.command([]), .membership(Membership([Voter(id: "a", role: .data)]))])
   func aWitnessOnlyPassesOnWhatAMasterWroteAtThatPosition(payload: Payload) async throws {
     let plain = Entry(term: 1, payload: payload)
-    let tag = EntryScreen.tag(plain, at: 8, .master())
-    #expect(try await takes(Entry(term: 1, payload: payload, tag: tag), from: .witness))
+    let mac = EntryScreen.mac(plain, at: 8, .master())
+    #expect(try await takes(Entry(term: 1, payload: payload, mac: mac), from: .witness))
     #expect(try await takes(Entry(term: 2, payload: .nothing), from: .witness))
     #expect(screen.alarm == "" && trail.events == [])
     for (forged, index) in [
-      (plain, 8), (Entry(term: 1, payload: payload, tag: tag), 9),
-      (Entry(term: 2, payload: payload, tag: tag), 8),
-      (Entry(term: 1, payload: .command([1]), tag: tag), 8),
-      (Entry(term: 1, payload: payload, tag: Array(tag.prefix(4))), 8),
-      (Entry(term: 1, payload: payload, tag: EntryScreen.tag(plain, at: 8, .master(seed: 8))), 8),
+      (plain, 8), (Entry(term: 1, payload: payload, mac: mac), 9),
+      (Entry(term: 2, payload: payload, mac: mac), 8),
+      (Entry(term: 1, payload: .command([1]), mac: mac), 8),
+      (Entry(term: 1, payload: payload, mac: Array(mac.prefix(4))), 8),
+      (Entry(term: 1, payload: payload, mac: EntryScreen.mac(plain, at: 8, .master(seed: 8))), 8),
     ] as [(Entry, Index)] {
       #expect(try await !takes(forged, at: index, from: .witness))
     }
@@ -57,9 +57,9 @@ import Testing
   }
 
   @Test func anEarlyErasureNeedsTheOfficersSignatures() async throws {
-    let order = ErasureOrder(number: 1, site: "main", objectIDs: [[1]])
+    let order = ErasureOrder(number: 1, site: "main", fileIDs: [[1]])
     var widened = authority.signed(order)
-    widened.objectIDs.append([2])
+    widened.fileIDs.append([2])
     let expiry = now - 14 * 86_400_000
     for (erase, isTaken) in [
       (EraseFiles(order: authority.signed(order)), true), (EraseFiles(order: order), false),
@@ -72,26 +72,31 @@ import Testing
     #expect(try await !takes(entry(.tick(Empty()), at: 2 * now), from: .master))
   }
 
-  @Test func aMasterAuditsEachErasureAndTheImagesThatASnapshotLacks() async throws {
+  @Test func aMasterAuditsEachErasureAndTheObjectsThatASnapshotLacks() async throws {
     let folder = try TemporaryDirectory("audited")
     let state = try ClusterState(path: folder.path("state.sqlite"), audit: trail)
     let empty = try await state.writeSnapshot(to: folder.path("snapshot"))
-    let records = [UInt64(1), 2].map { seed in
-      var record = TestImage(seed).record
-      record.owner = "mo-1"
-      return record
-    }
-    let uploads = records.flatMap { record -> [LogCommand.Command] in
-      [
-        .beginUpload(BeginUpload(objectID: record.objectID, epoch: 1, owner: "mo-1")),
-        .commitUpload(CommitUpload(record: record, epoch: 1)),
-      ]
-    }
+    let objects = [SampleObject(1), SampleObject(2)]
+    let uploads = objects.flatMap { $0.upload() }
     _ = try await state.apply(
-      (uploads + [.erase(records[0].objectID)]).map { LogCommand(command: $0) }, first: 1)
+      (uploads + [.erase(objects[0].id)]).map { LogCommand(command: $0) }, first: 1)
     try await state.install(folder.path("snapshot"), base: empty)
-    #expect(trail.events.map(\.images) == records.map { [$0.objectID] })
+    #expect(trail.events.map(\.files) == objects.map { [$0.fileID] })
     #expect(trail.events.map(\.isAlarm) == [false, true])
+  }
+
+  @Test func historyGoesOnlyAfterUndoDaysOrWithItsKey() async throws {
+    let expiry = now - 14 * 86_400_000
+    for (forget, isTaken) in [
+      (ForgetHistory(replacedUntilMilliseconds: expiry), true),
+      (ForgetHistory(replacedUntilMilliseconds: expiry + 86_400_000), false),
+      (ForgetHistory(retiredKey: KnownKey(kind: .image, version: 1, scope: "main:default")), false),
+      (
+        ForgetHistory(retiredKey: KnownKey(kind: .image, version: 1, scope: "former:default")), true
+      ),
+    ] {
+      #expect(try await takes(entry(.forgetHistory(forget)), from: .master) == isTaken)
+    }
   }
 
   @Test func anOperatorAloneTakesOnlyOneSlaveOutOfService() async throws {

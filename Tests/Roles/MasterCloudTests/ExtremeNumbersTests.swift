@@ -22,30 +22,30 @@ import Testing
     let user = try harness.channel(.imageUser, "mu-1")
     let person = try harness.channel(.operator, "alice")
     let master = try harness.channel(.master, "mcs-9")
-    let image = TestImage(seed: 1, bytes: 5000, code: 3)
-    _ = try await image.put(on: owner)
+    let object = SampleObject(seed: 1, bytes: 5000, code: 3)
+    _ = try await object.put(on: owner)
 
-    let other = TestImage(seed: 2, bytes: 3000, code: 5)
-    let put = PutObjectHeader(record: other.record)
+    let other = SampleObject(seed: 2, bytes: 3000, code: 5)
+    let put = PutObjectHeader(record: other.record, commit: other.commit)
     await owner.storm(
-      MasterCloudMethods.putObject, like: put, bulk: other.sealed, limit: Self.limit)
-    let has = HasFilesRequest(objectIDs: [image.record.objectID])
+      MasterCloudMethods.putObject, like: put, bulk: other.parts.flatMap { $0 }, limit: Self.limit)
+    let has = HasFilesRequest(names: [object.fileID])
     await owner.storm(MasterCloudMethods.hasFiles, like: has, limit: Self.limit)
-    let delete = DeleteImageRequest(objectID: [UInt8](repeating: 3, count: 16))
-    await owner.storm(MasterCloudMethods.deleteImage, like: delete, limit: Self.limit)
-    await owner.storm(MasterCloudMethods.restoreImage, like: delete, limit: Self.limit)
+    await owner.storm(
+      MasterCloudMethods.commit, like: RowCommit([other.removal]), limit: Self.limit)
     await owner.storm(MasterCloudMethods.listRecords, like: ListRecordsRequest(), limit: Self.limit)
-    await owner.storm(MasterCloudMethods.setWithheld, like: SetWithheldRequest(), limit: Self.limit)
-    await owner.storm(MasterCloudMethods.resealImage, like: other.resealing(), limit: Self.limit)
-    let codes = SetCodesRequest(images: [other.recoding(MaskedCode(test: 1))])
+    await owner.storm(MasterCloudMethods.readRows, like: ReadRowsRequest(), limit: Self.limit)
+    await owner.storm(
+      MasterCloudMethods.lookup, like: LookupRequest(names: [object.fileID]), limit: Self.limit)
+    let codes = SetCodesRequest(objects: [other.recoding(MaskedCode(test: 1))])
     await owner.storm(MasterCloudMethods.setCodes, like: codes, limit: Self.limit)
     let search = SearchCodesRequest(codes: [MaskedCode(test: 3)], count: 5)
     await user.storm(MasterCloudMethods.searchCodes, like: search, limit: Self.limit)
-    let fetched = FetchFilesRequest(objectIDs: [image.record.objectID])
+    let fetched = FetchFilesRequest(fileIDs: [object.fileID])
     await user.storm(MasterCloudMethods.fetchFiles, like: fetched, limit: Self.limit)
     await user.storm(
       MasterCloudMethods.streamChanges, like: StreamChangesRequest(), limit: Self.limit)
-    let regions = FetchRegionsRequest(objectIDs: [image.record.objectID])
+    let regions = FetchRegionsRequest(objectIDs: [object.record.objectID])
     await user.storm(MasterCloudMethods.fetchRegions, like: regions, limit: Self.limit)
     #expect(
       await user.storm(
@@ -65,9 +65,9 @@ import Testing
     #expect(
       await master.storm(ConsensusMethods.installSnapshot, like: snapshot, limit: Self.limit) == 0)
 
-    #expect(try await fetch(image.record.objectID, on: user).bytes == image.sealed)
-    let last = TestImage(seed: 3, bytes: 2000, code: 9)
-    let none = SetQuotaRequest(owner: "mo-1")
+    #expect(try await fetch(object.fileID, on: user).bytes == object.sealed)
+    let last = SampleObject(seed: 3, bytes: 2000, code: 9)
+    let none = SetQuotaRequest(site: "main")
     _ = try await person.unary(
       MasterCloudMethods.setQuota, none, CallOptions(timeout: .seconds(30)))
     _ = try await last.put(on: owner)
@@ -75,9 +75,9 @@ import Testing
     let again = try await MasterHarness(
       authority: harness.authority, directory: harness.directory, reusing: harness.slaves,
       keys: harness.keys)
-    for kept in [image, last] {
+    for kept in [object, last] {
       #expect(
-        try await fetch(kept.record.objectID, on: again.channel(.imageUser, "mu-1")).bytes
+        try await fetch(kept.fileID, on: again.channel(.imageUser, "mu-1")).bytes
           == kept.sealed)
     }
     await again.stopAll()
@@ -85,8 +85,8 @@ import Testing
 
   @Test func slavesSurviveExtremeRequests() async throws {
     let harness = try await MasterHarness()
-    let image = TestImage(seed: 1, bytes: 5000)
-    _ = try await image.put(on: harness.channel(.imageOwner, "mo-1"))
+    let object = SampleObject(seed: 1, bytes: 5000)
+    _ = try await object.put(on: harness.channel(.imageOwner, "mo-1"))
     for slave in harness.slaves {
       let channel = TestServers.network.channel(
         to: slave.address.address, as: try harness.authority.identity(.master, "mcs-1"),
@@ -108,8 +108,8 @@ import Testing
       try slave.restart(verifying: true)
     }
     try await eventually {
-      try await fetch(image.record.objectID, on: harness.channel(.imageUser, "mu-1")).bytes
-        == image.sealed
+      try await fetch(object.fileID, on: harness.channel(.imageUser, "mu-1")).bytes
+        == object.sealed
     }
     // A replaced master tells all slaves that the other masters have an older copy. An operator
     // must be able to resolve that.
@@ -128,8 +128,8 @@ import Testing
         MasterCloudMethods.acceptState, Empty(), CallOptions(timeout: .seconds(30)))
     }
     #expect(
-      try await fetch(image.record.objectID, on: harness.channel(.imageUser, "mu-1")).bytes
-        == image.sealed)
+      try await fetch(object.fileID, on: harness.channel(.imageUser, "mu-1")).bytes
+        == object.sealed)
     await harness.stopAll()
   }
 }

@@ -9,53 +9,56 @@ import Testing
 @testable import MasterCloud
 @testable import MasterState
 
-/// Several images in one call.
+/// Several objects in one call.
 @Suite(.calls, .teardown) struct FetchBatchTests {
-  private func fetch(_ images: [TestImage], from harness: MasterHarness) async throws -> [[UInt8]] {
+  private func fetch(_ objects: [SampleObject], from harness: MasterHarness) async throws
+    -> [[UInt8]]
+  {
     let call = try await harness.user.open(
       MasterCloudMethods.fetchFiles, CallOptions(timeout: .seconds(300)))
-    try await call.sendLast(FetchFilesRequest(objectIDs: images.map(\.id)))
-    let records = try #require(await call.receiveMessage()).records
-    #expect(records.map(\.objectID) == images.prefix(records.count).map(\.id))
+    try await call.sendLast(FetchFilesRequest(fileIDs: objects.map(\.fileID)))
+    let files = try #require(await call.receiveMessage()).records.flatMap(\.files)
+    #expect(files.map(\.fileID) == objects.prefix(files.count).map(\.fileID))
     var bodies: [[UInt8]] = []
-    for record in records {
-      bodies.append(try await call.receiveBulk(count: record.sealedBytes, maximum: 1 << 26))
+    for file in files {
+      bodies.append(try await call.receiveBulk(count: file.sealedBytes, maximum: 1 << 26))
     }
     #expect(try await call.receive() == nil)
     return bodies
   }
 
-  private func destroy(_ count: Int, of image: TestImage, in harness: MasterHarness) async throws
+  private func destroy(_ count: Int, of object: SampleObject, in harness: MasterHarness)
+    async throws
     -> [ShadowPlacement]
   {
-    let places = try #require(try await harness.master.state.image(image.id)).placements
+    let places = try #require(try await harness.master.state.object(object.id)).placements
     for place in places.prefix(count) {
       let slave = try #require(harness.slaves.first { $0.node == place.slave })
       // A deleted shadow can still be read, so the slave must destroy it.
       slave.follow(harness.authority.bulletin())
       let order = harness.authority.signed(
-        ErasureOrder(number: 1, site: "main", objectIDs: [image.id]))
+        ErasureOrder(number: 1, site: "main", wholeSite: true))
       let request = DeleteShadowsRequest(
-        names: [place.name], order: order, owner: "mo-1", objectIDs: [image.id])
+        names: [place.name], order: order, site: "main", ids: [object.id])
       let reply = try await harness.channel(to: slave).ask(SlaveCloudMethods.deleteShadows, request)
       #expect(reply.destroyed == 1)
     }
     return Array(places.prefix(count))
   }
 
-  @Test func anAnswerEndsBeforeTheFirstImageThatFailsOrDoesNotFit() async throws {
+  @Test func anAnswerEndsBeforeTheFirstObjectThatFailsOrDoesNotFit() async throws {
     let harness = try await RepairTests.harness(
       slaves: 3, sharing: Sharing(threshold: 2, shadowCount: 3))
     let small = try await RepairTests.put(4, on: harness)
     let large = try await RepairTests.put(2, on: harness, bytes: 3 << 20, seed: 2)
-    let (absent, sealed) = (TestImage(99), small.map(\.sealed))
+    let (absent, sealed) = (SampleObject(99), small.map(\.sealed))
     #expect(try await fetch(small, from: harness) == sealed)
     #expect(try await fetch([small[0], absent, small[1]], from: harness) == [sealed[0]])
     #expect(await rpcError { try await fetch([absent] + small, from: harness) }?.code == .notFound)
     let mixed = [small[0], large[0], small[1], large[1]]
     #expect(try await fetch(mixed, from: harness) == mixed.prefix(3).map(\.sealed))
     let many = Array(repeating: small[0], count: 100)
-    #expect(try await fetch(many, from: harness).count == FetchBatch.maximumImages)
+    #expect(try await fetch(many, from: harness).count == FetchBatch.maximumFiles)
     #expect(await rpcError { try await fetch([], from: harness) }?.code == .invalidArgument)
 
     _ = try await destroy(2, of: small[2], in: harness)
@@ -67,23 +70,23 @@ import Testing
   @Test func onlyTheMissingShadowOfABatchCountsAsBad() async throws {
     let harness = try await RepairTests.harness(
       slaves: 3, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await RepairTests.put(5, on: harness)
-    let place = try await destroy(1, of: images[2], in: harness)[0]
+    let objects = try await RepairTests.put(5, on: harness)
+    let place = try await destroy(1, of: objects[2], in: harness)[0]
     // A third of the fetches do not ask that slave.
-    for _ in 0..<30 { #expect(try await fetch(images, from: harness) == images.map(\.sealed)) }
+    for _ in 0..<30 { #expect(try await fetch(objects, from: harness) == objects.map(\.sealed)) }
     #expect(harness.master.reader.bad.all == [place.slave: [place.name]])
   }
 
-  @Test func aSilentSlaveGetsOneCallAndDelaysNoImageForLong() async throws {
+  @Test func aSilentSlaveGetsOneCallAndDelaysNoObjectForLong() async throws {
     let authority = try TestAuthority()
     let slow = try SlowSlave("scs-9", authority)
     let harness = try await MasterHarness(
       slaves: 2, extra: [slow], sharing: Sharing(threshold: 2, shadowCount: 3),
       authority: authority, background: false)
-    let images = try await RepairTests.put(10, on: harness)
+    let objects = try await RepairTests.put(10, on: harness)
     try await eventually("a read that asks the slow slave") {
-      let fetched = try await fetch(images, from: harness)
-      #expect(fetched == images.map(\.sealed))
+      let fetched = try await fetch(objects, from: harness)
+      #expect(fetched == objects.map(\.sealed))
       return slow.asked.withLock { $0 } > 0
     }
     #expect(slow.asked.withLock { $0 } == 1 && harness.master.slaves.isLate("scs-9"))

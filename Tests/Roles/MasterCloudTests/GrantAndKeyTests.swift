@@ -26,21 +26,17 @@ import Testing
     try await harness.master.upkeep.storeInventory()
   }
 
-  private func reseal(_ request: ResealImageRequest) async -> Reason? {
-    await rpcError { try await harness.owner.ask(MasterCloudMethods.resealImage, request) }?.reason
-  }
-
   private func usage() async -> [UInt64]? {
     await harness.master.leaderReport(erasure: nil)?.usage.map(\.records)
   }
 
   @Test func aUserWithoutAGrantGetsNothingOnAnyPath() async throws {
-    let shared = try await harness.store(TestImage(1, in: "research"))
-    let closed = try await harness.store(TestImage(2))
+    let shared = try await harness.store(SampleObject(1, in: "research"))
+    let closed = try await harness.store(SampleObject(2))
     let user = try harness.channel(.imageUser, "north/mu-1")
     #expect(try await user.paths(to: shared) == [])
     try await publish(
-      .master(grants: [Grant(collection: "mo-1:research", site: "north", node: "north/mu-1")]))
+      .master(grants: [Grant(collection: "main:research", site: "north", node: "north/mu-1")]))
     #expect(try await user.paths(to: shared) == ReadPath.allCases)
     #expect(try await user.paths(to: closed) == [])
     for other in ["north/mu-2", "south/mu-1"] {
@@ -50,38 +46,48 @@ import Testing
     #expect(try await user.paths(to: shared) == [])
   }
 
-  @Test func changesDoNotRevealTheUploadsOfAnOwnerThatSharesNothing() async throws {
-    _ = try await TestImage(1).put(on: harness.channel(.imageOwner, "north/mo-1"))
+  @Test func changesDoNotRevealTheUploadsOfASiteThatSharesNothing() async throws {
+    _ = try await SampleObject(1).put(on: harness.channel(.imageOwner, "north/mo-1"))
     let user = try harness.channel(.imageUser, "north/mu-1")
     let first = try await user.collect(MasterCloudMethods.streamChanges, .init())
-    _ = try await harness.store(TestImage(2))
+    _ = try await harness.store(SampleObject(2))
     let next = try await user.collect(
       MasterCloudMethods.streamChanges, .init(position: first.last?.position))
-    #expect(next.flatMap(\.changes) == [] && next.last?.images == 1)
+    #expect(next.flatMap(\.changes) == [] && next.last?.files == 1)
   }
 
-  @Test(arguments: [KeyName.index, .image(CollectionName(owner: "mo-1"))])
-  func aClosedKeyRefusesNewRecordsAndLosesResealedOnes(key: KeyName) async throws {
-    var image = try await harness.store(TestImage(1))
-    try await publish(.master(versions: 2, closed: [key]))
-    #expect(await rpcError { try await harness.store(TestImage(2)) }?.reason == .keyClosed)
-    #expect(await reseal(image.resealing()) == .keyClosed)
-    #expect(await usage() == [1])
-    let request = image.resealing {
-      $0.imageKeyVersion = 2
-      $0.pictures[0].code?.indexKeyVersion = 2
+  @Test func aClosedKeyRefusesNewRowsAndLosesRewrappedOnes() async throws {
+    let object = try await harness.store(SampleObject(1))
+    try await publish(.master(versions: 2, closed: [.image(CollectionName(site: "main"))]))
+    #expect(await rpcError { try await harness.store(SampleObject(2)) }?.reason == .keyClosed)
+    #expect(await rpcError { try await harness.owner.remove(object) }?.reason == .keyClosed)
+    for done in 0...3 {
+      #expect(await usage() == [UInt64(3 - done)])
+      let outdated = try await harness.owner.rows(.outdated(Empty()))
+      #expect(outdated.count == 3 - done)
+      try await harness.owner.commit(outdated.prefix(1).map(\.rewrapped))
     }
-    for _ in 0..<2 { #expect(await reseal(request) == nil) }
-    #expect(await reseal(image.resealing()) == .recordChanged)
-    #expect(await usage() == [0])
-    #expect(try await !harness.user.paths(to: image).contains(.search))
-    image.record = try #require(request.record)
-    #expect(try await harness.user.paths(to: image) == ReadPath.allCases)
+    #expect(try await harness.user.paths(to: object) == ReadPath.allCases)
+  }
+
+  @Test func aClosedIndexKeyLosesItsCodesAlsoThoseOfRemovedFiles() async throws {
+    let object = try await harness.store(SampleObject(1))
+    try await harness.owner.remove(object)
+    try await publish(.master(versions: 2, closed: [.index]))
+    #expect(await rpcError { try await harness.store(SampleObject(2)) }?.reason == .keyClosed)
+    for version: UInt32 in 1...2 {
+      let outdated = try await harness.owner.ask(
+        MasterCloudMethods.listRecords, .init(selection: .outdated(Empty())))
+      #expect(outdated.records.map(\.pictures) == [object.record.pictures])
+      let recoded = object.recoding(MaskedCode(test: 0, keyVersion: version))
+      try await harness.owner.ask(MasterCloudMethods.setCodes, .init(objects: [recoded]))
+      #expect(await usage() == [UInt64(2 - version)])
+    }
   }
 
   @Test func rewrappedThresholdsNeedOnlyTheNewKey() async throws {
-    let images = try await [harness.store(TestImage(1)), harness.store(TestImage(2))]
-    #expect(try await harness.owner.delete(images[1].removal))
+    let objects = try await [harness.store(SampleObject(1)), harness.store(SampleObject(2))]
+    try await harness.owner.remove(objects[1])
     try await publish(.master(thresholds: 1...2, closed: [.threshold]))
     #expect(await usage() == [2])
     try await harness.master.upkeep.rewrapThresholds()
@@ -89,7 +95,7 @@ import Testing
     let again = try await harness.restart(keys: .unchanging(.master(thresholds: 2...2))) {
       $0.undoDays = 14
     }
-    try await again.owner.ask(MasterCloudMethods.restoreImage, images[1].removal)
-    for image in images { #expect(try await again.user.paths(to: image) == ReadPath.allCases) }
+    try await again.owner.remove(objects[1], files: [])
+    for object in objects { #expect(try await again.user.paths(to: object) == ReadPath.allCases) }
   }
 }

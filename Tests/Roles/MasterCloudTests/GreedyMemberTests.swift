@@ -11,14 +11,15 @@ import Testing
 
 /// One member takes all resources it can get, or never answers, while others work.
 @Suite(.calls, .teardown) struct GreedyMemberTests {
-  @Test func otherOwnersStoreImagesInTime() async throws {
+  @Test func otherOwnersStoreObjectsInTime() async throws {
     let harness = try await MasterHarness { $0.maximumUploadBytesInMemory = 64 << 20 }
     let greedy = try (0..<40).map { _ in try harness.channel(.imageOwner, "mo-greedy") }
     var held: [ClientCall<PutObjectHeader, PutObjectReply>] = []
     for (number, channel) in greedy.enumerated() {
       for part in 0..<4 {
-        var header = PutObjectHeader(
-          record: TestImage(seed: UInt64(1000 + 4 * number + part), bytes: 100).record)
+        let object = SampleObject(seed: UInt64(1000 + 4 * number + part), bytes: 100)
+        var header = PutObjectHeader(record: object.record, commit: object.commit)
+        header.record?.partBytes = [9, 4 << 20 - 9]
         header.record?.sealedBytes = 4 << 20
         guard
           let call = try? await channel.open(
@@ -33,9 +34,9 @@ import Testing
     await eventually { harness.master.uploadsInMemory.load.waiting > 0 }
     var times: [Double] = []
     for seed in 1...100 {
-      let image = TestImage(seed: UInt64(seed), bytes: 20_000, code: UInt64(seed))
+      let object = SampleObject(seed: UInt64(seed), bytes: 20_000, code: UInt64(seed))
       let begin = SystemClock().monotonicNanoseconds()
-      _ = try await image.put(on: harness.owner)
+      _ = try await object.put(on: harness.owner)
       #expect(try await MasterServiceTests.search(UInt64(seed), 1, on: harness.user).count == 1)
       times.append(Double(SystemClock().monotonicNanoseconds() - begin) / 1e9)
     }
@@ -45,12 +46,12 @@ import Testing
     for call in held { call.cancel() }
   }
 
-  /// Each call holds a whole image in the master's memory for as long as the user does not read.
+  /// Each call holds a whole object in the master's memory for as long as the user does not read.
   @Test func aUserThatDoesNotReadLeavesMemoryForOthers() async throws {
     let harness = try await MasterHarness { $0.maximumFetchBytesInMemory = 16 << 20 }
-    let image = try await harness.store(TestImage(seed: 1, bytes: 3 << 20))
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 3 << 20))
     let greedy = try harness.channel(.imageUser, "mu-greedy")
-    let request = FetchFilesRequest(objectIDs: [image.record.objectID])
+    let request = FetchFilesRequest(fileIDs: [object.fileID])
     var held: [ClientCall<FetchFilesRequest, FetchFilesHeader>] = []
     for _ in 0..<20 {
       let call = try await greedy.open(
@@ -61,19 +62,19 @@ import Testing
     let memory = harness.master.fetchesInMemory
     await eventually { memory.load.waiting > 0 }
     #expect(memory.load.bytes <= 12 << 20)
-    #expect(try await harness.returns(image))
+    #expect(try await harness.returns(object))
     for call in held { call.cancel() }
     await eventually { memory.load == (0, 0, 0) }
   }
 
   /// Bytes that wait for a reader count as load, and a server with too much load refuses all calls.
-  @Test func anImageThatIsNotReadAddsLittleLoad() async throws {
+  @Test func anObjectThatIsNotReadAddsLittleLoad() async throws {
     let harness = try await MasterHarness(slaves: 3)
-    let image = try await harness.store(TestImage(seed: 1, bytes: 4 << 20))
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 4 << 20))
     let call = try await harness.user.open(
       MasterCloudMethods.fetchFiles, CallOptions(timeout: .seconds(60)))
-    try await call.sendLast(FetchFilesRequest(objectIDs: [image.record.objectID]))
-    // More than the header: the image waits.
+    try await call.sendLast(FetchFilesRequest(fileIDs: [object.fileID]))
+    // More than the header: the object waits.
     await eventually { harness.server.waitingBytes > 100_000 }
     #expect(harness.server.waitingBytes <= 1 << 20)
     call.cancel()
@@ -92,18 +93,18 @@ import Testing
 
   /// The slave answers status calls, so it looks healthy.
   ///
-  /// An image with 5 shadows can do without one. An image with 4 has to be stored on other slaves.
+  /// An object with 5 shadows can do without one. An object with 4 has to be stored on other slaves.
   @Test(arguments: [5, 4]) func aSlaveThatStoresNoShadowsDelaysNoUpload(shadows: Int) async throws {
     let authority = try TestAuthority()
     let slow = try SlowSlave("scs-9", authority, takesShadows: false)
     let harness = try await MasterHarness(
       slaves: 5, extra: [slow], sharing: Sharing(threshold: 3, shadowCount: shadows),
       authority: authority)
-    let images = (1...12).map { TestImage(seed: UInt64($0), bytes: 20_000) }
+    let objects = (1...12).map { SampleObject(seed: UInt64($0), bytes: 20_000) }
     let begin = SystemClock().monotonicNanoseconds()
-    for image in images { _ = try await image.put(on: harness.owner) }
+    for object in objects { _ = try await object.put(on: harness.owner) }
     // Waiting for the slave in each upload would take 30 s every time.
     #expect(SystemClock().monotonicNanoseconds() - begin < 25_000_000_000)
-    for image in images { #expect(try await harness.returns(image)) }
+    for object in objects { #expect(try await harness.returns(object)) }
   }
 }

@@ -13,10 +13,10 @@ import Testing
 @Suite(.calls, .teardown) struct LevelTests {
   @Test func anOlderVersionStartsUntilTheLevelIsRaised() async throws {
     var harness = try await MasterHarness(slaves: 3, change: { $0.highestLevel = 2 })
-    let image = try await harness.store(TestImage(seed: 1, bytes: 100))
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 100))
     #expect(try await harness.status().level == 1)
     harness = try await harness.restart()
-    #expect(try await harness.returns(image))
+    #expect(try await harness.returns(object))
 
     harness = try await harness.restart(change: { $0.highestLevel = 2 })
     let person = try harness.channel(.operator, "operator-1")

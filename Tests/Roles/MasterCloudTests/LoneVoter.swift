@@ -32,14 +32,14 @@ extension ClusterState {
 enum LoneVoter {
   /// Opens the log, creates it if needed, and returns once its voter leads.
   static func open(directory: String, state: ClusterState) async throws -> ConsensusLog {
-    let member = Member(id: "mcs-1", role: .data)
+    let alone = Voter(id: "mcs-1", role: .data)
     if !ConsensusFolder.exists(in: directory) {
       try await ConsensusFolder.create(
-        in: directory, cluster: "test", node: "mcs-1", members: [member])
+        in: directory, cluster: "test", node: "mcs-1", voters: [alone])
     }
     let leadership = LeadershipWatch()
     let voter = try await ConsensusNode(
-      node: "mcs-1", cluster: "test", directory: directory, role: .data, members: [member],
+      node: "mcs-1", cluster: "test", directory: directory, role: .data, voters: [alone],
       configuration: RaftConfiguration(), machine: state, state: try await state.base(),
       dialer: Dialer { _, _ in preconditionFailure("a single voter must not connect to others") },
       logger: MasterServiceTests.quietLogger, onLeadership: { leadership.set($0) },

@@ -195,7 +195,7 @@ final class MasterHarness: Sendable {
       slaves: self.slaves.map(\.address) + extra.map(\.address))
     configuration.placement.spareSlaves = 0
     configuration.placement.fixedSharing = sharing
-    // Most tests delete an image to get rid of its shadows.
+    // Most tests delete an object to get rid of its shadows.
     configuration.undoDays = 0
     change(&configuration)
     self.configuration = configuration
@@ -260,14 +260,14 @@ final class MasterHarness: Sendable {
       keys: keys ?? self.keys, background: background, change: change)
   }
 
-  func store(_ image: TestImage) async throws -> TestImage {
-    _ = try await image.put(on: owner)
-    return image
+  func store(_ object: SampleObject) async throws -> SampleObject {
+    _ = try await object.put(on: owner)
+    return object
   }
 
-  /// Whether the user gets the image as the owner stored it.
-  func returns(_ image: TestImage) async throws -> Bool {
-    try await fetch(image.record.objectID, on: user).bytes == image.sealed
+  /// Whether the user gets the object as the owner stored it.
+  func returns(_ object: SampleObject) async throws -> Bool {
+    try await fetch(object.fileID, on: user).bytes == object.sealed
   }
 
   /// Inspects all slaves and runs one round of repair.
@@ -323,12 +323,11 @@ extension ShadowBody {
 }
 
 extension LogCommand.Command {
-  /// Erases an image of the site "main" by an order of its own.
+  /// Erases the first file of an object of the site "main" by an order of its own.
   static func erase(_ id: [UInt8], order number: UInt64 = .random(in: 1...1 << 60)) -> Self {
-    .eraseFiles(
-      EraseFiles(
-        objectIDs: [id], order: ErasureOrder(number: number, site: "main", objectIDs: [id]))
-    )
+    let ids = [id.marked(0xF)]
+    let order = ErasureOrder(number: number, site: "main", fileIDs: ids)
+    return .eraseFiles(EraseFiles(fileIDs: ids, order: order, completesOrder: true))
   }
 }
 
@@ -347,16 +346,16 @@ extension KeyRing {
     for version in thresholds {
       keys[KeyID(.threshold, version)] = SecretBytes(sha256([seed, UInt8(version)]))
     }
-    var names = [KeyName.index, .image(CollectionName(owner: "mo-1", name: "research"))]
-    for owner in ["mo-1", "mo-2", "mo-greedy", "north/mo-1"] {
-      names.append(.image(CollectionName(owner: owner)))
-    }
+    var names = [KeyName.index, .image(CollectionName(site: "main", name: "research"))]
+    names += ["main", "north"].map { .image(CollectionName(site: $0)) }
     let ids = Array(keys.keys) + names.flatMap { name in (1...versions).map { KeyID(name, $0) } }
-    let known = ids.map { id in
+    var known = ids.map { id in
       var key = KnownKey(id)
       if id.version == 1, closed.contains(id.name) { key.state = .closed }
       return key
     }
+    known.append(KnownKey(kind: .image, version: 1, scope: "former:default"))
+    known[known.count - 1].state = .retired
     return KeyRing(
       keys: keys, codeSpaces: codeSpaces, known: known, grants: grants,
       inventory: closed.isEmpty
@@ -380,53 +379,15 @@ extension SearchablePicture {
   init(frame: UInt32, code: MaskedCode, entropy: SeededEntropy, hasRegions: Bool = false) {
     self.init()
     (self.frame, self.code) = (frame, code)
-    // The versions of the format and of the key.
-    sealedDescriptor = [1, 0, 0, 0, 1] + entropy.bytes(108)
+    // The version of the format.
+    sealedDescriptor = [1] + entropy.bytes(92)
     if hasRegions { embed(entropy) }
   }
 
   mutating func embed(_ entropy: SeededEntropy) {
     encoder = 7
-    sealedEmbedding = [1, 0, 0, 0, 1] + entropy.bytes(796)
-    sealedRegions = [1, 0, 0, 0, 1] + entropy.bytes(2140)
-  }
-}
-
-/// An image as an owner sends it, with random bytes instead of an encrypted file.
-struct TestImage: Sendable {
-  var record = ObjectRecord()
-  var sealed: [UInt8]
-  var code: UInt64 { record.pictures[0].code?.code ?? 0 }
-
-  init(seed: UInt64, bytes: Int, code: UInt64 = 0) {
-    let entropy = SeededEntropy(seed: seed)
-    sealed = entropy.bytes(bytes)
-    record.objectID = entropy.bytes(16)
-    record.pictures = [
-      SearchablePicture(frame: 0, code: MaskedCode(test: code), entropy: entropy)
-    ]
-    record.wrappedDataKey = entropy.bytes(65)
-    record.imageKeyVersion = 1
-    record.collection = CollectionName.defaultName
-    record.sealedTags = entropy.bytes(40)
-    record.sealedBytes = UInt64(bytes)
-    record.sealedTag = Array(sealed.suffix(16))
-  }
-
-  func put(
-    on channel: Channel, timeout: Duration = .seconds(300)
-  ) async throws(RPCError) -> PutObjectReply {
-    let call = try await channel.open(MasterCloudMethods.putObject, CallOptions(timeout: timeout))
-    do throws(RPCError) {
-      try await call.send(PutObjectHeader(record: record))
-      try await call.send(bulk: sealed)
-      try await call.finishSending()
-    } catch {
-      // A master that has the image answers before it has read the bytes. This ends the sending
-      // with CANCELLED, as for the real owner.
-      guard error.code == .cancelled else { throw error }
-    }
-    return try await call.receiveOnly()
+    sealedEmbedding = [1] + entropy.bytes(796)
+    sealedRegions = [1] + entropy.bytes(2140)
   }
 }
 
@@ -449,10 +410,6 @@ extension Channel {
     return replies
   }
 
-  /// Deletes an image and returns whether the master had it.
-  func delete(_ request: DeleteImageRequest) async throws -> Bool {
-    try await ask(MasterCloudMethods.deleteImage, request).existed
-  }
 }
 
 func fetch(
@@ -462,18 +419,19 @@ func fetch(
   let call = try await channel.open(MasterCloudMethods.fetchFiles, CallOptions(timeout: timeout))
   try await call.sendLast(
     FetchFilesRequest(
-      objectIDs: [id], maximumAgeMilliseconds: maximumAge, range: range.map(ByteRange.init)))
+      fileIDs: [id], maximumAgeMilliseconds: maximumAge, range: range.map(ByteRange.init)))
   guard let header = try await call.receiveMessage(), let record = header.records.first else {
     throw RPCError(.internalError, "no header")
   }
-  if range == nil, record.sealedBytes > FetchBatch.imageBytes {
+  if range == nil, record.files[0].sealedBytes > FetchBatch.contentBytes {
     return try await fetch(
-      id, on: channel, maximumAge: maximumAge, range: 0..<Int(record.sealedBytes), timeout: timeout)
+      id, on: channel, maximumAge: maximumAge, range: 0..<Int(record.files[0].sealedBytes),
+      timeout: timeout)
   }
   let bytes = try await call.receiveBulk(
-    count: range.map { UInt64($0.count) } ?? record.sealedBytes, maximum: 1 << 26)
+    count: range.map { UInt64($0.count) } ?? record.files[0].sealedBytes, maximum: 1 << 26)
   guard try await call.receive() == nil else {
-    throw RPCError(.internalError, "unexpected data after the image")
+    throw RPCError(.internalError, "unexpected data after the object")
   }
   return (record, bytes)
 }

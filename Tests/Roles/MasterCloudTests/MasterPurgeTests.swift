@@ -12,19 +12,22 @@ import Testing
 @Suite(.calls, .teardown) struct MasterPurgeTests {
   @Test func aSingleMasterPurgesADeletedRecordDuringUploads() async throws {
     let harness = try await MasterHarness(slaves: 3, background: false)
-    let gone = try await harness.store(TestImage(seed: 1, bytes: 100)).record
+    let gone = try await harness.store(SampleObject(seed: 1, bytes: 100))
     try await harness.master.state.commit()
-    #expect(try await harness.owner.delete(DeleteImageRequest(objectID: gone.objectID)))
-    #expect(try harness.directory.files(containing: gone.wrappedDataKey) != [])
-    let images = (2..<10).map { TestImage(seed: $0, bytes: 100) }
-    let uploads = Task { for image in images { _ = try await harness.store(image) } }
+    try await harness.owner.remove(gone)
+    #expect(try harness.directory.files(containing: gone.record.sealedSummary) != [])
+    let objects = (2..<10).map { SampleObject(seed: $0, bytes: 100) }
+    let uploads = Task { for object in objects { _ = try await harness.store(object) } }
     for _ in 0..<3 { #expect(try await harness.master.purge(through: 0) == []) }
     try await uploads.value
-    for secret in [gone.wrappedDataKey, gone.sealedTags, gone.pictures[0].sealedDescriptor] {
+    for secret in [
+      gone.record.sealedSummary, gone.commit.rows[0].sealed, gone.commit.rows[2].sealed,
+      gone.record.pictures[0].sealedDescriptor,
+    ] {
       #expect(try harness.directory.files(containing: secret) == [])
     }
     let again = try await harness.restart(background: false)
-    for image in images { #expect(try await again.returns(image)) }
+    for object in objects { #expect(try await again.returns(object)) }
   }
 
   @Test func oldFoldersAreNamedAndARunningBackupFailsThePurge() async throws {

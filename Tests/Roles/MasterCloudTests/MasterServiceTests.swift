@@ -13,33 +13,32 @@ import Testing
 @testable import MasterState
 
 @Suite(.calls, .teardown) struct MasterServiceTests {
-  @Test func aStoredImageIsReturnedUnchanged() async throws {
+  @Test func aStoredObjectIsReturnedUnchanged() async throws {
     let harness = try await MasterHarness()
     for (seed, bytes) in [(1, 16), (2, 511), (3, 512), (4, 70_000), (5, 1_500_000)] {
-      let image = TestImage(seed: UInt64(seed), bytes: bytes)
-      let reply = try await image.put(on: harness.owner)
-      #expect(!reply.existed)
+      let object = SampleObject(seed: UInt64(seed), bytes: bytes)
+      let reply = try await object.put(on: harness.owner)
       #expect((3...5).contains(reply.shadows))
-      let (record, sealed) = try await fetch(image.record.objectID, on: harness.user)
-      #expect(sealed == image.sealed)
-      #expect(record.owner == "mo-1")
-      #expect(record.wrappedDataKey == image.record.wrappedDataKey)
+      let (record, sealed) = try await fetch(object.fileID, on: harness.user)
+      #expect(sealed == object.sealed)
+      #expect(record.site == "main")
+      #expect(record.sealedSummary == object.record.sealedSummary)
       #expect(record.storedAtMilliseconds > 0)
     }
     let status = try await harness.status()
-    #expect(status.images == 5)
+    #expect(status.files == 5)
     #expect(try await harness.shadowsOnSlaves() == status.shadows)
   }
 
-  @Test func anImageIsStoredOnlyOnce() async throws {
+  @Test func anObjectIsStoredOnlyOnce() async throws {
     let harness = try await MasterHarness()
-    let image = TestImage(seed: 1, bytes: 10_000)
-    // Store the image four times concurrently and once afterwards.
+    let object = SampleObject(seed: 1, bytes: 10_000)
+    // Store the object four times concurrently and once afterwards.
     let replies = try await withThrowingTaskGroup(of: PutObjectReply?.self) { group in
       for _ in 0..<4 {
         group.addTask {
           do {
-            return try await image.put(on: harness.owner)
+            return try await object.put(on: harness.owner)
           } catch {
             // The epochs of two uploads may collide. The caller then repeats the call.
             #expect((error as? RPCError)?.code == .aborted)
@@ -49,32 +48,35 @@ import Testing
       }
       return try await group.reduce(into: [PutObjectReply?]()) { $0.append($1) }
     }
-    #expect(replies.compactMap { $0 }.filter { !$0.existed }.count == 1)
-    #expect(try await image.put(on: harness.owner).existed)
-    #expect(try await harness.status().images == 1)
+    let again = try await object.put(on: harness.owner)
+    #expect(replies.contains(again) && replies.allSatisfy { $0 == nil || $0 == again })
+    #expect(try await harness.status().files == 1)
     // The shadows of the losing uploads are deleted.
     try await harness.work {
       try await harness.shadowsOnSlaves() == harness.status().shadows
     }
   }
 
-  /// The image is larger than the window of a call, so the sender waits until the master reads.
-  @Test func aMasterThatHasTheImageAnswersBeforeItReadsTheBytes() async throws {
+  /// The object is larger than the window of a call, so the sender waits until the master reads.
+  @Test func aMasterThatHasTheObjectAnswersBeforeItReadsTheBytes() async throws {
     let harness = try await MasterHarness()
-    let image = TestImage(seed: 1, bytes: 3 << 20)
-    #expect(image.sealed.count > ConnectionLimits().streamWindowBytes)
-    #expect(try await !image.put(on: harness.owner).existed)
-    #expect(try await image.put(on: harness.owner).existed)
+    var object = SampleObject(seed: 1, bytes: 3 << 20)
+    #expect(object.sealed.count > ConnectionLimits().streamWindowBytes)
+    let first = try await object.put(on: harness.owner)
+    object.contents[0].removeLast()
+    #expect(try await object.put(on: harness.owner) == first)
+    object.commit.commitID[0] ^= 1
+    #expect(await rpcError { try await object.put(on: harness.owner) }?.reason == .rowChanged)
   }
 
-  @Test func anIDBelongsToTheOwnerWhoStoredIt() async throws {
+  @Test func anIDBelongsToTheSiteThatStoredIt() async throws {
     let harness = try await MasterHarness()
-    let image = try await harness.store(TestImage(seed: 1, bytes: 1000))
-    let other = try harness.channel(.imageOwner, "mo-2")
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 1000))
+    let other = try harness.channel(.imageOwner, "north/mo-1")
     // "Already stored" would be wrong, because the other owner's file is not stored.
-    let error = await rpcError { try await image.put(on: other) }
+    let error = await rpcError { try await object.put(on: other) }
     #expect(error?.code == .alreadyExists && error?.reason == .idTaken)
-    let request = HasFilesRequest(objectIDs: [image.record.objectID])
+    let request = HasFilesRequest(names: [object.fileID])
     let reply = try await other.unary(
       MasterCloudMethods.hasFiles, request, CallOptions(timeout: .seconds(30)))
     #expect(reply.stored == [false])
@@ -86,20 +88,20 @@ import Testing
     // The master still considers this slave reachable when the uploads begin.
     await harness.slaves[1].kill()
     for seed in 1...8 {
-      let image = TestImage(seed: UInt64(seed), bytes: 30_000)
-      #expect(try await image.put(on: harness.owner).shadows == 4)
-      #expect(try await harness.returns(image))
+      let object = SampleObject(seed: UInt64(seed), bytes: 30_000)
+      #expect(try await object.put(on: harness.owner).shadows == 4)
+      #expect(try await harness.returns(object))
     }
   }
 
-  /// Otherwise a master that was away for long could return images that were deleted long ago.
+  /// Otherwise a master that was away for long could return objects that were deleted long ago.
   @Test func theMaximumAgeOfAReadIsOneDay() async throws {
     let harness = try await MasterHarness(slaves: 3)
-    let image = try await harness.store(TestImage(seed: 1, bytes: 1000))
-    let found = try await fetch(image.record.objectID, on: harness.user, maximumAge: 86_400_000)
-    #expect(found.bytes == image.sealed)
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 1000))
+    let found = try await fetch(object.fileID, on: harness.user, maximumAge: 86_400_000)
+    #expect(found.bytes == object.sealed)
     let refusal = await rpcError {
-      try await fetch(image.record.objectID, on: harness.user, maximumAge: 86_400_001)
+      try await fetch(object.fileID, on: harness.user, maximumAge: 86_400_001)
     }
     #expect(refusal?.code == .invalidArgument)
   }
@@ -108,23 +110,25 @@ import Testing
     let harness = try await MasterHarness(
       slaves: 4, sharing: Sharing(threshold: 3, shadowCount: 4))
     await harness.slaves[0].kill()
-    let error = await rpcError { try await TestImage(seed: 1, bytes: 1000).put(on: harness.owner) }
+    let error = await rpcError {
+      try await SampleObject(seed: 1, bytes: 1000).put(on: harness.owner)
+    }
     #expect(error?.code == .unavailable && error?.reason == .notEnoughSlaves)
-    #expect(try await harness.status().images == 0)
+    #expect(try await harness.status().files == 0)
   }
 
-  @Test func imagesCanBeReadUntilTooManySlavesAreLost() async throws {
+  @Test func objectsCanBeReadUntilTooManySlavesAreLost() async throws {
     let harness = try await MasterHarness(
       slaves: 5, sharing: Sharing(threshold: 3, shadowCount: 5))
-    let image = try await harness.store(TestImage(seed: 1, bytes: 200_000))
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 200_000))
     for lost in 0..<2 {
       await harness.slaves[lost].kill()
-      #expect(try await harness.returns(image))
+      #expect(try await harness.returns(object))
     }
     await harness.slaves[2].kill()
-    let error = await rpcError { try await fetch(image.record.objectID, on: harness.user) }
+    let error = await rpcError { try await fetch(object.fileID, on: harness.user) }
     #expect(error?.reason == .notEnoughShadows)
-    // The slaves may come back, so the image is not lost.
+    // The slaves may come back, so the object is not lost.
     #expect(error?.code == .unavailable)
   }
 
@@ -134,10 +138,10 @@ import Testing
     let harness = try await MasterHarness(
       slaves: 3, extra: [slow], sharing: Sharing(threshold: 3, shadowCount: 4),
       authority: authority)
-    let image = try await harness.store(TestImage(seed: 1, bytes: 50_000))
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 50_000))
     // Three of four slaves are asked at random. Repeat until the silent one was among them.
     try await eventually("a read that asks the silent slave") {
-      let isReturned = try await harness.returns(image)
+      let isReturned = try await harness.returns(object)
       #expect(isReturned)
       return slow.asked.withLock { $0 } > 0
     }
@@ -148,15 +152,15 @@ import Testing
     let harness = try await MasterHarness(
       slaves: 3, extra: [SlowSlave("scs-9", authority)],
       sharing: Sharing(threshold: 3, shadowCount: 4), authority: authority, clock: clock)
-    let image = try await harness.store(TestImage(seed: 1, bytes: 1000))
-    let (master, id) = (harness.master, image.record.objectID)
-    let placements = try #require(try await master.state.image(id)).placements
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 1000))
+    let (master, id) = (harness.master, object.record.objectID)
+    let placements = try #require(try await master.state.object(id)).placements
     func lastSlaves() -> Set<String?> {
       Set((0..<100).map { _ in master.reader.order(placements).last?.slave })
     }
     // Each read asks three of the four slaves at random.
     for _ in 0..<50 where !master.slaves.isLate("scs-9") {
-      #expect(try await harness.returns(image))
+      #expect(try await harness.returns(object))
     }
     #expect(lastSlaves() == ["scs-9"])
     clock.advance(seconds: 20)
@@ -169,34 +173,16 @@ import Testing
     return logger
   }
 
-  @Test func aRepeatedDeletionGetsTheFirstAnswer() async throws {
+  @Test func aDeletedObjectIsGoneAndItsShadowsAreDeleted() async throws {
     let harness = try await MasterHarness()
-    let image = try await harness.store(TestImage(seed: 1, bytes: 2000))
-    var request = DeleteImageRequest(
-      objectID: image.record.objectID, client: [UInt8](repeating: 3, count: 16), sequence: 1)
-    for _ in 0..<2 { #expect(try await harness.owner.delete(request)) }
-    request.sequence = 2
-    #expect(try await !harness.owner.delete(request))
-    request.client = [1, 2, 3]
-    let error = await rpcError { [request] in try await harness.owner.delete(request) }
-    #expect(error?.code == .invalidArgument)
-  }
-
-  @Test func aDeletedImageIsGoneAndItsShadowsAreDeleted() async throws {
-    let harness = try await MasterHarness()
-    let stranger = try harness.channel(.imageOwner, "mo-2")
-    let image = try await harness.store(TestImage(seed: 1, bytes: 5000, code: 0xbeef))
-    let request = DeleteImageRequest(objectID: image.record.objectID)
-    #expect(await rpcError { try await stranger.delete(request) }?.code == .permissionDenied)
-    #expect(try await harness.owner.delete(request))
-    #expect(try await !harness.owner.delete(request))
-    let missing = await rpcError { try await fetch(image.record.objectID, on: harness.user) }
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 5000, code: 0xbeef))
+    try await harness.owner.remove(object)
+    let missing = await rpcError { try await fetch(object.fileID, on: harness.user) }
     #expect(missing?.code == .notFound)
     #expect(try await Self.search(0xbeef, 5, on: harness.user).isEmpty)
     try await harness.work { try await harness.shadowsOnSlaves() == 0 }
-    // The same image can be stored again.
-    #expect(try await !image.put(on: harness.owner).existed)
-    #expect(try await harness.returns(image))
+    // The same file can be stored again.
+    #expect(try await harness.returns(harness.store(object.copy(2))))
   }
 
   static func search(
@@ -214,12 +200,12 @@ import Testing
   @Test func searchRanksByDistanceThenID() async throws {
     let harness = try await MasterHarness()
     let codes: [UInt64] = [0x0000, 0x0001, 0x0003, 0x0001, 0xffff, 0x8000]
-    var images: [TestImage] = []
+    var objects: [SampleObject] = []
     for (index, code) in codes.enumerated() {
-      images.append(TestImage(seed: UInt64(index + 10), bytes: 20_000, code: code))
-      _ = try await images[index].put(on: harness.owner)
+      objects.append(SampleObject(seed: UInt64(index + 10), bytes: 20_000, code: code))
+      _ = try await objects[index].put(on: harness.owner)
     }
-    let expected = images.sorted {
+    let expected = objects.sorted {
       let (left, right) = ($0.code, $1.code)
       return (left.nonzeroBitCount, ObjectID($0.record.objectID)!)
         < (right.nonzeroBitCount, ObjectID($1.record.objectID)!)
@@ -232,29 +218,29 @@ import Testing
 
   @Test func theStateSurvivesARestart() async throws {
     let harness = try await MasterHarness()
-    let images = (1...4).map { TestImage(seed: UInt64($0), bytes: 9000, code: UInt64($0)) }
-    for image in images { _ = try await image.put(on: harness.owner) }
+    let objects = (1...4).map { SampleObject(seed: UInt64($0), bytes: 9000, code: UInt64($0)) }
+    for object in objects { _ = try await object.put(on: harness.owner) }
     let again = try await harness.restart()
-    for image in images { #expect(try await again.returns(image)) }
+    for object in objects { #expect(try await again.returns(object)) }
     #expect(try await Self.search(1, 10, on: again.user).count == 4)
   }
 
-  @Test func aWrongThresholdKeyCannotReadImages() async throws {
+  @Test func aWrongThresholdKeyCannotReadObjects() async throws {
     let harness = try await MasterHarness()
-    let image = try await harness.store(TestImage(seed: 1, bytes: 4000))
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 4000))
     let wrong = KeyRing.master(seed: 8)
     let again = try await harness.restart(keys: .unchanging(wrong))
-    let error = await rpcError { try await fetch(image.record.objectID, on: again.user) }
+    let error = await rpcError { try await fetch(object.fileID, on: again.user) }
     #expect(error?.code == .dataLoss && error?.reason == .thresholdUnreadable)
   }
 
   @Test func invalidRecordsAreRefused() async throws {
     let harness = try await MasterHarness()
-    let changes: [@Sendable (inout TestImage) -> Void] = [
+    let changes: [@Sendable (inout SampleObject) -> Void] = [
       { $0.record.objectID = [1, 2, 3] },
-      { $0.record.collection = "" }, { $0.record.collection = "a:b" },
-      { $0.record.patientToken = [1] },
-      { ($0.record.withheld, $0.record.collection) = (true, "research") },
+      { $0.commit.rows[1].move(to: "a:b") }, { $0.record.tokens = [[1]] },
+      { $0.commit.rows.removeFirst() }, { $0.record.rows = $0.commit.rows },
+      { $0.record.files[0].removedAtMilliseconds = 1 },
       { $0.record.pictures[0].code?.bits = 17 },
       { $0.record.pictures[0].code?.code = 1 << 16 },
       { $0.record.pictures[0].code?.codeSpace = "No Name" },
@@ -262,31 +248,31 @@ import Testing
       { $0.record.pictures[0].sealedDescriptor[0] = 2 },
       { $0.record.pictures[0].sealedDescriptor.append(0) },
       { $0.record.pictures[0].sealedDescriptor = [1] },
-      { $0.record.pictures[0].sealedRegions = [UInt8](repeating: 1, count: 2145) },
-      { $0.record.pictures[0].sealedEmbedding = [UInt8](repeating: 1, count: 801) },
+      { $0.record.pictures[0].sealedRegions = [UInt8](repeating: 1, count: 2141) },
+      { $0.record.pictures[0].sealedEmbedding = [UInt8](repeating: 1, count: 797) },
       { $0.record.pictures += $0.record.pictures },
-      { image in
-        image.record.pictures = (0...64).map { frame in
-          var picture = image.record.pictures[0]
+      { object in
+        object.record.pictures = (0...64).map { frame in
+          var picture = object.record.pictures[0]
           picture.frame = UInt32(frame)
           return picture
         }
       },
-      { $0.record.wrappedDataKey = [] },
-      { $0.record.sealedTags = [UInt8](repeating: 0, count: 70_000) },
-      { $0.record.sealedTag = [] },
-      { $0.record.sealedTag[0] ^= 1 },
+      { $0.commit.commitID = [] },
+      { $0.record.sharedSummary = [UInt8](repeating: 0, count: 100_000) },
+      { $0.record.lastMac = [] },
+      { $0.record.lastMac[0] ^= 1 },
       { $0.record.sealedBytes = 5 << 20 },
       { $0.record.sealedBytes += 1 },
     ]
     for (index, change) in changes.enumerated() {
-      var image = TestImage(seed: 3, bytes: 1000)
-      change(&image)
-      let error = await rpcError { [image] in try await image.put(on: harness.owner) }
+      var object = SampleObject(seed: 3, bytes: 1000)
+      change(&object)
+      let error = await rpcError { [object] in try await object.put(on: harness.owner) }
       #expect(
         error?.code == .invalidArgument || error?.code == .resourceExhausted, "change \(index)")
     }
-    #expect(try await harness.status().images == 0)
+    #expect(try await harness.status().files == 0)
     #expect(try await harness.shadowsOnSlaves() == 0)
   }
 }

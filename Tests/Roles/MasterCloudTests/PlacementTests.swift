@@ -163,7 +163,7 @@ import Testing
 
   // MARK: Slaves that already have a shadow
 
-  @Test func noSlaveGetsTwoShadowsOfAnImage() {
+  @Test func noSlaveGetsTwoShadowsOfAnObject() {
     let slaves = (1...4).map { Self.slave("scs-\($0)") }
     let taken = [
       TakenPlace(shadow: 1, slave: "scs-1"), TakenPlace(shadow: 2, slave: "scs-2"),
@@ -201,18 +201,18 @@ import Testing
         for: [1], taken: taken, on: slaves, purpose: .repair, entropy: SystemEntropy())[1]
     }
     for _ in 0..<20 { #expect(place(besides: "scs-2") == "scs-7") }
-    // The replacement already has a shadow of this image.
+    // The replacement already has a shadow of this object.
     #expect(place(besides: "scs-7") != "scs-7")
   }
 
-  // MARK: New images
+  // MARK: New objects
 
-  @Test func everyNewImageSurvivesTheLossOfADomain() throws {
+  @Test func everyNewObjectSurvivesTheLossOfADomain() throws {
     let entropy = SeededEntropy.announced()
     let slaves = Self.slaves(zones: [3, 3, 2])
     for level in FailureDomain.allCases {
       for _ in 0..<100 {
-        let (sharing, nodes) = try Self.policy(surviving: level).placesForNewImage(
+        let (sharing, nodes) = try Self.policy(surviving: level).placesForNewObject(
           on: slaves, entropy: entropy)
         #expect(Set(nodes).count == sharing.shadowCount)
         let locations = slaves.filter { nodes.contains($0.node) }.map(\.location)
@@ -224,7 +224,7 @@ import Testing
   @Test func impossiblePlacementsAreRefusedWithTheReason() {
     func refusal(_ policy: PlacementPolicy, _ slaves: [SlaveSnapshot]) -> Reason? {
       do throws(RPCError) {
-        _ = try policy.placesForNewImage(on: slaves, entropy: SystemEntropy())
+        _ = try policy.placesForNewObject(on: slaves, entropy: SystemEntropy())
         return nil
       } catch {
         return error.reason
@@ -244,17 +244,17 @@ import Testing
     var slaves = (1...4).map { Self.slave("scs-\($0)") }
     slaves[0].isResting = true
     for _ in 0..<20 {
-      let nodes = try policy.placesForNewImage(on: slaves, entropy: SystemEntropy()).slaves
+      let nodes = try policy.placesForNewObject(on: slaves, entropy: SystemEntropy()).slaves
       #expect(Set(nodes) == ["scs-2", "scs-3", "scs-4"])
     }
-    #expect(policy.canPlaceNewImage(on: slaves, entropy: SystemEntropy()))
+    #expect(policy.canPlaceNewObject(on: slaves, entropy: SystemEntropy()))
     slaves.removeLast()
-    #expect(!policy.canPlaceNewImage(on: slaves, entropy: SystemEntropy()))
-    let nodes = try policy.placesForNewImage(on: slaves, entropy: SystemEntropy()).slaves
+    #expect(!policy.canPlaceNewObject(on: slaves, entropy: SystemEntropy()))
+    let nodes = try policy.placesForNewObject(on: slaves, entropy: SystemEntropy()).slaves
     #expect(Set(nodes) == ["scs-1", "scs-2", "scs-3"])
   }
 
-  @Test func anUploadMayCommitWithoutSomeShadowsIfTheImageIsStillSafe() {
+  @Test func anUploadMayCommitWithoutSomeShadowsIfTheObjectIsStillSafe() {
     let sharing = Sharing(threshold: 2, shadowCount: 5)
     let zones = ["a", "a", "b", "b", "c"].map { (zone: String) in
       SlaveLocation(host: "h-\(zone)", zone: zone)
@@ -272,8 +272,8 @@ import Testing
   @Test func theSameInputGivesTheSamePlaces() throws {
     let slaves = Self.slaves(zones: [3, 4, 5])
     let (one, other) = try (
-      Self.policy().placesForNewImage(on: slaves, entropy: SeededEntropy(seed: 9)),
-      Self.policy().placesForNewImage(on: slaves.reversed(), entropy: SeededEntropy(seed: 9))
+      Self.policy().placesForNewObject(on: slaves, entropy: SeededEntropy(seed: 9)),
+      Self.policy().placesForNewObject(on: slaves.reversed(), entropy: SeededEntropy(seed: 9))
     )
     #expect(one.sharing == other.sharing && one.slaves == other.slaves)
   }
@@ -319,7 +319,7 @@ import Testing
         for: [1], taken: taken, on: slaves, purpose: .balance(target: node),
         entropy: SystemEntropy())[1]
     }
-    #expect(target("c") == nil, "c already has a shadow of the image")
+    #expect(target("c") == nil, "c already has a shadow of the object")
     #expect(target("d") == nil, "both shadows would be in one zone")
     #expect(target("b") == "b")
   }

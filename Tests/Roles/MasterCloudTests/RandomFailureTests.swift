@@ -10,9 +10,9 @@ import Testing
 @testable import MasterState
 
 extension RepairTests {
-  /// Slaves crash, return, return empty, are drained and activated at random, while images come and
-  /// go. No image is lost, and in the end no slave has missing or surplus shadows.
-  @Test func noImageIsLostInRandomFailures() async throws {
+  /// Slaves crash, return, return empty, are drained and activated at random, while objects come and
+  /// go. No object is lost, and in the end no slave has missing or surplus shadows.
+  @Test func noObjectIsLostInRandomFailures() async throws {
     let entropy = SeededEntropy.announced()
     let harness = try await Self.harness(slaves: 7, sharing: Sharing(threshold: 2, shadowCount: 4))
     var cluster = RandomCluster(harness, entropy)
@@ -21,7 +21,7 @@ extension RepairTests {
       try await harness.master.poller.poll()
       try await harness.repairRound()
       if entropy.uniform(below: 2) == 0 { try await harness.master.sweeper.sweep() }
-      try await cluster.expectReadableImages(step: step)
+      try await cluster.expectReadableObjects(step: step)
     }
     try await cluster.restoreSlaves()
     try await harness.master.poller.poll()
@@ -29,14 +29,14 @@ extension RepairTests {
       try await harness.repairRound()
       try await harness.master.sweeper.sweep()
     }
-    try await Self.expectWhole(cluster.images, on: harness, shadows: 4)
+    try await Self.expectWhole(cluster.objects, on: harness, shadows: 4)
     try await cluster.expectNoSurplus()
   }
 }
 
-/// A cluster of slaves to which random things happen, and the images that it must have.
+/// A cluster of slaves to which random things happen, and the objects that it must have.
 private struct RandomCluster {
-  private(set) var images: [TestImage] = []
+  private(set) var objects: [SampleObject] = []
   private var down: Set<Int> = []
   private let harness: MasterHarness
   private let entropy: SeededEntropy
@@ -57,8 +57,8 @@ private struct RandomCluster {
     case 1, 2: try await restartSlaves()
     case 3: try await RepairTests.set(node, .draining, on: harness)
     case 4: try await RepairTests.set(node, .active, on: harness)
-    case 5: await storeImage(seed: UInt64(step) + 500)
-    default: if images.count > 3 { try await deleteOldestImage() }
+    case 5: await storeObject(seed: UInt64(step) + 500)
+    default: if objects.count > 3 { try await deleteOldestObject() }
     }
   }
 
@@ -74,24 +74,23 @@ private struct RandomCluster {
     down = []
   }
 
-  private mutating func storeImage(seed: UInt64) async {
-    let image = TestImage(seed: seed, bytes: 2000)
+  private mutating func storeObject(seed: UInt64) async {
+    let object = SampleObject(seed: seed, bytes: 2000)
     // If most slaves are drained, there may be too few for an upload.
-    if await rpcError({ try await image.put(on: harness.owner) }) == nil {
-      images.append(image)
+    if await rpcError({ try await object.put(on: harness.owner) }) == nil {
+      objects.append(object)
     }
   }
 
-  private mutating func deleteOldestImage() async throws {
-    let request = DeleteImageRequest(objectID: images.removeFirst().record.objectID)
-    _ = try await harness.owner.delete(request)
+  private mutating func deleteOldestObject() async throws {
+    try await harness.owner.remove(objects.removeFirst())
   }
 
-  func expectReadableImages(step: Int) async throws {
-    for image in images {
-      let stored = try #require(try await harness.master.state.image(image.record.objectID))
+  func expectReadableObjects(step: Int) async throws {
+    for object in objects {
+      let stored = try #require(try await harness.master.state.object(object.record.objectID))
       #expect(Set(stored.placements.map(\.slave)).count == 4)
-      #expect(try await harness.returns(image), "step \(step)")
+      #expect(try await harness.returns(object), "step \(step)")
     }
   }
 
@@ -111,7 +110,7 @@ private struct RandomCluster {
     }
     #expect(try await master.state.pendingMoves().isEmpty)
     #expect(try await master.state.pendingUploads().isEmpty)
-    #expect(try await harness.shadowsOnSlaves() == UInt64(4 * images.count))
-    #expect(try await harness.status().shadows == UInt64(4 * images.count))
+    #expect(try await harness.shadowsOnSlaves() == UInt64(4 * objects.count))
+    #expect(try await harness.status().shadows == UInt64(4 * objects.count))
   }
 }

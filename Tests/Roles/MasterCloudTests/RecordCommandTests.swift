@@ -1,202 +1,172 @@
 import Base
-import Enrollment
 import Keys
 import Messages
 import RPC
-import TestScheduling
 import TestSupport
 import Testing
 
-@testable import MasterCloud
 @testable import MasterState
 
-/// The log commands that change stored records.
+/// What follows from the log commands that change objects and rows.
 @Suite(.calls) struct RecordCommandTests {
-  private static let keys = [KeyName.index, .threshold, .image(CollectionName(owner: "mo-1"))]
-  private static let withholding = SetWithheld(owner: "mo-1", patientToken: [7], withheld: true)
-  private let state: ClusterState
+  private static let keys = [KeyName.index, .threshold, .image(CollectionName(site: "main"))]
 
-  init() async throws {
-    state = try ClusterState(path: ":memory:")
-    try await state.fillIndex()
-  }
+  private let sample: SampleState
+  private let object = SampleObject(1, in: "research")
+  private var state: ClusterState { sample.state }
 
-  @discardableResult private func apply(_ command: LogCommand.Command?) async throws -> LogOutcome {
-    try await state.apply([LogCommand(command: command)], first: state.appliedIndex() + 1)[0]
-  }
+  init() async throws { sample = try await SampleState() }
 
-  private static func record(_ seed: UInt64) -> ObjectRecord {
-    var record = TestImage(seed).record
-    (record.owner, record.patientToken) = ("mo-1", [7])
-    return record
-  }
-
-  private static func closing(_ name: KeyName) -> LogCommand.Command {
-    .keepInventory(KeepInventory(inventory: KeyRing.master(closed: [name]).inventory))
-  }
-
-  /// Begins an upload and returns its commit.
-  private func begin(_ record: ObjectRecord, thresholdKey: UInt8 = 1) async throws
-    -> LogCommand.Command
-  {
-    let epoch = try await state.lastEpoch(of: record.objectID) + 1
-    let placements = [ShadowPlacement(index: 1, slave: "scs-1", name: record.objectID)]
-    try await apply(
-      .beginUpload(
-        BeginUpload(
-          objectID: record.objectID, epoch: epoch, placements: placements, owner: record.owner)))
-    return .commitUpload(
-      CommitUpload(
-        record: record, epoch: epoch, encryptedThreshold: [0, 0, 0, thresholdKey],
-        placements: placements))
-  }
-
-  @Test func withheldPatientsAndErasedImagesAreExcludedFromTraining() async throws {
-    var record = Self.record(1)
-    record.tokens = StudyTokens(instance: [9])
-    try await apply(begin(record))
-    let names = [[7], [9], record.objectID, [8]]
-    func ask(as owner: String = "mo-1") async throws -> CheckExcludedReply {
-      try await state.read { try $0.records.exclusions(among: names, of: owner) }
+  @Test func withheldPatientsAndErasedFilesAreExcludedFromTraining() async throws {
+    let other = SampleObject(2)
+    try await sample.store(object, other)
+    let names = [object.consent, object.instance, object.fileID, other.instance, other.fileID]
+    func ask(at site: String = "main") async throws -> CheckExcludedReply {
+      try await state.read {
+        let table = $0.exclusionTable
+        return try CheckExcludedReply(
+          excluded: names.map { try table.isExcluded($0, at: site) },
+          version: table.version(at: site))
+      }
     }
     let first = try await ask()
     #expect(!first.excluded.contains(true))
-    try await apply(.setWithheld(Self.withholding))
+    try await sample.commit(object.objection)
     let second = try await ask()
-    #expect(second.excluded == [true, false, false, false] && second.version != first.version)
-    #expect(try await ask(as: "mo-2") == first)
-    try await apply(.erase(record.objectID))
+    #expect(second.excluded == [true, true, true, false, false] && second.version != first.version)
+    try await sample.apply(.erase(other.id))
     let third = try await ask()
-    #expect(third.excluded == [true, true, true, false] && third.version != second.version)
-  }
-
-  /// One command of each kind for the image of this record.
-  private func commands(_ record: ObjectRecord, thresholdKey: UInt8 = 2) async throws -> [LogCommand
-    .Command]
-  {
-    let (id, owner) = (record.objectID, record.owner)
-    let stored = try await state.image(id)
-    var new = record
-    new.wrappedDataKey = stored?.record.revision ?? []
-    let recoded = RecodedObject(
-      objectID: id, previousDigest: new.wrappedDataKey, pictures: record.pictures)
-    return [
-      .resealImage(ResealImage(record: new, previousDigest: new.wrappedDataKey)),
-      .setCodes(SetCodes(owner: owner, images: [recoded])),
-      .resealThreshold(
-        ResealThreshold(
-          objectID: id, epoch: stored?.epoch ?? 0, encryptedThreshold: [0, 0, 0, thresholdKey])),
-      .deleteImage(DeleteImage(objectID: id, owner: owner)),
-      .restoreImage(RestoreImage(objectID: id, owner: owner)),
-      .erase(id),
-    ]
-  }
-
-  /// Compares all counters and the search index with the records. Returns the closed keys' usage.
-  private func checkCounts() async throws -> [UInt64] {
-    let ids = try await state.objectIDs(after: [], limit: 100)
-    let rows = try await state.read { machine in
-      try ids.compactMap { try machine.imageTable.row($0) }
-    }
-    let usage = try await state.read {
-      try $0.keyTable.usage(of: Self.keys.map { KnownKey(KeyID($0, 1)) })
-    }
-    for entry in usage {
-      let key = try #require(entry.key).id
-      #expect(Int(entry.records) == rows.count { $0.keys.contains(key) })
-    }
-    let visible = rows.map(\.record).filter { !$0.isRemoved }
-    let collections = try await state.read { try $0.imageTable.imageCounts() }.filter {
-      $0.value > 0
-    }
-    #expect(
-      collections
-        == Dictionary(grouping: visible, by: \.collectionName).mapValues { UInt64($0.count) })
-    #expect(try await state.counts().removedImages == UInt64(rows.count - visible.count))
-    let own = visible.filter { $0.owner == "mo-1" }.map(\.coding).filter { $0 != Coding() }
-    let codings = try await state.read { try $0.imageTable.codings(of: "mo-1") }
-    #expect(codings.count == Set(own.map { $0.encoded() }).count)
-    for entry in codings { #expect(Int(entry.images) == own.count { $0 == entry.coding }) }
-    let codes = [MaskedCode(test: 0), MaskedCode(test: 0, keyVersion: 2)]
-    #expect(
-      try await state.search(codes, count: 100).map(\.record.objectID) == visible.map(\.objectID))
-    return usage.map(\.records)
+    #expect(!third.excluded.contains(false) && third.version != second.version)
+    #expect(try await ask(at: "north") == first)
   }
 
   @Test(arguments: 0...3) func anUploadInFlightFailsIfItsKeyClosesOrItsPatientIsWithheld(cause: Int)
     async throws
   {
-    let commit = try await begin(Self.record(1))
-    try await apply(cause < 3 ? Self.closing(Self.keys[cause]) : .setWithheld(Self.withholding))
-    #expect(try await apply(commit).reason == (cause < 3 ? .keyClosed : .patientWithheld))
+    let upload = object.upload([ShadowPlacement(index: 1, slave: "scs-1", name: object.id)])
+    try await sample.apply(upload[0])
+    try await cause < 3 ? sample.close(Self.keys[cause]) : sample.commit(object.objection)
+    #expect(try await sample.apply(upload[1]).reason == (cause < 3 ? .keyClosed : .patientWithheld))
     #expect(try await state.counts() == StateCounts(pendingDeletions: 1))
   }
 
-  @Test func aPageOfChangesNeverEndsInsideAnEntry() async throws {
-    var images: [RecodedObject] = []
-    for seed: UInt64 in 0..<60 {
-      var record = Self.record(seed)
-      record.pictures = (0..<64).map {
-        SearchablePicture(frame: $0, sealedDescriptor: record.pictures[0].sealedDescriptor)
-      }
-      try await apply(begin(record))
-      record.pictures[0].sealedDescriptor[9] ^= 1
-      images.append(
-        .init(objectID: record.objectID, previousDigest: record.revision, pictures: record.pictures)
-      )
-    }
-    let mark = try await state.read { try $0.changeLog.lastChange() }
-    for start in [0, 20, 40] {
-      try await apply(.setCodes(SetCodes(owner: "mo-1", images: Array(images[start..<start + 20]))))
-    }
-    let first = try await state.changes(at: .changes(since: mark, through: mark.index + 3))
-    let second = try await state.changes(at: first.next)
-    #expect(first.items.count == 40 && !first.isLast)
-    #expect(second.items.count == 20 && second.isLast)
+  @Test func aRowChangesAllObjectsBelowItAndAReaderAdvancesOnlyAfterAllOfThem() async throws {
+    for seed: UInt64 in 2..<602 { try await sample.store(object.sibling(seed)) }
+    try await sample.store(SampleObject(999))
+    var reader = ChangeReader()
+    try await reader.read(state)
+    let position = reader.position
+    try await sample.commit(SealedRow(.labels, object.patient))
+    try await sample.commit(SampleObject(999).objection)
+    let first = try await state.changes(after: position, mayBeBehind: false).page
+    #expect(first.objectIDs.count == 600 && !first.isLast)
+    #expect(try await state.changes(at: first.next).objectIDs == [SampleObject(999).id])
+    try await reader.read(state, messages: 5)
+    #expect(reader.position == position)
   }
 
   @Test func anExpiryThatCommitsAfterARestorationErasesNothing() async throws {
-    let record = Self.record(1)
-    try await apply(begin(record))
-    try await apply(.deleteImage(DeleteImage(objectID: record.objectID, owner: "mo-1")))
-    try await apply(.restoreImage(RestoreImage(objectID: record.objectID, owner: "mo-1")))
-    try await apply(
-      .eraseFiles(EraseFiles(objectIDs: [record.objectID], removedUntilMilliseconds: .max)))
-    #expect(try await state.counts().images == 1)
+    try await sample.store(object)
+    try await sample.commit(object.removal)
+    try await sample.commit(object.removal.next { $0.removed = [] })
+    try await sample.expire(object)
+    #expect(try await state.counts().files == 1)
   }
 
   @Test func aBackdatedRemovalDoesNotExpireEarly() async throws {
-    let record = Self.record(1)
-    try await apply(begin(record))
-    let commands: [(LogCommand.Command, UInt64)] = [
-      (.tick(Empty()), 5000),
-      (.deleteImage(DeleteImage(objectID: record.objectID, owner: "mo-1")), 1),
-      (.eraseFiles(EraseFiles(objectIDs: [record.objectID], removedUntilMilliseconds: 4999)), 1),
-    ]
-    _ = try await state.apply(
-      commands.map { LogCommand(command: $0, proposedAtMilliseconds: $1) },
-      first: state.appliedIndex() + 1)
-    #expect(try await state.counts().removedImages == 1)
+    try await sample.store(object)
+    try await sample.apply(.tick(Empty()), at: 5000)
+    try await sample.commit(object.removal, at: 1)
+    try await sample.expire(object, until: 4999)
+    try await sample.forget(until: 4999)
+    #expect(try await state.counts().removedFiles == 1)
+    #expect(try await sample.versions(of: object.removal) == [1, 2])
+  }
+
+  /// Compares all counters and the search index with the records.
+  private func checkCounts() async throws {
+    let records = try await sample.records()
+    var keys = try await sample.rows().flatMap { $0.keys(at: "main") }
+    keys += records.flatMap(\.pictures.indexKeys)
+    keys += try await state.sharings(of: records.map(\.objectID)).map {
+      KeyID(sealing: $0.encryptedThreshold)
+    }
+    let needed = try await state.read { try $0.keyTable.needed() }.filter { $0.site == "main" }
+    #expect(needed.count == Set(keys).count)
+    for usage in needed { #expect(Int(usage.records) == keys.count { $0 == usage.key?.id }) }
+    // One element for each visible file.
+    let visible = records.flatMap { record in record.files.filter(\.isVisible).map { _ in record } }
+    let shared = visible.count { record in
+      record.rows[..<2].allSatisfy { $0.stated.collection == "research" }
+        && !record.rows.contains(where: \.stated.withheld)
+    }
+    let collections = try await state.read { try $0.objectTable.fileCounts() }
+    #expect(collections[CollectionName(site: "main", name: "research"), default: 0] == shared)
+    let counts = try await state.counts()
+    let parents = (0..<3).map { level in
+      UInt64(Set(visible.map { $0.rows[level].stated.parent }).count)
+    }
+    #expect([counts.series, counts.studies, counts.patients] == parents)
+    #expect(counts.files == visible.count)
+    #expect(counts.removedFiles == records.flatMap(\.files).count { !$0.isVisible && !$0.isGone })
+    let own = visible.map(\.coding).filter { $0 != Coding() }
+    let codings = try await state.read { try $0.objectTable.codings(of: "main") }
+    #expect(codings.count == Set(own.map { $0.encoded() }).count)
+    for entry in codings { #expect(Int(entry.files) == own.count { $0 == entry.coding }) }
+    let codes = [MaskedCode(test: 0), MaskedCode(test: 0, keyVersion: 2)]
+    let found = try await state.search(codes, count: 1000).map(\.id.bytes)
+    #expect(found == records.filter(\.files[0].isVisible).map(\.objectID))
+  }
+
+  private func applyRandomCommand(_ entropy: SeededEntropy) async throws {
+    func pick<Value>(_ values: [Value]) -> Value {
+      values[Int(entropy.uniform(below: UInt64(values.count)))]
+    }
+    var object = SampleObject(entropy.uniform(below: 8), files: 2, in: pick(["", "research"]))
+    let other = SampleObject(entropy.uniform(below: 3))
+    object.commit.commitID = entropy.bytes(16)
+    switch entropy.uniform(below: 12) {
+    case 0: _ = try await sample.outcome(of: object, overridesErasure: true)
+    case 1:
+      _ = try await sample.outcome(
+        of: object.copy(100 + entropy.uniform(below: 9)), overridesErasure: true)
+    case 2: try await sample.apply(.erase(object.id))
+    case 3: try await sample.expire(object)
+    case 4: try await sample.forget(until: .max)
+    case 5:
+      let recoded = object.recoding(MaskedCode(test: 0, keyVersion: pick([1, 2])))
+      try await sample.apply(.setCodes(SetCodes(site: "main", objects: [recoded])))
+    case 6:
+      try await sample.apply(
+        .resealThreshold(
+          ResealThreshold(
+            objectID: object.id, epoch: 1, encryptedThreshold: [0, 0, 0, pick([1, 2])])))
+    case 7: _ = try await sample.refusal(of: pick([object.objection, object.labels(ofFile: 1)]))
+    default:
+      let old = pick(try await sample.rows() + [object.objection])
+      var row = old.next {
+        if old.kind == .object { $0.removed = pick([[], [0], [1], [0, 1]]) }
+        if old.kind == .series {
+          $0 = RowFacts(parent: other.study, collection: pick(["", "research"]))
+        }
+        if old.kind == .study { $0 = other.commit.rows[2].stated }
+        if old.kind == .consent { $0.withheld.toggle() }
+      }
+      row.sealed[4] = pick([1, 2])
+      _ = try await sample.refusal(of: row)
+    }
   }
 
   @Test func countsStayExactAndClosedKeysOnlyLoseRecordsUnderRandomCommands() async throws {
     let entropy = SeededEntropy.announced()
-    func oneOrTwo() -> UInt8 { UInt8(1 + entropy.uniform(below: 2)) }
     var before: [UInt64] = []
-    for step in 0..<300 {
-      if step == 150 { for key in Self.keys { try await apply(Self.closing(key)) } }
-      var record = Self.record(entropy.uniform(below: 8))
-      record.owner = "mo-\(oneOrTwo())"
-      if oneOrTwo() == 2 { record.collection = "research" }
-      record.imageKeyVersion = UInt32(oneOrTwo())
-      record.pictures[0].code?.indexKeyVersion = UInt32(oneOrTwo())
-      record.pictures[0].code?.model = UInt64(oneOrTwo())
-      let choices =
-        try await commands(record, thresholdKey: oneOrTwo()) + [
-          begin(record, thresholdKey: oneOrTwo())
-        ]
-      try await apply(choices[Int(entropy.uniform(below: 7))])
-      let usage = try await checkCounts()
+    for step in 0..<500 {
+      if step == 350 { for key in Self.keys { try await sample.close(key) } }
+      try await applyRandomCommand(entropy)
+      try await checkCounts()
+      let usage = try await state.read {
+        try $0.keyTable.usage(of: Self.keys.map { KnownKey(KeyID($0, 1)) }).map(\.records)
+      }
       #expect(zip(usage, before).allSatisfy { $0 <= $1 })
       before = usage
     }
@@ -205,22 +175,26 @@ import Testing
 
   /// Such a command stays in the log, so an error would stop every master at every start.
   @Test func commandsWithExtremeValuesDoNotStopAMaster() async throws {
-    let record = Self.record(1)
-    try await apply(begin(record))
-    for command in try await commands(record) + [.setWithheld(SetWithheld())] {
-      let variants = LogCommand(command: command).extremes(depth: 5)
+    let late = object.sibling(2).upload()
+    let commands: [LogCommand.Command] =
+      late + [
+        .commitRows(CommitRows(site: "main", commit: RowCommit([object.removal]))),
+        .setCodes(SetCodes(site: "main", objects: [object.recoding(MaskedCode(test: 1))])),
+        .resealThreshold(ResealThreshold(objectID: object.id, epoch: 1)),
+        .forgetHistory(ForgetHistory()), .erase(object.id),
+      ]
+    let order = ErasureOrder(number: 77, site: "main", wholeSite: true)
+    for command in commands {
       // Variants of other kinds of commands start with another field number.
       let field = LogCommand(command: command).encoded().prefix(1)
-      for var variant in variants
+      for variant in LogCommand(command: command).extremes(depth: 5)
       where LogCommand(command: variant.command).encoded().starts(with: field) {
-        try await apply(.erase(record.objectID))
-        try await apply(begin(record))
-        if case .resealThreshold(var reseal) = variant.command, reseal.epoch == 1 {
-          reseal.epoch = try await state.lastEpoch(of: record.objectID)
-          variant.command = .resealThreshold(reseal)
-        }
-        _ = try await state.apply([variant], first: state.appliedIndex() + 1)
-        _ = try await checkCounts()
+        let fresh = try await SampleState()
+        _ = try await fresh.state.apply(
+          (object.upload() + [late[0]]).map { LogCommand(command: $0) } + [variant], first: 1)
+        let ids = try await fresh.records().map(\.objectID)
+        try await fresh.apply(.eraseFiles(EraseFiles(order: order, objectIDs: ids)))
+        #expect(try await fresh.state.sites().first { $0.site == "main" }?.files == 0)
       }
     }
   }

@@ -22,7 +22,7 @@ private let moves = [
 
 /// The recovery of a cluster from what one master has.
 @Suite(.calls) struct RecoveryTests {
-  private static let members = [Member(id: "mcs-1", role: .data)]
+  private static let voters = [Voter(id: "mcs-1", role: .data)]
 
   private static func start(_ harness: MasterHarness) async throws -> MasterHarness {
     try await MasterHarness(
@@ -30,15 +30,15 @@ private let moves = [
       keys: harness.keys, background: false)
   }
 
-  /// A stopped master with two images, and a copy of its state that has only the first one.
+  /// A stopped master with two objects, and a copy of its state that has only the first one.
   private struct Stopped {
-    let images = [TestImage(seed: 1, bytes: 3000), TestImage(seed: 2, bytes: 3000)]
+    let objects = [SampleObject(seed: 1, bytes: 3000), SampleObject(seed: 2, bytes: 3000)]
     let harness: MasterHarness
     let copies: TemporaryDirectory
 
     init() async throws {
       let before = try await MasterHarness(background: false)
-      _ = try await images[0].put(on: before.channel(.imageOwner, "mo-1"))
+      _ = try await objects[0].put(on: before.channel(.imageOwner, "mo-1"))
       await before.stop()
       copies = try TemporaryDirectory("copies")
       // SQLite may not have closed the file yet, so copy its write-ahead log too.
@@ -48,7 +48,7 @@ private let moves = [
           atPath: before.directory.path(name), toPath: copies.path(name))
       }
       harness = try await RecoveryTests.start(before)
-      _ = try await images[1].put(on: harness.channel(.imageOwner, "mo-1"))
+      _ = try await objects[1].put(on: harness.channel(.imageOwner, "mo-1"))
       await harness.stop()
     }
 
@@ -58,25 +58,25 @@ private let moves = [
         node: node)
     }
 
-    func expectImages(_ count: Int, after harness: MasterHarness) async throws {
+    func expectObjects(_ count: Int, after harness: MasterHarness) async throws {
       let user = try harness.channel(.imageUser, "mu-1")
-      for image in images.prefix(count) {
-        #expect(try await fetch(image.record.objectID, on: user).bytes == image.sealed)
+      for object in objects.prefix(count) {
+        #expect(try await fetch(object.fileID, on: user).bytes == object.sealed)
       }
-      #expect(try await harness.master.state.counts().images == UInt64(count))
+      #expect(try await harness.master.state.counts().files == UInt64(count))
     }
   }
 
-  @Test func aSurvivorContinuesWithAllImagesAndANewLog() async throws {
+  @Test func aSurvivorContinuesWithAllObjectsAndANewLog() async throws {
     let stopped = try await Stopped()
     let recovery = try stopped.recovery()
-    let plan = try await recovery.prepare(from: nil, log: nil, members: Self.members)
-    #expect(plan.images == 2)
+    let plan = try await recovery.prepare(from: nil, log: nil, voters: Self.voters)
+    #expect(plan.files == 2)
     #expect(plan.hasOwnLog)
-    #expect(plan.before.members.map(\.id) == ["mcs-1"])
+    #expect(plan.before.voters.map(\.id) == ["mcs-1"])
     try await recovery.commit(insteadOf: nil)
     let again = try await Self.start(stopped.harness)
-    try await stopped.expectImages(2, after: again)
+    try await stopped.expectObjects(2, after: again)
     let membership = await again.master.voter.driver.status().membership
     #expect(membership.logIdentity > Membership.firstLogIdentity)
     await again.stopAll()
@@ -86,13 +86,13 @@ private let moves = [
     let stopped = try await Stopped()
     let recovery = try stopped.recovery()
     let plan = try await recovery.prepare(
-      from: stopped.copies.path("state.sqlite"), log: nil, members: Self.members)
+      from: stopped.copies.path("state.sqlite"), log: nil, voters: Self.voters)
     // The master's own log continues the copy.
-    #expect(plan.images == 2)
+    #expect(plan.files == 2)
     #expect(plan.applied > 0)
     try await recovery.discard()
     let again = try await Self.start(stopped.harness)
-    try await stopped.expectImages(2, after: again)
+    try await stopped.expectObjects(2, after: again)
     let membership = await again.master.voter.driver.status().membership
     #expect(membership.logIdentity == Membership.firstLogIdentity)
     await again.stopAll()
@@ -109,14 +109,14 @@ private let moves = [
     let recovery = try stopped.recovery(node: "mcs-3", in: new.path)
     let plan = try await recovery.prepare(
       from: stopped.copies.path("state.sqlite"), log: hasLog ? log : nil,
-      members: [Member(id: "mcs-3", role: .data)])
-    #expect(plan.images == (hasLog ? 2 : 1))
+      voters: [Voter(id: "mcs-3", role: .data)])
+    #expect(plan.files == (hasLog ? 2 : 1))
     #expect(!plan.hasOwnLog)
     try await recovery.commit(insteadOf: nil)
     let state = try ClusterState(path: new.path("state.sqlite"))
     let base = try await state.base()
     #expect(base.position == plan.last)
-    #expect(base.membership.members.map(\.id) == ["mcs-3"])
+    #expect(base.membership.voters.map(\.id) == ["mcs-3"])
     #expect(base.membership.removed == ["mcs-1"])
     let (journal, stored) = try Journal.open(
       directory: new.path("raft"), disk: SystemDisk(), cluster: stopped.harness.authority.cluster,
@@ -132,7 +132,7 @@ private let moves = [
   ) async throws {
     let stopped = try await Stopped()
     let recovery = try stopped.recovery()
-    _ = try await recovery.prepare(from: nil, log: nil, members: Self.members)
+    _ = try await recovery.prepare(from: nil, log: nil, voters: Self.voters)
     let (directory, files) = (stopped.harness.directory, FileManager.default)
     try files.moveItem(
       atPath: directory.path("recovery.new"), toPath: directory.path("recovery"))
@@ -142,7 +142,7 @@ private let moves = [
       try files.moveItem(atPath: directory.path(source), toPath: directory.path(target))
     }
     let again = try await Self.start(stopped.harness)
-    try await stopped.expectImages(2, after: again)
+    try await stopped.expectObjects(2, after: again)
     #expect(!files.fileExists(atPath: directory.path("recovery")))
     for name in ["state.sqlite", "raft"] {
       #expect(files.fileExists(atPath: directory.path("recovery.old/" + name)))
@@ -177,9 +177,9 @@ private let moves = [
   @Test func aShadowThatMovedIsAdoptedByItsTag() async throws {
     let harness = try await RepairTests.harness(
       slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await RepairTests.put(1, on: harness)
+    let objects = try await RepairTests.put(1, on: harness)
     let state = harness.master.state
-    let stored = try #require(try await state.image(images[0].record.objectID))
+    let stored = try #require(try await state.object(objects[0].record.objectID))
     let old = stored.placements[0]
     let holders = Set(stored.placements.map(\.slave))
     let free = try #require(harness.slaves.first { !holders.contains($0.node) }?.node)
@@ -194,11 +194,11 @@ private let moves = [
       Issue.record("the shadow cannot be read")
       return
     }
-    let name = ShadowName(objectID: stored.record.objectID, owner: "mo-1", slave: free).make(
+    let name = ShadowName(id: stored.record.objectID, site: "main", slave: free).make(
       storedAt: 0)
     let options = CallOptions(timeout: .seconds(60))
     try await ShadowWriter(slaves: harness.master.slaves).write(
-      ShadowBody(shadow.body), named: name, to: free, options)
+      ShadowBody(shadow.body), named: name, contents: ShadowContents(), to: free, options)
     // Its old slave is gone, and a thief has deleted it on the new one.
     _ = try await harness.master.slaves.channel(to: free).unary(
       SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [name]), options)
@@ -208,27 +208,28 @@ private let moves = [
 
     try await harness.repairRound()
     let place = try #require(
-      try await state.image(images[0].record.objectID)?.placements.first { $0.index == old.index })
+      try await state.object(objects[0].record.objectID)?.placements.first { $0.index == old.index }
+    )
     #expect(place.slave == free)
     #expect(place.name == name)
     #expect(try await state.pendingMoves().isEmpty)
     #expect(
       try await harness.status().slaves.allSatisfy { $0.unknownShadows + $0.deletedShadows == 0 })
     #expect(harness.master.repair.progress.status.rebuiltShadows == 0)
-    try await RepairTests.expectWhole(images, on: harness, shadows: 3)
+    try await RepairTests.expectWhole(objects, on: harness, shadows: 3)
     await harness.stopAll()
   }
 
   @Test func theStateIsCopiedWhileTheMasterServes() async throws {
     let harness = try await MasterHarness(background: false)
-    _ = try await TestImage(seed: 1, bytes: 3000).put(on: harness.channel(.imageOwner, "mo-1"))
+    _ = try await SampleObject(seed: 1, bytes: 3000).put(on: harness.channel(.imageOwner, "mo-1"))
     let call = try await harness.channel(.operator, "alice").open(
       MasterCloudMethods.copyState, CallOptions(timeout: .seconds(30)))
     try await call.sendLast(Empty())
     let header = try #require(try await call.receiveMessage())
     let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 26)
     #expect(sha256(bytes) == header.digest)
-    #expect(header.images == 1)
+    #expect(header.files == 1)
     let copies = try TemporaryDirectory("copies")
     try copies.write("state.sqlite", bytes)
     #expect(

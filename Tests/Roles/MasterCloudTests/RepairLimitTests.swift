@@ -13,7 +13,7 @@ import Testing
 extension RepairTests {
   @Test func anAuditContinuesAfterTheListOfBadShadowsWasFull() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await Self.put(12, on: harness)
+    let objects = try await Self.put(12, on: harness)
     try #require(try await harness.master.state.shadowCount(on: "scs-1") > 4)
     await harness.slaves[0].kill()
     try await harness.master.poller.poll()
@@ -26,7 +26,7 @@ extension RepairTests {
     for name in bad.names(on: "scs-1") { bad.remove(name, on: "scs-1") }
     #expect(try await !audit.run("scs-1").isWhole)
     try await harness.repairRound()
-    try await Self.expectWhole(images, on: harness, shadows: 3)
+    try await Self.expectWhole(objects, on: harness, shadows: 3)
   }
 
   @Test func aSlaveThatLostManyShadowsGetsNoneUntilItIsActivated() async throws {
@@ -117,24 +117,24 @@ extension RepairTests {
   @Test func progressReportsRateAndRemainingTime() throws {
     let clock = ManualClock()
     let progress = RepairProgress(clock: clock)
-    progress.begin(images: 4, shadows: 8, bytes: 8000, fewestLossesSurvived: 1, lostImages: 0)
+    progress.begin(files: 4, shadows: 8, bytes: 8000, fewestLossesSurvived: 1, lostFiles: 0)
     let id = try #require(ObjectID([UInt8](repeating: 1, count: 16)))
     for _ in 0..<3 {
       progress.wrote(bytes: 1000, rebuilt: true)
-      progress.finished(id, images: 1, shadows: 1, bytes: 1000, waiting: 0, problem: nil)
+      progress.finished(id, files: 1, shadows: 1, bytes: 1000, waiting: 0, problem: nil)
       clock.advance(seconds: 1)
     }
     var status = progress.status
     // The first write only marks the start, so two writes count over three seconds.
     #expect(status.bytesPerSecond == 666)
     #expect(status.pendingBytes == 5000 && status.secondsLeft == 7)
-    #expect(status.doneShadows == 3 && status.pendingShadows == 5 && status.pendingImages == 1)
+    #expect(status.doneShadows == 3 && status.pendingShadows == 5 && status.pendingFiles == 1)
     // The pass left a shadow, so the next one continues the count.
-    progress.finished(id, images: 1, shadows: 5, bytes: 5000, waiting: 5, problem: "no slave")
-    progress.begin(images: 1, shadows: 5, bytes: 5000, fewestLossesSurvived: 1, lostImages: 0)
+    progress.finished(id, files: 1, shadows: 5, bytes: 5000, waiting: 5, problem: "no slave")
+    progress.begin(files: 1, shadows: 5, bytes: 5000, fewestLossesSurvived: 1, lostFiles: 0)
     #expect(progress.status.doneShadows == 3)
-    progress.begin(images: 0, shadows: 0, bytes: 0, fewestLossesSurvived: nil, lostImages: 0)
-    progress.begin(images: 1, shadows: 1, bytes: 10, fewestLossesSurvived: 0, lostImages: 0)
+    progress.begin(files: 0, shadows: 0, bytes: 0, fewestLossesSurvived: nil, lostFiles: 0)
+    progress.begin(files: 1, shadows: 1, bytes: 10, fewestLossesSurvived: 0, lostFiles: 0)
     status = progress.status
     #expect(status.doneShadows == 0 && status.rebuiltShadows == 3 && status.madeBytes == 3000)
     clock.advance(seconds: 61)
@@ -146,9 +146,9 @@ extension RepairTests {
       for answersLast in [true, false] where commands > 0 || answersLast {
         let harness = try await Self.harness(
           slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 4))
-        let image = try #require(try await Self.put(1, on: harness).first)
-        let id = try #require(ObjectID(image.record.objectID))
-        let stored = try #require(try await harness.master.state.image(id.bytes))
+        let object = try #require(try await Self.put(1, on: harness).first)
+        let id = try #require(ObjectID(object.record.objectID))
+        let stored = try #require(try await harness.master.state.object(id.bytes))
         let victims = Array(stored.placements.map(\.slave).sorted().prefix(2))
         for victim in victims { try await Self.set(victim, .draining, on: harness) }
         let master = harness.master
@@ -166,7 +166,7 @@ extension RepairTests {
         try await next.master.sweeper.sweep()
         try await next.repairRound()
         try await next.master.sweeper.sweep()
-        try await Self.expectWhole([image], on: next, shadows: 4)
+        try await Self.expectWhole([object], on: next, shadows: 4)
         // No slave has a surplus shadow.
         #expect(try await next.shadowsOnSlaves() == 4)
         #expect(try await next.master.state.pendingMoves().isEmpty)

@@ -34,26 +34,28 @@ import Testing
 
   static func put(
     _ count: Int, on harness: MasterHarness, bytes: Int = 3000, seed: UInt64 = 1
-  ) async throws -> [TestImage] {
-    let images = (0..<count).map { TestImage(seed: seed * 1000 + UInt64($0), bytes: bytes + $0) }
-    for image in images { _ = try await image.put(on: harness.owner) }
-    return images
+  ) async throws -> [SampleObject] {
+    let objects = (0..<count).map {
+      SampleObject(seed: seed * 1000 + UInt64($0), bytes: bytes + $0)
+    }
+    for object in objects { _ = try await object.put(on: harness.owner) }
+    return objects
   }
 
-  /// Expects that every image can be fetched and has all shadows, each on another good slave.
+  /// Expects that every object can be fetched and has all shadows, each on another good slave.
   static func expectWhole(
-    _ images: [TestImage], on harness: MasterHarness, shadows: Int? = nil
+    _ objects: [SampleObject], on harness: MasterHarness, shadows: Int? = nil
   ) async throws {
-    for image in images {
-      let stored = try #require(try await harness.master.state.image(image.record.objectID))
+    for object in objects {
+      let stored = try #require(try await harness.master.state.object(object.record.objectID))
       let holders = stored.placements.map(\.slave)
       if let shadows { #expect(holders.count == shadows) }
-      #expect(Set(holders).count == holders.count, "two shadows of an image on one slave")
+      #expect(Set(holders).count == holders.count, "two shadows of an object on one slave")
       for holder in holders { #expect(harness.master.slaves.availability(of: holder) == .good) }
-      #expect(try await harness.returns(image))
+      #expect(try await harness.returns(object))
     }
-    for image in images {
-      let explained = try await explain(image, on: harness, verify: true)
+    for object in objects {
+      let explained = try await explain(object, on: harness, verify: true)
       #expect(explained.shadows.allSatisfy { $0.state == .good })
       #expect(explained.plan.isEmpty)
     }
@@ -72,9 +74,9 @@ import Testing
   }
 
   static func explain(
-    _ image: TestImage, on harness: MasterHarness, verify: Bool = false
+    _ object: SampleObject, on harness: MasterHarness, verify: Bool = false
   ) async throws -> ExplainObjectReply {
-    let request = ExplainObjectRequest(objectID: image.record.objectID, verify: verify)
+    let request = ExplainObjectRequest(id: object.record.objectID, verify: verify)
     return try await harness.channel(.operator, "operator-1").unary(
       MasterCloudMethods.explainObject, request, CallOptions(timeout: .seconds(120)))
   }
@@ -97,12 +99,12 @@ import Testing
     on harness: MasterHarness, lostOnly: Bool = false
   ) async throws -> [EndangeredObject] {
     var request = ListEndangeredRequest(limit: 3, lostOnly: lostOnly)
-    var images: [EndangeredObject] = []
+    var objects: [EndangeredObject] = []
     while true {
       let reply = try await harness.channel(.operator, "operator-1").unary(
         MasterCloudMethods.listEndangered, request, CallOptions(timeout: .seconds(120)))
-      images += reply.images
-      guard reply.more else { return images }
+      objects += reply.objects
+      guard reply.more else { return objects }
       request.after = reply.scannedThrough
     }
   }
@@ -110,14 +112,14 @@ import Testing
   @Test func shadowsOfALostSlaveAreRebuiltOnOtherSlaves() async throws {
     let harness = try await Self.harness(
       slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 4))
-    let images = try await Self.put(12, on: harness)
+    let objects = try await Self.put(12, on: harness)
     let before = try await harness.master.state.shadowCount(on: "scs-1")
     await harness.slaves[0].kill()
     try await harness.master.poller.poll()
     #expect(try await Self.endangered(on: harness).count == before)
-    #expect(try await Self.explain(images[0], on: harness).shadows.count == 4)
+    #expect(try await Self.explain(objects[0], on: harness).shadows.count == 4)
     try await harness.repairRound()
-    try await Self.expectWhole(images, on: harness, shadows: 4)
+    try await Self.expectWhole(objects, on: harness, shadows: 4)
     #expect(try await harness.master.state.shadowCount(on: "scs-1") == 0)
     #expect(try await Self.endangered(on: harness).isEmpty)
     let progress = harness.master.repair.progress.status
@@ -127,16 +129,16 @@ import Testing
     // A second round finds nothing to do.
     try await harness.repairRound()
     #expect(harness.master.repair.progress.status.rebuiltShadows == UInt64(before))
-    // The images survive as many losses as before.
+    // The objects survive as many losses as before.
     for slave in harness.slaves[1...2] { await slave.kill() }
     try await harness.master.poller.poll()
-    for image in images { #expect(try await harness.returns(image)) }
+    for object in objects { #expect(try await harness.returns(object)) }
   }
 
   @Test func repairWaitsForASlaveThatIsBrieflyAway() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     { $0.repair.repairAfter = .seconds(3600) }
-    let images = try await Self.put(4, on: harness)
+    let objects = try await Self.put(4, on: harness)
     await harness.slaves[0].kill()
     try await harness.master.poller.poll()
     try await harness.repairRound()
@@ -147,60 +149,60 @@ import Testing
     // An operator may declare the slave lost earlier.
     try await Self.set("scs-1", .lost, on: harness)
     try await harness.repairRound()
-    try await Self.expectWhole(images, on: harness, shadows: 3)
+    try await Self.expectWhole(objects, on: harness, shadows: 3)
   }
 
-  @Test func theMostEndangeredImagesAreRepairedFirst() async throws {
+  @Test func theMostEndangeredObjectsAreRepairedFirst() async throws {
     let harness = try await Self.harness(
       slaves: 8, sharing: Sharing(threshold: 2, shadowCount: 4))
-    let images = try await Self.put(30, on: harness)
+    let objects = try await Self.put(30, on: harness)
     for slave in harness.slaves[0...1] { await slave.kill() }
     try await harness.master.poller.poll()
     let findings = try await harness.master.survey.run()
     var expected: [ObjectID: Int] = [:]
-    for image in images {
-      let stored = try #require(try await harness.master.state.image(image.record.objectID))
+    for object in objects {
+      let stored = try #require(try await harness.master.state.object(object.record.objectID))
       let lost = stored.placements.filter { ["scs-1", "scs-2"].contains($0.slave) }.count
-      if lost > 0 { expected[try #require(ObjectID(image.record.objectID))] = 2 - lost }
+      if lost > 0 { expected[try #require(ObjectID(object.record.objectID))] = 2 - lost }
     }
     #expect(Set(findings.items.map(\.id)) == Set(expected.keys))
     #expect(findings.items.allSatisfy { expected[$0.id] == $0.margin })
     // The last item is repaired first, so margins must grow in this order.
     let order = findings.items.reversed().map(\.margin)
     #expect(order == order.sorted())
-    #expect(Set(order).count == 2, "no image lost two shadows, so this test proves nothing")
+    #expect(Set(order).count == 2, "no object lost two shadows, so this test proves nothing")
   }
 
-  @Test func lostImagesAreListedUntilASlaveReturns() async throws {
+  @Test func lostObjectsAreListedUntilASlaveReturns() async throws {
     let harness = try await Self.harness(slaves: 3, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await Self.put(7, on: harness)
+    let objects = try await Self.put(7, on: harness)
     for slave in harness.slaves[0...1] { await slave.kill() }
     try await harness.master.poller.poll()
     try await harness.repairRound()
     let lost = try await Self.endangered(on: harness, lostOnly: true)
-    #expect(Set(lost.map(\.objectID)) == Set(images.map(\.record.objectID)))
+    #expect(Set(lost.map(\.objectID)) == Set(objects.map(\.record.objectID)))
     #expect(lost.allSatisfy { $0.missing == 1 && $0.lossesSurvived == 0 })
     var progress = harness.master.repair.progress.status
-    #expect(progress.lostImages == 7)
+    #expect(progress.lostFiles == 7)
     #expect(progress.waitingShadows == 14)
-    let explained = try await Self.explain(images[0], on: harness)
+    let explained = try await Self.explain(objects[0], on: harness)
     #expect(explained.missing == 1)
     #expect(explained.plan.contains("nothing can be done"))
-    // One slave returns: all images can be read, and one shadow of each still waits for a slave.
+    // One slave returns: all objects can be read, and one shadow of each still waits for a slave.
     try await Self.restart(harness.slaves[1], on: harness)
     try await harness.repairRound()
     progress = harness.master.repair.progress.status
-    #expect(progress.lostImages == 0)
+    #expect(progress.lostFiles == 0)
     #expect(progress.waitingShadows == 7)
     #expect(try await Self.endangered(on: harness, lostOnly: true).isEmpty)
-    #expect(try await harness.returns(images[0]))
+    #expect(try await harness.returns(objects[0]))
     #expect(
-      try await Self.explain(images[0], on: harness).lastProblem.contains("no slave without"))
+      try await Self.explain(objects[0], on: harness).lastProblem.contains("no slave without"))
   }
 
   @Test func aCorruptShadowFoundByAFetchIsRepaired() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await Self.put(6, on: harness)
+    let objects = try await Self.put(6, on: harness)
     let slave = harness.slaves[0]
     let held = try await harness.master.state.shadowCount(on: "scs-1")
     #expect(held > 0)
@@ -208,36 +210,36 @@ import Testing
     try damageSegments(in: slave.directory.path("segments"), from: 200, every: 1000)
     // Reads with an old record must not blame the slaves.
     for _ in 0..<10 {
-      for image in images {
-        let found = try await fetch(image.record.objectID, on: harness.user, maximumAge: 60_000)
-        #expect(found.bytes == image.sealed)
+      for object in objects {
+        let found = try await fetch(object.fileID, on: harness.user, maximumAge: 60_000)
+        #expect(found.bytes == object.sealed)
       }
     }
     #expect(harness.master.bad.all.isEmpty)
     for _ in 0..<30 where harness.master.bad.count(on: "scs-1") < held {
-      for image in images { #expect(try await harness.returns(image)) }
+      for object in objects { #expect(try await harness.returns(object)) }
     }
     #expect(harness.master.bad.count(on: "scs-1") == held)
     let status = try await harness.status()
     #expect(status.slaves[0].badShadows == UInt64(held))
     #expect(status.slaves[0].corruptShadows == UInt64(held))
     try await harness.repairRound()
-    try await Self.expectWhole(images, on: harness, shadows: 3)
+    try await Self.expectWhole(objects, on: harness, shadows: 3)
     #expect(harness.master.bad.all.isEmpty)
   }
 
   @Test func shadowsReportedAsUnreadableAreRebuiltAndDeleted() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await Self.put(6, on: harness)
+    let objects = try await Self.put(6, on: harness)
     let slave = harness.slaves[0]
     let held = try await harness.master.state.shadowCount(on: "scs-1")
     await slave.kill()
     try damageSegments(in: slave.directory.path("segments"), from: 200, every: 1000)
     try await Self.restart(slave, verifying: true, on: harness)
-    // No client reads these images. The slave's own report or the audit finds the damage.
+    // No client reads these objects. The slave's own report or the audit finds the damage.
     try await harness.repairRound()
     #expect(harness.master.repair.progress.status.rebuiltShadows == UInt64(held))
-    try await Self.expectWhole(images, on: harness, shadows: 3)
+    try await Self.expectWhole(objects, on: harness, shadows: 3)
     try await harness.master.sweeper.sweep()
     try await harness.master.poller.poll()
     #expect(harness.master.slaves.ownBadShadows(of: "scs-1") == 0)
@@ -245,7 +247,7 @@ import Testing
 
   @Test func anAuditFindsThatASlaveCameBackEmpty() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await Self.put(8, on: harness)
+    let objects = try await Self.put(8, on: harness)
     let slave = harness.slaves[0]
     let held = try await harness.master.state.shadowCount(on: "scs-1")
     // The first audit finds no problem.
@@ -257,7 +259,7 @@ import Testing
     try await Self.restart(slave, on: harness)
     try await harness.repairRound()
     #expect(harness.master.repair.progress.status.rebuiltShadows == UInt64(held))
-    try await Self.expectWhole(images, on: harness, shadows: 3)
+    try await Self.expectWhole(objects, on: harness, shadows: 3)
   }
 
   @Test func unknownShadowsAreCountedButNotDeleted() async throws {
@@ -265,7 +267,8 @@ import Testing
     _ = try await Self.put(2, on: harness)
     let before = try await harness.shadows(on: harness.slaves[0])
     try await ShadowWriter(slaves: harness.master.slaves).write(
-      ShadowBody([1, 2, 3]), named: [UInt8](repeating: 9, count: 16), to: "scs-1",
+      ShadowBody([1, 2, 3]), named: [UInt8](repeating: 9, count: 16), contents: ShadowContents(),
+      to: "scs-1",
       CallOptions(timeout: .seconds(60)))
     try await harness.repairRound()
     #expect(try await harness.status().slaves[0].unknownShadows == 1)

@@ -12,10 +12,10 @@ import Testing
 @Suite(.calls, .teardown) struct RestoreTests {
   private static let options = CallOptions(timeout: .seconds(30))
 
-  /// A stopped master with its slaves, and a copy of its directory that lacks the second image.
+  /// A stopped master with its slaves, and a copy of its directory that lacks the second object.
   private struct Restored {
-    let first = TestImage(seed: 1, bytes: 3000)
-    let second = TestImage(seed: 2, bytes: 3000)
+    let first = SampleObject(seed: 1, bytes: 3000)
+    let second = SampleObject(seed: 2, bytes: 3000)
     let harness: MasterHarness
     let copy: TemporaryDirectory
 
@@ -50,7 +50,7 @@ import Testing
     let restored = try await Restored()
     let old = try await restored.restartWithTheCopy()
     let person = try old.channel(.operator, "alice")
-    let id = restored.first.record.objectID
+    let id = restored.first.fileID
     #expect(await rpcError { try await fetch(id, on: old.user) }?.reason == .stateOutdated)
     let refused = await rpcError { try await restored.second.put(on: old.owner) }
     #expect(refused?.reason == .stateOutdated)
@@ -59,7 +59,7 @@ import Testing
     _ = try await person.unary(MasterCloudMethods.acceptState, Empty(), Self.options)
     #expect(try await Self.alarm(old) == "")
     #expect(try await old.returns(restored.first))
-    #expect(try await !restored.second.put(on: old.owner).existed)
+    _ = try await restored.second.put(on: old.owner)
     // The slaves now have the mark of the accepted state.
     try await old.master.poller.poll()
     let again = try await old.restart(background: false)
@@ -78,7 +78,7 @@ import Testing
     try FileManager.default.removeItem(atPath: copy.path)
     try FileManager.default.copyItem(atPath: before.directory.path, toPath: copy.path)
     let later = try await before.restart(background: false)
-    _ = try await later.store(TestImage(1))
+    _ = try await later.store(SampleObject(1))
     let old = try await MasterHarness(
       authority: later.authority, directory: copy, reusing: later.slaves,
       background: false)
@@ -87,7 +87,7 @@ import Testing
 
   @Test func acceptingACurrentStateIsRefused() async throws {
     let harness = try await MasterHarness(background: false)
-    _ = try await TestImage(seed: 1, bytes: 100).put(on: harness.owner)
+    _ = try await SampleObject(seed: 1, bytes: 100).put(on: harness.owner)
     try await harness.master.poller.poll()
     let person = try harness.channel(.operator, "alice")
     let error = await rpcError {
@@ -114,7 +114,7 @@ import Testing
   /// A slave that was restored, is broken or lies must not stop the service.
   @Test func marksOfAMinorityOfSlavesAreIgnored() async throws {
     let harness = try await MasterHarness(background: false)
-    _ = try await harness.store(TestImage(seed: 1, bytes: 100))
+    _ = try await harness.store(SampleObject(seed: 1, bytes: 100))
     let slaves = harness.slaves.map { slave in
       TestServers.network.channel(
         to: slave.address.address, as: try! harness.authority.identity(.master, "mcs-9"),

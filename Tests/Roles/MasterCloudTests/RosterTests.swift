@@ -18,14 +18,14 @@ import Testing
   @Test func aMasterNeedsNoListOfSlavesAfterItHasLed() async throws {
     let harness = try await MasterHarness(slaves: 3, background: false)
     try await harness.master.duties.recordConfiguredSlaves()
-    let image = try await harness.store(TestImage(seed: 1, bytes: 100))
+    let object = try await harness.store(SampleObject(seed: 1, bytes: 100))
     let new = try TestSlave("scs-4", harness.authority, harness.group, harness.logger)
     var entry = new.address.entry
     entry.rack = "b"
     #expect(await add(entry, to: harness) == nil)
     let again = try await harness.restart(change: { $0.slaves = [] })
     #expect(try await again.status().slaves.map(\.rack) == ["scs-1", "scs-2", "scs-3", "b"])
-    #expect(try await again.returns(image))
+    #expect(try await again.returns(object))
   }
 
   @Test func theLatestOfACommandAndAnEditedFileCounts() async throws {

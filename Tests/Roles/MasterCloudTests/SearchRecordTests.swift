@@ -15,16 +15,16 @@ import Testing
 @Suite(.calls, .teardown) struct SearchRecordTests {
   private static let options = CallOptions(timeout: .seconds(30))
 
-  private static func image(
+  private static func object(
     _ seed: UInt64, codes: [UInt64], hasRegions: Bool = true
-  ) -> TestImage {
-    var image = TestImage(seed: seed, bytes: 500)
-    image.record.pictures = codes.enumerated().map { frame, code in
+  ) -> SampleObject {
+    var object = SampleObject(seed: seed, bytes: 500)
+    object.record.pictures = codes.enumerated().map { frame, code in
       SearchablePicture(
         frame: UInt32(frame), code: MaskedCode(test: code),
         entropy: SeededEntropy(seed: seed * 100 + UInt64(frame)), hasRegions: hasRegions)
     }
-    return image
+    return object
   }
 
   private static func regions(
@@ -39,31 +39,30 @@ import Testing
 
   @Test func regionsAreSentOnlyOnRequest() async throws {
     let harness = try await MasterHarness(slaves: 3)
-    var images = (1...25).map { Self.image($0, codes: Array(repeating: 0, count: 32)) }
-    images.append(Self.image(26, codes: [1, 2], hasRegions: false))
-    for image in images { _ = try await image.put(on: harness.owner) }
-    var expected = images[3].record
+    var objects = (1...25).map { Self.object($0, codes: Array(repeating: 0, count: 32)) }
+    objects.append(Self.object(26, codes: [1, 2], hasRegions: false))
+    for object in objects { _ = try await object.put(on: harness.owner) }
+    var expected = objects[3].record
     for index in expected.pictures.indices { expected.pictures[index].sealedRegions = [] }
-    let fetched = try await fetch(expected.objectID, on: harness.user).record
-    #expect(fetched.pictures == expected.pictures)
-    // Regions arrive in the requested order, without unknown images and images that have none, in
+    let results = try await MasterServiceTests.search(0, 30, on: harness.user).compactMap(\.record)
+    #expect(results.first { $0.objectID == expected.objectID }?.pictures == expected.pictures)
+    // Regions arrive in the requested order, without unknown objects and objects that have none, in
     // messages that fit a frame.
-    let asked = images.reversed().map(\.record.objectID) + [[UInt8](repeating: 0, count: 16)]
+    let asked = objects.reversed().map(\.record.objectID) + [[UInt8](repeating: 0, count: 16)]
     let messages = try await Self.regions(asked, on: harness.user)
     #expect(messages.count > 1)
     #expect(messages.allSatisfy { $0.encoded().count < 900_000 })
     let found = messages.flatMap(\.regions)
-    let wanted = images.dropLast().reversed().flatMap { image in
-      image.record.pictures.map { (image.record.objectID, $0) }
+    let wanted = objects.dropLast().reversed().flatMap { object in
+      object.record.pictures.map { (object.record.objectID, $0) }
     }
     #expect(found.map(\.objectID) == wanted.map(\.0))
     #expect(found.map(\.frame) == wanted.map(\.1.frame))
     #expect(found.map(\.sealedRegions) == wanted.map(\.1.sealedRegions))
     #expect(found.allSatisfy { $0.encoder == 7 })
-    let delete = DeleteImageRequest(objectID: images[0].record.objectID)
-    _ = try await harness.owner.delete(delete)
-    #expect(try await Self.regions([delete.objectID], on: harness.user).isEmpty)
-    for ids in [Array(repeating: delete.objectID, count: 1001), [[1, 2, 3]]] {
+    try await harness.owner.remove(objects[0])
+    #expect(try await Self.regions([objects[0].id], on: harness.user).isEmpty)
+    for ids in [Array(repeating: objects[0].id, count: 1001), [[1, 2, 3]]] {
       let error = await rpcError { try await Self.regions(ids, on: harness.user) }
       #expect(error?.code == .invalidArgument)
     }
@@ -71,22 +70,21 @@ import Testing
     #expect(refused?.code == .permissionDenied)
   }
 
-  /// An image with several pictures is one result, with the distance of its nearest picture.
-  @Test func anImageWithSeveralPicturesIsFoundOnce() async throws {
+  /// An object with several pictures is one result, with the distance of its nearest picture.
+  @Test func anObjectWithSeveralPicturesIsFoundOnce() async throws {
     let harness = try await MasterHarness(slaves: 3)
-    let images = [
-      Self.image(1, codes: [0xffff, 0x0001, 0x0003]), Self.image(2, codes: [0x0007]),
-      Self.image(3, codes: [0x000f, 0x0000]), Self.image(4, codes: []),
+    let objects = [
+      Self.object(1, codes: [0xffff, 0x0001, 0x0003]), Self.object(2, codes: [0x0007]),
+      Self.object(3, codes: [0x000f, 0x0000]), Self.object(4, codes: []),
     ]
-    for image in images { _ = try await image.put(on: harness.owner) }
+    for object in objects { _ = try await object.put(on: harness.owner) }
     for count in 1...5 {
       let results = try await MasterServiceTests.search(0, UInt32(count), on: harness.user)
-      let expected = [images[2], images[0], images[1]].prefix(count)
+      let expected = [objects[2], objects[0], objects[1]].prefix(count)
       #expect(results.map(\.record?.objectID) == expected.map(\.record.objectID))
       #expect(results.map(\.distance) == Array([0, 1, 3].prefix(count)))
     }
-    let delete = DeleteImageRequest(objectID: images[0].record.objectID)
-    _ = try await harness.owner.delete(delete)
+    try await harness.owner.remove(objects[0])
     #expect(try await MasterServiceTests.search(0xffff, 9, on: harness.user).count == 2)
   }
 
@@ -102,23 +100,23 @@ import Testing
       while let message = try await call.receiveMessage() { reader.take(message) }
     }
     var reader = ChangeReader()
-    let images = (1...3).map { Self.image($0, codes: [0, 1]) }
-    for image in images {
-      _ = try await image.put(on: harness.owner)
+    let objects = (1...3).map { Self.object($0, codes: [0, 1]) }
+    for object in objects {
+      _ = try await object.put(on: harness.owner)
       // The reply includes what was stored before the call.
       try await stream(&reader, on: harness.user)
       #expect(
-        reader.images[image.record.objectID]?.map(\.sealedDescriptor)
-          == image.record.pictures.map(\.sealedDescriptor))
+        reader.objects[object.record.objectID]?.map(\.sealedDescriptor)
+          == object.record.pictures.map(\.sealedDescriptor))
     }
-    #expect(reader.images.count == 3 && reader.restarts == 1)
+    #expect(reader.objects.count == 3 && reader.restarts == 1)
     try await stream(&reader, on: harness.user, maximumAge: 60_000)
     #expect(reader.messages == 4)
     reader.position.index = .max
     let behind = await rpcError { try await stream(&reader, on: harness.user, maximumAge: 60_000) }
     #expect(behind?.reason == .behind)
     try await stream(&reader, on: harness.user)
-    #expect(reader.restarts == 2 && reader.images.count == 3)
+    #expect(reader.restarts == 2 && reader.objects.count == 3)
     let refused = await rpcError { try await stream(&reader, on: harness.owner) }
     #expect(refused?.code == .permissionDenied)
   }
@@ -131,18 +129,18 @@ import Testing
       return ring
     }
     let harness = try await MasterHarness(slaves: 3, keys: keys)
-    func put(_ change: (inout ObjectRecord) -> Void) async -> RPCError? {
-      var image = Self.image(1, codes: [0])
-      change(&image.record)
-      return await rpcError { [image] in try await image.put(on: harness.owner) }
+    func put(_ change: (inout SampleObject) -> Void) async -> RPCError? {
+      var object = Self.object(1, codes: [0])
+      change(&object)
+      return await rpcError { [object] in try await object.put(on: harness.owner) }
     }
-    let changes: [(Reason, (inout ObjectRecord) -> Void)] = [
-      (.unknownCodeSpace, { $0.pictures[0].code?.codeSpace = "eyes-2" }),
-      (.unknownKeyVersion, { $0.pictures[0].code?.indexKeyVersion = 2 }),
-      (.unknownKeyVersion, { $0.imageKeyVersion = 0 }),
-      (.unknownKeyVersion, { $0.collection = "invented" }),
-      (.unknownKeyVersion, { $0.imageKeyVersion = .max }),
-      (.unknownKeyVersion, { $0.pictures[0].sealedDescriptor[4] = 9 }),
+    let changes: [(Reason, (inout SampleObject) -> Void)] = [
+      (.unknownCodeSpace, { $0.record.pictures[0].code?.codeSpace = "eyes-2" }),
+      (.unknownKeyVersion, { $0.record.pictures[0].code?.indexKeyVersion = 2 }),
+      (.unknownKeyVersion, { $0.commit.rows[0].sealed[4] = 0 }),
+      (.unknownKeyVersion, { $0.commit.rows[0].move(to: "invented") }),
+      (.unknownKeyVersion, { $0.commit.rows[0].sealed[4] = .max }),
+      (.unknownKeyVersion, { $0.commit.rows[2].sealed[4] = 9 }),
     ]
     for (reason, change) in changes {
       let error = await put(change)
@@ -158,7 +156,7 @@ import Testing
       $0 = .master(versions: 2, codeSpaces: ["radiology-1", "eyes-2"])
     }
     let error = await put {
-      $0.pictures[0].code = MaskedCode(test: 0, codeSpace: "eyes-2", keyVersion: 2)
+      $0.record.pictures[0].code = MaskedCode(test: 0, codeSpace: "eyes-2", keyVersion: 2)
     }
     #expect(error == nil)
     clock.advance(seconds: 10)
@@ -173,17 +171,17 @@ import Testing
   @Test func aNewThresholdKeyIsFetchedWithoutARestart() async throws {
     let harness = try await MasterHarness(
       slaves: 3, keys: .unchanging(.master(thresholds: 1...2)))
-    let image = try await harness.store(Self.image(1, codes: [0]))
+    let object = try await harness.store(Self.object(1, codes: [0]))
     let isKnown = Locked(false)
     let keys = KeySource(.master()) { _ in
       .master(thresholds: isKnown.withLock { $0 } ? 1...2 : 1...1)
     }
     let again = try await harness.restart(keys: keys)
-    let stored = try #require(try await again.master.state.image(image.record.objectID))
+    let stored = try #require(try await again.master.state.object(object.record.objectID))
     #expect(try EncryptedThreshold(parsing: stored.encryptedThreshold).keyVersion == 2)
     #expect(keys.ring.current(.threshold)?.version == 1)
     isKnown.withLock { $0 = true }
-    #expect(try await again.returns(image))
+    #expect(try await again.returns(object))
     #expect(keys.ring.current(.threshold)?.version == 2)
   }
 }

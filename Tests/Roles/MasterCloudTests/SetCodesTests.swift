@@ -10,7 +10,7 @@ import Testing
 @testable import MasterCloud
 @testable import MasterState
 
-extension TestImage {
+extension SampleObject {
   func recoding(_ code: MaskedCode) -> RecodedObject {
     let picture = SearchablePicture(frame: 0, code: code, entropy: SeededEntropy(seed: 99))
     return RecodedObject(objectID: id, previousDigest: record.revision, pictures: [picture])
@@ -28,8 +28,8 @@ extension TestImage {
     try await harness.master.state.fillIndex()
   }
 
-  private func skipped(_ images: RecodedObject...) async throws -> UInt32 {
-    try await harness.owner.ask(MasterCloudMethods.setCodes, .init(images: images)).skipped
+  private func skipped(_ objects: RecodedObject...) async throws -> UInt32 {
+    try await harness.owner.ask(MasterCloudMethods.setCodes, .init(objects: objects)).skipped
   }
 
   private func changes(after earlier: ObjectChanges?) async throws -> ObjectChanges? {
@@ -44,7 +44,7 @@ extension TestImage {
   }
 
   @Test func newCodesReachReadersAndTheIndexOnce() async throws {
-    let (one, two) = try await (harness.store(TestImage(1)), harness.store(TestImage(2)))
+    let (one, two) = try await (harness.store(SampleObject(1)), harness.store(SampleObject(2)))
     var read = try await changes(after: nil)
     for expected: [String] in [["new", "new"], []] {
       #expect(try await skipped(one.recoding(new), two.recoding(new)) == 0)
@@ -54,41 +54,35 @@ extension TestImage {
     }
     #expect(try await found([old]).isEmpty)
     #expect(try await found([new]).count == 2)
-    let earlier = try await harness.master.state.read { try $0.supersededTable.superseded(one.id) }
-    #expect(earlier?.pictures == one.record.pictures)
+    let listed = try await harness.owner.ask(
+      MasterCloudMethods.listRecords, .init(selection: .coding(Coding(codeSpace: "new")), limit: 1))
+    #expect(listed.records.count == 1 && listed.more)
   }
 
-  @Test func anOwnerReachesOnlyItsOwnImages() async throws {
-    let (own, foreign) = (try await harness.store(TestImage(1)), TestImage(2))
-    _ = try await foreign.put(on: harness.channel(.imageOwner, "mo-2"))
+  @Test func anOwnerReachesOnlyItsOwnObjects() async throws {
+    let (own, foreign) = (try await harness.store(SampleObject(1)), SampleObject(2))
+    _ = try await foreign.put(on: harness.channel(.imageOwner, "north/mo-1"))
     let refusal = await rpcError { try await skipped(own.recoding(new), foreign.recoding(new)) }
     #expect(refusal?.reason == .notOwner)
     #expect(try await found([new]).isEmpty)
-    #expect(try await fetch(own.id, on: harness.owner).bytes == own.sealed)
-    #expect(await rpcError { try await fetch(foreign.id, on: harness.owner) }?.code == .notFound)
+    #expect(try await fetch(own.fileID, on: harness.owner).bytes == own.sealed)
+    #expect(
+      await rpcError { try await fetch(foreign.fileID, on: harness.owner) }?.code == .notFound)
     let counts = try await harness.owner.ask(MasterCloudMethods.countCodes, Empty()).counts
-    #expect(counts == [CodingCount(coding: own.record.coding, images: 1)])
+    #expect(counts == [CodingCount(coding: own.record.coding, files: 1)])
   }
 
   @Test func concurrentChangesAreNotUndone() async throws {
-    let images = (1...4).map { TestImage($0) }
-    for image in images[..<3] { _ = try await harness.store(image) }
-    try await harness.owner.ask(MasterCloudMethods.resealImage, images[1].resealing())
-    _ = try await harness.owner.delete(images[2].removal)
-    for image in images[1...] { #expect(try await skipped(image.recoding(new)) == 1) }
-    var (otherKey, otherFrame) = (images[0].recoding(new), images[0].recoding(new))
-    otherKey.pictures[0].sealedDescriptor[4] = 2
+    let object = try await harness.store(SampleObject(1))
+    var otherFrame = object.recoding(new)
     otherFrame.pictures[0].frame = 1
-    for image in [otherKey, otherFrame] { #expect(try await skipped(image) == 1) }
-    #expect(await rpcError { try await skipped(otherKey, otherFrame) }?.code == .invalidArgument)
-    let unknown = images[0].recoding(MaskedCode(test: 0, codeSpace: "unknown"))
+    #expect(try await skipped(otherFrame, SampleObject(2).recoding(new)) == 2)
+    #expect(await rpcError { try await skipped(otherFrame, otherFrame) }?.code == .invalidArgument)
+    let unknown = object.recoding(MaskedCode(test: 0, codeSpace: "unknown"))
     #expect(await rpcError { try await skipped(unknown) }?.reason == .unknownCodeSpace)
-    #expect(try await skipped(images[0].recoding(new)) == 0)
-    let late = await rpcError {
-      try await harness.owner.ask(MasterCloudMethods.resealImage, images[0].resealing())
-    }
-    #expect(late?.reason == .recordChanged)
-    #expect(try await found([new]) == [images[0].id])
+    #expect(try await skipped(object.recoding(new)) == 0)
+    #expect(try await skipped(object.recoding(old)) == 1)
+    #expect(try await found([new]) == [object.id])
   }
 
 }

@@ -14,7 +14,7 @@ import Testing
     codec = ShadowCodec(
       try StripeLayout(secretByteCount: UInt64(secret.count), threshold: 2),
       objectID: try #require(ObjectID(SystemEntropy().bytes(16))), epoch: 1,
-      tagKey: SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: SystemEntropy()))
+      macKey: SecretBytes(randomCount: ShadowCodec.macKeyBytes, entropy: SystemEntropy()))
   }
 
   private func feed(isDispensable: Bool) -> ShadowFeed {
@@ -32,7 +32,7 @@ import Testing
     return codec.verify(bytes, index: offset + 1, stripes: codec.layout.stripes)
   }
 
-  @Test func aStalledSlaveIsDroppedIfTheImageCanDoWithoutIt() async throws {
+  @Test func aStalledSlaveIsDroppedIfTheObjectCanDoWithoutIt() async throws {
     let feed = feed(isDispensable: true)
     await feed.close(1)
     #expect(try await read(feed, 0) != nil)

@@ -15,17 +15,17 @@ extension RepairTests {
 
   @Test func drainingCopiesAllShadowsAndRebuildsNone() async throws {
     let harness = try await Self.harness(slaves: 5, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await Self.put(10, on: harness)
+    let objects = try await Self.put(10, on: harness)
     let held = try await harness.master.state.shadowCount(on: "scs-2")
     try await Self.set("scs-2", .draining, on: harness)
     #expect(try await harness.status().slaves[1].placedShadows == UInt64(held))
     // The slave still serves its shadows but gets no new ones.
     let user = try harness.channel(.imageUser, "mu-1")
-    #expect(try await fetch(images[0].record.objectID, on: user).bytes == images[0].sealed)
+    #expect(try await fetch(objects[0].fileID, on: user).bytes == objects[0].sealed)
     let more = try await Self.put(5, on: harness, seed: 2)
     #expect(try await harness.master.state.shadowCount(on: "scs-2") == held)
     try await harness.repairRound()
-    try await Self.expectWhole(images + more, on: harness, shadows: 3)
+    try await Self.expectWhole(objects + more, on: harness, shadows: 3)
     let progress = harness.master.repair.progress.status
     #expect(progress.copiedShadows == UInt64(held))
     #expect(progress.rebuiltShadows == 0)
@@ -42,19 +42,19 @@ extension RepairTests {
 
   @Test func theReplacementGetsTheShadowsOfALostSlave() async throws {
     let harness = try await Self.harness(slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await Self.put(12, on: harness)
-    // Placement is random, so the first image selects both slaves.
-    let first = try #require(try await harness.master.state.image(images[0].record.objectID))
+    let objects = try await Self.put(12, on: harness)
+    // Placement is random, so the first object selects both slaves.
+    let first = try #require(try await harness.master.state.object(objects[0].record.objectID))
     let holds = (1...6).map { number in first.placements.contains { $0.slave == "scs-\(number)" } }
     let victim = try #require(holds.firstIndex(of: true))
     let spare = try #require(holds.firstIndex(of: false))
     let (lost, replacement) = ("scs-\(victim + 1)", "scs-\(spare + 1)")
     var had: Set<[UInt8]> = []
-    for image in images {
-      let stored = try #require(try await harness.master.state.image(image.record.objectID))
+    for object in objects {
+      let stored = try #require(try await harness.master.state.object(object.record.objectID))
       let holders = stored.placements.map(\.slave)
       if holders.contains(lost), !holders.contains(replacement) {
-        had.insert(image.record.objectID)
+        had.insert(object.record.objectID)
       }
     }
     #expect(!had.isEmpty)
@@ -62,9 +62,9 @@ extension RepairTests {
     try await Self.set(lost, .lost, replacement: replacement, on: harness)
     try await harness.master.poller.poll()
     try await harness.repairRound()
-    try await Self.expectWhole(images, on: harness, shadows: 3)
+    try await Self.expectWhole(objects, on: harness, shadows: 3)
     for id in had {
-      let stored = try #require(try await harness.master.state.image(id))
+      let stored = try #require(try await harness.master.state.object(id))
       #expect(stored.placements.contains { $0.slave == replacement })
     }
     await harness.stopAll()
@@ -72,7 +72,7 @@ extension RepairTests {
 
   @Test func surplusShadowsOfAReturningSlaveAreDeleted() async throws {
     let harness = try await Self.harness(slaves: 5, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await Self.put(10, on: harness)
+    let objects = try await Self.put(10, on: harness)
     let slave = harness.slaves[0]
     let held = try await harness.shadows(on: slave)
     #expect(held > 0)
@@ -84,8 +84,8 @@ extension RepairTests {
     #expect(try await harness.shadows(on: slave) == held)
     try await harness.master.sweeper.sweep()
     #expect(try await harness.shadows(on: slave) == 0)
-    #expect(try await harness.shadowsOnSlaves() == UInt64(3 * images.count))
-    try await Self.expectWhole(images, on: harness, shadows: 3)
+    #expect(try await harness.shadowsOnSlaves() == UInt64(3 * objects.count))
+    try await Self.expectWhole(objects, on: harness, shadows: 3)
     await harness.stopAll()
   }
 
@@ -153,10 +153,10 @@ extension RepairTests {
         Self.repairAtOnce(&$0)
         $0.placement.surviveLossOf = .zone
       })
-    let images = try await Self.put(15, on: harness)
+    let objects = try await Self.put(15, on: harness)
     func expectSpread() async throws {
-      for image in images {
-        let explained = try await Self.explain(image, on: harness)
+      for object in objects {
+        let explained = try await Self.explain(object, on: harness)
         #expect(explained.mostInAZone == 2)
         #expect(explained.mostOnAHost == 1)
       }
@@ -165,14 +165,14 @@ extension RepairTests {
     await slaves[4].kill()
     try await harness.master.poller.poll()
     try await harness.repairRound()
-    try await Self.expectWhole(images, on: harness, shadows: 4)
+    try await Self.expectWhole(objects, on: harness, shadows: 4)
     try await expectSpread()
-    // No image is lost with a whole zone.
+    // No object is lost with a whole zone.
     for slave in slaves[6...8] { await slave.kill() }
     try await harness.master.poller.poll()
     let user = try harness.channel(.imageUser, "mu-1")
-    for image in images {
-      #expect(try await fetch(image.record.objectID, on: user).bytes == image.sealed)
+    for object in objects {
+      #expect(try await fetch(object.fileID, on: user).bytes == object.sealed)
     }
     await harness.stopAll()
   }
@@ -202,7 +202,7 @@ extension RepairTests {
     let harness = try await MasterHarness(
       sharing: Sharing(threshold: 2, shadowCount: 3), authority: authority,
       reusing: all.map(\.slave), background: false, change: Self.repairAtOnce)
-    let images = try await Self.put(6, on: harness)
+    let objects = try await Self.put(6, on: harness)
     #expect(try await harness.shadows(on: all[3].slave) == 0)
     let status = try await harness.status()
     #expect(status.slaves[3].freeBytes <= status.slaves[3].reserveBytes)
@@ -212,21 +212,22 @@ extension RepairTests {
     try await harness.master.poller.poll()
     let owner = try harness.channel(.imageOwner, "mo-1")
     let error = await rpcError {
-      try await TestImage(seed: 77, bytes: 100).put(on: owner)
+      try await SampleObject(seed: 77, bytes: 100).put(on: owner)
     }
     #expect(error?.reason == .notEnoughSlaves)
-    // Repair may use half of the reserve, new images none of it.
+    // Repair may use half of the reserve, new objects none of it.
     await all[4].slave.kill()
     try await harness.master.poller.poll()
     try await harness.repairRound()
-    try await Self.expectWhole(images, on: harness, shadows: 3)
+    try await Self.expectWhole(objects, on: harness, shadows: 3)
     // Below half of the reserve the slave stores nothing.
     all[3].disk.freeBytes = reserve / 2
     try await harness.master.poller.poll()
     #expect(!harness.accepts("scs-4", for: .repair))
     let refusal = await rpcError {
       try await ShadowWriter(slaves: harness.master.slaves).write(
-        ShadowBody([1]), named: [UInt8](repeating: 8, count: 16), to: "scs-4",
+        ShadowBody([1]), named: [UInt8](repeating: 8, count: 16), contents: ShadowContents(),
+        to: "scs-4",
         CallOptions(timeout: .seconds(60)))
     }
     #expect(refusal?.reason == .diskNearlyFull)
@@ -247,7 +248,7 @@ extension RepairTests {
       })
     // The fourth slave drains during the uploads, so it is empty afterwards.
     try await Self.set("scs-4", .draining, on: harness)
-    let images = try await Self.put(40, on: harness, bytes: 10_000)
+    let objects = try await Self.put(40, on: harness, bytes: 10_000)
     try await Self.set("scs-4", .active, on: harness)
     all[3].disk.freeBytes = 625_000
     for disk in all[0...2].map(\.disk) { disk.freeBytes = 400_000 }
@@ -267,7 +268,7 @@ extension RepairTests {
     #expect(counts.reduce(0, +) == 120)
     #expect(counts[3] >= 15, "\(counts)")
     #expect(counts.allSatisfy { $0 >= 15 && $0 <= 40 }, "\(counts)")
-    try await Self.expectWhole(images, on: harness, shadows: 3)
+    try await Self.expectWhole(objects, on: harness, shadows: 3)
     #expect(try await harness.shadowsOnSlaves() == 120)
     #expect(harness.master.repair.progress.status.balancingShadows == 0)
     await harness.stopAll()
@@ -276,7 +277,7 @@ extension RepairTests {
   /// Four slaves are in one zone and one is in another, so three of any four shadows are in one
   /// zone.
   @Test(arguments: [Sharing(threshold: 2, shadowCount: 4), nil])
-  func imagesThatWouldNotSurviveTheLossOfAZoneAreRefused(_ sharing: Sharing?) async throws {
+  func objectsThatWouldNotSurviveTheLossOfAZoneAreRefused(_ sharing: Sharing?) async throws {
     let authority = try TestAuthority()
     let slaves = try (1...5).map { number in
       try TestSlave(
@@ -288,7 +289,7 @@ extension RepairTests {
       change: { $0.placement.surviveLossOf = .zone })
     let owner = try harness.channel(.imageOwner, "mo-1")
     let error = await rpcError {
-      try await TestImage(seed: 99, bytes: 100).put(on: owner)
+      try await SampleObject(seed: 99, bytes: 100).put(on: owner)
     }
     #expect(error?.reason == .notEnoughDomains, "\(String(describing: error))")
     await harness.stopAll()

@@ -9,11 +9,11 @@ import Testing
 
 /// Single commands: moves of shadows, conditions of slaves, quotas and repeated requests.
 @Suite(.calls) struct StateCommandTests {
-  /// A state with one image, whose shadows 1 and 2 are on scs-1 and scs-2.
+  /// A state with one object, whose shadows 1 and 2 are on scs-1 and scs-2.
   private struct Stored {
     let directory: TemporaryDirectory
     let state: ClusterState
-    let id = [UInt8](repeating: 5, count: 16)
+    let id = [UInt8](repeating: 0xB5, count: 16)
     private var next: UInt64 = 1
 
     init() async throws {
@@ -23,14 +23,11 @@ import Testing
         ShadowPlacement(
           index: UInt32(index), slave: "scs-\(index)", name: Self.name(index))
       }
-      let begin = BeginUpload(
-        objectID: id, epoch: 1, placements: placements, owner: "mo-1", sealedBytes: 100)
-      _ = try await apply(.beginUpload(begin))
-      var record = TestImage(seed: 1, bytes: 100).record
-      (record.objectID, record.owner) = (id, "mo-1")
-      let commit = CommitUpload(record: record, epoch: 1, placements: placements)
-      _ = try await apply(.commitUpload(commit))
+      for command in object.upload(placements) { try await apply(command).check() }
     }
+
+    /// Has 100 bytes with its description.
+    var object: SampleObject { SampleObject(seed: 1, bytes: 91, id: id) }
 
     static func name(_ number: Int) -> [UInt8] { [UInt8](repeating: UInt8(number), count: 16) }
 
@@ -58,7 +55,7 @@ import Testing
     }
 
     func places() async throws -> [String] {
-      try #require(try await state.image(id)).placements.sorted { $0.index < $1.index }.map {
+      try #require(try await state.object(id)).placements.sorted { $0.index < $1.index }.map {
         "\($0.slave)/\($0.name[0])"
       }
     }
@@ -79,10 +76,10 @@ import Testing
   /// The leader fails before its answer arrives, so the client asks the next leader.
   @Test func aRepeatedRequestGetsTheFirstAnswer() async throws {
     var stored = try await Stored()
-    let delete = DeleteImage(objectID: stored.id, owner: "mo-1")
+    let delete = CommitRows(site: "main", commit: RowCommit([stored.object.removal]))
     let client = [UInt8](repeating: 9, count: 16)
     func ask(_ sequence: UInt64, _ client: [UInt8]) async throws -> Bool {
-      try await stored.apply(.deleteImage(delete), client: client, sequence: sequence).existed
+      try await stored.apply(.commitRows(delete), client: client, sequence: sequence).status == 0
     }
     #expect(try await ask(1, client))
     #expect(try await ask(1, client))
@@ -126,7 +123,7 @@ import Testing
     #expect(try await stored.apply(.beginMove(adoption)).reason == .slaveTaken)
   }
 
-  @Test func aSlaveNeverGetsTwoShadowsOfAnImage() async throws {
+  @Test func aSlaveNeverGetsTwoShadowsOfAnObject() async throws {
     var stored = try await Stored()
     #expect(try await stored.begin(1, from: 1, to: "scs-2", as: 11).reason == .slaveTaken)
     #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 11).status == 0)
@@ -149,7 +146,7 @@ import Testing
     #expect(try await stored.begin(2, from: 2, to: "scs-3", as: 14).status == 0)
   }
 
-  @Test func erasingAnImageAbortsItsMoves() async throws {
+  @Test func erasingAnObjectAbortsItsMoves() async throws {
     var stored = try await Stored()
     _ = try await stored.begin(1, from: 1, to: "scs-3", as: 11)
     _ = try await stored.apply(.erase(stored.id))
@@ -175,34 +172,33 @@ import Testing
 
   @Test func uploadsBeyondTheQuotaAreRefused() async throws {
     var stored = try await Stored()
-    var quota = SetQuota(owner: "mo-1", maximumBytes: 250)
+    var quota = SetQuota(site: "main", maximumBytes: 250)
     _ = try await stored.apply(.setQuota(quota))
-    func begin(_ number: UInt8, _ bytes: UInt64, owner: String = "mo-1") async throws -> LogOutcome
-    {
+    func begin(_ number: UInt8, _ bytes: UInt64, site: String = "main") async throws -> LogOutcome {
       let begin = BeginUpload(
-        objectID: [UInt8](repeating: number, count: 16), epoch: 1, owner: owner, sealedBytes: bytes)
+        objectID: [UInt8](repeating: number, count: 16), epoch: 1, site: site, sealedBytes: bytes)
       return try await stored.apply(.beginUpload(begin))
     }
     // 100 bytes are stored. Pending uploads count too.
     #expect(try await begin(20, 151).reason == .quotaExceeded)
     #expect(try await begin(21, 150).status == 0)
     #expect(try await begin(22, 1).reason == .quotaExceeded)
-    #expect(try await begin(23, UInt64.max).reason == .quotaExceeded)
-    #expect(try await begin(24, 1 << 40, owner: "mo-2").status == 0)
+    #expect(try await begin(23, 1 << 41).reason == .quotaExceeded)
+    #expect(try await begin(24, 1 << 40, site: "north").status == 0)
     let abort = AbortUpload(objectID: [UInt8](repeating: 21, count: 16), epoch: 1)
     _ = try await stored.apply(.abortUpload(abort))
     #expect(try await begin(22, 150).status == 0)
-    let usage = try #require(try await stored.state.owners().first { $0.owner == "mo-1" })
-    #expect(usage.bytes == 100 && usage.pendingBytes == 150 && usage.images == 1)
+    let usage = try #require(try await stored.state.sites().first { $0.site == "main" })
+    #expect(usage.bytes == 100 && usage.pendingBytes == 150 && usage.files == 1)
     #expect(usage.maximumBytes == 250)
-    // An upload of a stored image succeeds regardless of the quota.
-    #expect(try await begin(5, 1 << 40).existed)
+    // An upload of a stored object succeeds regardless of the quota.
+    #expect(try await begin(0xB5, 1 << 40).existed)
     quota.maximumBytes = 0
     _ = try await stored.apply(.setQuota(quota))
     #expect(try await begin(25, 1 << 40).status == 0)
-    // One image is stored and two uploads are pending. Even a tiny image costs the masters memory
+    // One object is stored and two uploads are pending. Even a tiny object costs the masters memory
     // and disk space, so their number is limited too.
-    quota.maximumImages = 4
+    quota.maximumFiles = 4
     _ = try await stored.apply(.setQuota(quota))
     #expect(try await begin(26, 0).status == 0)
     #expect(try await begin(27, 0).reason == .quotaExceeded)

@@ -14,7 +14,7 @@ import Testing
   /// Random commands as uploads, deletions and sweeps propose them, including invalid ones.
   private static func commands(_ entropy: SeededEntropy, count: Int) -> [LogCommand] {
     (0..<count).map { index in
-      let id = [UInt8](repeating: UInt8(entropy.uniform(below: 6)), count: 16)
+      let id = [UInt8](repeating: 0xB0 + UInt8(entropy.uniform(below: 6)), count: 16)
       let epoch = UInt32(1 + entropy.uniform(below: 5))
       let placement = ShadowPlacement(
         index: 1, slave: "scs-\(entropy.uniform(below: 3))",
@@ -24,11 +24,9 @@ import Testing
       case 0:
         command = .beginUpload(BeginUpload(objectID: id, epoch: epoch, placements: [placement]))
       case 1:
-        var record = TestImage(seed: UInt64(id[0]), bytes: 10, code: UInt64(id[0])).record
-        record.objectID = id
-        record.owner = "mo-\(entropy.uniform(below: 2))"
-        command = .commitUpload(
-          CommitUpload(record: record, epoch: epoch, placements: [placement]))
+        var object = SampleObject(seed: UInt64(index), bytes: 10, code: UInt64(id[0] & 15), id: id)
+        object.record.site = entropy.uniform(below: 2) == 0 ? "main" : "north"
+        command = object.upload(epoch: epoch, [placement])[1]
       case 2:
         command = .abortUpload(AbortUpload(objectID: id, epoch: epoch))
       case 3:
@@ -64,10 +62,10 @@ import Testing
 
   private static func contents(_ state: ClusterState) async throws -> [String] {
     var lines: [String] = []
-    for record in try await state.records(after: [], limit: 100).records {
-      let image = try #require(try await state.image(record.objectID))
-      lines.append("\(image.record.objectID.hex) \(image.epoch) \(image.placements.count)")
-      #expect(!image.placements.isEmpty)
+    for id in try await state.objectIDs(after: [], limit: 100) {
+      let object = try #require(try await state.object(id))
+      lines.append("\(object.record.objectID.hex) \(object.epoch) \(object.placements.count)")
+      #expect(!object.placements.isEmpty)
     }
     for slave in 0..<3 {
       for name in try await state.garbage(on: "scs-\(slave)", limit: 1000) {
@@ -77,7 +75,7 @@ import Testing
     lines.append("\(try await state.pendingUploads().map(\.objectID.hex).sorted())")
     lines.append("\(try await state.pendingMoves().map { "\($0)" }.sorted())")
     lines.append("\(try await state.decisions().sorted { $0.key < $1.key })")
-    lines.append("\(try await state.owners())")
+    lines.append("\(try await state.sites())")
     lines.append("\(try await state.counts())")
     return lines
   }
@@ -124,9 +122,9 @@ import Testing
       try await rebuilt.fillIndex()
       for code in 0..<6 {
         let masked = MaskedCode(test: UInt64(code))
-        let kept = try await one.search([masked], count: 20).map(\.record.objectID)
-        let fresh = try await rebuilt.search([masked], count: 20).map(\.record.objectID)
-        let filled = try await two.search([masked], count: 20).map(\.record.objectID)
+        let kept = try await one.search([masked], count: 20).map(\.id.bytes)
+        let fresh = try await rebuilt.search([masked], count: 20).map(\.id.bytes)
+        let filled = try await two.search([masked], count: 20).map(\.id.bytes)
         #expect(kept == fresh)
         #expect(filled == fresh)
         #expect(Set(kept).count == kept.count)
@@ -150,17 +148,17 @@ import Testing
       for slave in (0..<3).map({ "scs-\($0)" }) {
         garbage[slave] = Set(try await state.garbage(on: slave, limit: 1000))
       }
-      for record in try await state.records(after: [], limit: 100).records {
-        let image = try #require(try await state.image(record.objectID))
-        for placement in image.placements {
+      for id in try await state.objectIDs(after: [], limit: 100) {
+        let object = try #require(try await state.object(id))
+        for placement in object.placements {
           #expect(garbage[placement.slave]?.contains(placement.name) == false)
         }
       }
       // The totals must match a count.
-      let records = try await state.records(after: [], limit: 100).records
-      for usage in try await state.owners() {
-        let own = records.filter { $0.owner == usage.owner }
-        #expect(usage.images == UInt64(own.count))
+      let records = try await state.sharings(of: state.objectIDs(after: [], limit: 100))
+      for usage in try await state.sites() {
+        let own = records.filter { $0.site == usage.site }
+        #expect(usage.files == UInt64(own.count))
         #expect(usage.bytes == own.reduce(0) { $0 + $1.sealedBytes })
       }
       for move in try await state.pendingMoves() {
@@ -174,19 +172,20 @@ import Testing
     let directory = try TemporaryDirectory("state")
     let state = try ClusterState(path: directory.path("state.sqlite"))
     try await state.fillIndex()
-    let image = TestImage(seed: 1, bytes: 10)
+    let object = SampleObject(seed: 1, bytes: 10)
     func commit(_ change: (inout ObjectRecord) -> Void) -> LogCommand {
-      var record = image.record
+      var record = object.record
       change(&record)
       return LogCommand(
         command: .commitUpload(
           CommitUpload(
-            record: record, epoch: 1, placements: [ShadowPlacement(), ShadowPlacement()])))
+            record: record, epoch: 1, placements: [ShadowPlacement(), ShadowPlacement()],
+            commit: object.commit)))
     }
     let begin = LogCommand(
       command: .beginUpload(
         BeginUpload(
-          objectID: image.record.objectID, epoch: 1,
+          objectID: object.record.objectID, epoch: 1,
           placements: [ShadowPlacement(), ShadowPlacement()])))
     var late = begin
     late.proposedAtMilliseconds = .max
@@ -198,37 +197,9 @@ import Testing
     #expect(outcomes.map { $0.status == 0 } == [true, false, false, false, false, false])
     let unreadable = Entry(term: 1, payload: .command([255, 255, 255]))
     _ = try await state.apply([unreadable], first: 7)
-    #expect(try await state.counts().images == 0)
+    #expect(try await state.counts().files == 0)
     #expect(try await state.apply([commit { _ in }], first: 8).first?.status == 0)
-    #expect(try await state.counts().images == 1)
-  }
-
-  /// An owner with few of many images gets all of them, in full pages.
-  @Test func listingAnOwnersImagesFindsAllOfThem() async throws {
-    let directory = try TemporaryDirectory("state")
-    let state = try ClusterState(path: directory.path("state.sqlite"))
-    var commands: [LogCommand] = []
-    let count = 2 * RecordPage.scannedAtOnce + 10
-    let rare = [3, count / 2, count - 2]
-    for number in 0..<count {
-      var record = ObjectRecord()
-      record.objectID.append(bigEndian: UInt64(number))
-      record.objectID.append(bigEndian: UInt64(0))
-      record.owner = rare.contains(number) ? "mo-rare" : "mo-1"
-      commands += [
-        LogCommand(command: .beginUpload(BeginUpload(objectID: record.objectID, epoch: 1))),
-        LogCommand(command: .commitUpload(CommitUpload(record: record, epoch: 1))),
-      ]
-    }
-    _ = try await state.apply(commands, first: 1)
-    let all = try await state.records(after: [], limit: 10, RecordSelection(owner: "mo-rare"))
-    #expect(all.records.count == 3 && !all.more)
-    let first = try await state.records(after: [], limit: 2, RecordSelection(owner: "mo-rare"))
-    #expect(first.records == Array(all.records[..<2]) && first.more)
-    let rest = try await state.records(
-      after: first.records[1].objectID, limit: 2, RecordSelection(owner: "mo-rare"))
-    #expect(rest.records == [all.records[2]] && !rest.more)
-    #expect(try await state.records(after: [], limit: 500).records.count == 500)
+    #expect(try await state.counts().files == 1)
   }
 
   @Test func theLogRestoresALostState() async throws {
@@ -299,10 +270,10 @@ import Testing
     let directory = try TemporaryDirectory("state")
     let path = directory.path("state.sqlite")
     func step(_ number: Int, bytes: Int) -> StateMachine.Step {
-      let image = TestImage(seed: UInt64(number), bytes: 10)
+      let object = SampleObject(seed: UInt64(number), bytes: 10)
       let placement = ShadowPlacement(slave: "scs-1", name: [UInt8](repeating: 1, count: bytes))
       let begin = BeginUpload(
-        objectID: image.record.objectID, epoch: 1, placements: [placement], owner: "mo-1")
+        objectID: object.record.objectID, epoch: 1, placements: [placement], site: "main")
       let command = LogCommand(command: .beginUpload(begin))
       return .init(entry: Entry(term: 1, payload: .command(command.encoded())), command: command)
     }
@@ -368,8 +339,8 @@ import Testing
     var base = try await sender.writeSnapshot(to: directory.path("sent"))
     #expect(base.position == Position(term: 1, index: 200))
     base.membership = Membership([
-      Member(id: "mcs-1", role: .data, address: "h:1"), Member(id: "mcs-2", role: .data),
-      Member(id: "witness-1", role: .witness),
+      Voter(id: "mcs-1", role: .data, address: "h:1"), Voter(id: "mcs-2", role: .data),
+      Voter(id: "witness-1", role: .witness),
     ])
     // The receiver has another past.
     let receiver = try ClusterState(path: directory.path("receiver.sqlite"))
@@ -383,11 +354,11 @@ import Testing
     }
     #expect(try await receiver.appliedIndex() == 7)
     try await receiver.install(directory.path("sent"), base: base)
-    // Searches find the same images on both.
+    // Searches find the same objects on both.
     try await sender.fillIndex()
     let code = MaskedCode(test: 0)
-    let found = try await receiver.search([code], count: 1000).map(\.record.objectID)
-    #expect(try await found == sender.search([code], count: 1000).map(\.record.objectID))
+    let found = try await receiver.search([code], count: 1000).map(\.id.bytes)
+    #expect(try await found == sender.search([code], count: 1000).map(\.id.bytes))
     #expect(!found.isEmpty)
     #expect(try await Self.contents(receiver) == Self.contents(sender))
     #expect(try await receiver.base() == base)

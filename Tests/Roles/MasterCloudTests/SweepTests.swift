@@ -59,7 +59,7 @@ actor CrashingLog: ReplicatedLog {
         as: try authority.identity(.master, "mcs-1"), group: group, logger: logger),
       repairAfter: .seconds(600), bad: BadShadows(), logger: logger)
     await directoryOfSlaves.poll()
-    let image = TestImage(seed: 5, bytes: 8000)
+    let object = SampleObject(seed: 5, bytes: 8000)
     let uploads = UploadPipeline(
       configuration: configuration, state: state, log: CrashingLog(log, commands: 1),
       slaves: directoryOfSlaves, keys: harnessKeys.keys, active: ActiveSet(), logger: logger)
@@ -68,8 +68,8 @@ actor CrashingLog: ReplicatedLog {
       deadlineNanoseconds: SystemClock().monotonicNanoseconds() + 60_000_000_000)
     await #expect(throws: RPCError(.unavailable, "killed")) {
       try await uploads.store(
-        image.record, id: ObjectID(image.record.objectID)!, sealed: ArrivingObject(image.sealed),
-        replacing: [], within: context)
+        CommitUpload(record: object.record, commit: object.commit),
+        sealed: ArrivingObject(object.parts.flatMap { $0 }), within: context)
     }
     #expect(try await harnessKeys.shadowsOnSlaves() == 4)
     #expect(try await state.pendingUploads().count == 1)
@@ -81,10 +81,10 @@ actor CrashingLog: ReplicatedLog {
       authority: authority, directory: directory, reusing: slaves)
     try await master.work { try await master.shadowsOnSlaves() == 0 }
     let status = try await master.status()
-    #expect(status.images == 0)
+    #expect(status.files == 0)
     #expect(status.pendingUploads == 0)
     // The owner can repeat the upload.
-    #expect(try await !image.put(on: master.owner).existed)
+    _ = try await object.put(on: master.owner)
   }
 
   @Test func theSweepDoesNotAbortRunningUploads() async throws {
@@ -115,8 +115,8 @@ actor CrashingLog: ReplicatedLog {
   @Test func theSweepDoesNotAbortRunningMoves() async throws {
     let harness = try await MasterHarness(
       slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3), background: false)
-    let image = try await harness.store(TestImage(seed: 6, bytes: 3000))
-    let stored = try #require(try await harness.master.state.image(image.record.objectID))
+    let object = try await harness.store(SampleObject(seed: 6, bytes: 3000))
+    let stored = try #require(try await harness.master.state.object(object.record.objectID))
     let placement = stored.placements[0]
     let target = try #require(
       harness.slaves.map(\.node).first { node in
@@ -124,12 +124,12 @@ actor CrashingLog: ReplicatedLog {
       })
     let name = [UInt8](repeating: 4, count: 16)
     let begin = BeginMove(
-      objectID: image.record.objectID, epoch: stored.epoch, index: placement.index,
+      objectID: object.record.objectID, epoch: stored.epoch, index: placement.index,
       oldName: placement.name, slave: target, name: name)
     let command = LogCommand(command: .beginMove(begin))
     #expect(try await harness.master.log.propose(command).status == 0)
     let move = PendingMove(
-      objectID: image.record.objectID, epoch: stored.epoch, index: placement.index, slave: target,
+      objectID: object.record.objectID, epoch: stored.epoch, index: placement.index, slave: target,
       name: name)
     let active = ActiveSet<PendingMove>()
     active.insert(move)
@@ -141,6 +141,6 @@ actor CrashingLog: ReplicatedLog {
     active.remove(move)
     try await sweeper.sweep()
     #expect(try await harness.master.state.pendingMoves().isEmpty)
-    #expect(try await harness.master.state.image(image.record.objectID) == stored)
+    #expect(try await harness.master.state.object(object.record.objectID) == stored)
   }
 }

@@ -14,20 +14,20 @@ import Testing
 
 /// Voters with real journals, states and links in one process.
 @Suite(.calls) struct VoterTests {
-  /// The members and the settings that all voters of a test share.
+  /// The voters and the settings that all voters of a test share.
   private struct Cluster {
     let authority: TestAuthority
     let group = EventLoopGroup(count: 2)
-    let members: [Member]
+    let voters: [Voter]
     var configuration = RaftConfiguration()
 
     init() throws {
       authority = try TestAuthority()
       let port = UInt16.random(in: 1...60_000)
-      members = [
-        Member(id: "mcs-1", role: .data, address: "mcs-1.\(authority.cluster):\(port)"),
-        Member(id: "mcs-2", role: .data, address: "mcs-2.\(authority.cluster):\(port)"),
-        Member(id: "witness-1", role: .witness, address: "witness-1.\(authority.cluster):\(port)"),
+      voters = [
+        Voter(id: "mcs-1", role: .data, address: "mcs-1.\(authority.cluster):\(port)"),
+        Voter(id: "mcs-2", role: .data, address: "mcs-2.\(authority.cluster):\(port)"),
+        Voter(id: "witness-1", role: .witness, address: "witness-1.\(authority.cluster):\(port)"),
       ]
       // Keep only a few log entries, and allow for a machine that is busy with other tests.
       configuration.retainedLogBytes = 2000
@@ -37,33 +37,33 @@ import Testing
       configuration.electionSpreadTicks = 250
     }
 
-    func identity(_ member: Member) throws -> Identity {
-      try authority.identity(member.role == .witness ? .witness : .master, member.id.name)
+    func identity(_ voter: Voter) throws -> Identity {
+      try authority.identity(voter.role == .witness ? .witness : .master, voter.id.name)
     }
   }
 
   /// The consensus part of a master or of the witness.
-  private final class Voter<Machine: ReplicatedStateMachine>: Sendable {
+  private final class RunningVoter<Machine: ReplicatedStateMachine>: Sendable {
     let node: ConsensusNode<Machine>
     private let server: Server
 
     init(
-      _ member: Member, _ machine: Machine, state: LogBase?, in directory: TemporaryDirectory,
+      _ voter: Voter, _ machine: Machine, state: LogBase?, in directory: TemporaryDirectory,
       _ cluster: Cluster
     ) async throws {
-      let folder = directory.path(member.id.name)
+      let folder = directory.path(voter.id.name)
       try FileManager.default.createDirectory(
         atPath: folder, withIntermediateDirectories: true)
       if !ConsensusFolder.exists(in: folder) {
         try await ConsensusFolder.create(
-          in: folder, cluster: cluster.authority.cluster, node: member.id.name,
-          members: cluster.members)
+          in: folder, cluster: cluster.authority.cluster, node: voter.id.name,
+          voters: cluster.voters)
       }
-      let identity = try cluster.identity(member)
+      let identity = try cluster.identity(voter)
       let logger = MasterServiceTests.quietLogger
       node = try await ConsensusNode(
-        node: member.id.name, cluster: cluster.authority.cluster, directory: folder,
-        role: member.role, members: cluster.members, configuration: cluster.configuration,
+        node: voter.id.name, cluster: cluster.authority.cluster, directory: folder,
+        role: voter.role, voters: cluster.voters, configuration: cluster.configuration,
         machine: machine, state: state,
         dialer: TestServers.network.dialer(as: identity, group: cluster.group, logger: logger),
         logger: logger, onLeadership: { _ in }, onHalt: { Issue.record("halted: \($0)") })
@@ -71,7 +71,7 @@ import Testing
       ConsensusService(driver: node.driver, links: node.links, highestLevel: 1, directory: folder)
         .register(on: &router)
       server = try TestServers.serve(
-        router, as: identity, at: Address(member.address), cluster.group, logger)
+        router, as: identity, at: Address(voter.address), cluster.group, logger)
       node.start()
     }
 
@@ -82,11 +82,8 @@ import Testing
   }
 
   private static func commit(_ number: Int) -> [LogCommand] {
-    let image = TestImage(seed: UInt64(number), bytes: 10, code: UInt64(number) & 0xffff)
-    let begin = BeginUpload(objectID: image.record.objectID, epoch: 1, owner: "mo-1")
-    var commit = CommitUpload(record: image.record, epoch: 1)
-    commit.record?.owner = "mo-1"
-    return [LogCommand(command: .beginUpload(begin)), LogCommand(command: .commitUpload(commit))]
+    let object = SampleObject(seed: UInt64(number), bytes: 10, code: UInt64(number) & 0xffff)
+    return object.upload().map { LogCommand(command: $0) }
   }
 
   /// Proposes again until a leader accepts the command.
@@ -104,14 +101,14 @@ import Testing
     cluster.configuration.retainedLogBytes = 1 << 20
     let one = try ClusterState(path: directory.path("one.sqlite"))
     let two = try ClusterState(path: directory.path("two.sqlite"))
-    let first = try await Voter(
-      cluster.members[0], one, state: try await one.base(), in: directory, cluster)
-    var witness = try await Voter(
-      cluster.members[2], NoStateMachine(), state: nil, in: directory, cluster)
+    let first = try await RunningVoter(
+      cluster.voters[0], one, state: try await one.base(), in: directory, cluster)
+    var witness = try await RunningVoter(
+      cluster.voters[2], NoStateMachine(), state: nil, in: directory, cluster)
     let log = ConsensusLog(driver: first.node.driver)
     for command in Self.commit(1) { try await Self.propose(command, to: log) }
     let index = try await one.appliedIndex()
-    let key = TestImage(seed: 1, bytes: 10).record.wrappedDataKey
+    let key = SampleObject(seed: 1, bytes: 10).record.sealedSummary
     func journalsWithTheKey() throws -> Int {
       try directory.files(containing: key).count { $0.contains("/raft/") }
     }
@@ -124,8 +121,8 @@ import Testing
     }
     #expect(try journalsWithTheKey() == 2)
 
-    let second = try await Voter(
-      cluster.members[1], two, state: try await two.base(), in: directory, cluster)
+    let second = try await RunningVoter(
+      cluster.voters[1], two, state: try await two.base(), in: directory, cluster)
     _ = try await first.node.purge(through: index, polls: .max) { try await one.purge() }
     _ = try await witness.node.purge(through: index, polls: .max) { nil }
     // The second master got the entry and no snapshot.
@@ -135,10 +132,10 @@ import Testing
 
     await second.stop()
     await witness.stop()
-    witness = try await Voter(
-      cluster.members[2], NoStateMachine(), state: nil, in: directory, cluster)
+    witness = try await RunningVoter(
+      cluster.voters[2], NoStateMachine(), state: nil, in: directory, cluster)
     for command in Self.commit(2) { try await Self.propose(command, to: log) }
-    #expect(try await one.counts().images == 2)
+    #expect(try await one.counts().files == 2)
     await first.stop()
     await witness.stop()
   }
@@ -152,10 +149,10 @@ import Testing
       try ClusterState(path: directory.path("\(name).sqlite"))
     }
     let one = try state("one")
-    let first = try await Voter(
-      cluster.members[0], one, state: try await one.base(), in: directory, cluster)
-    let witness = try await Voter(
-      cluster.members[2], NoStateMachine(), state: nil, in: directory, cluster)
+    let first = try await RunningVoter(
+      cluster.voters[0], one, state: try await one.base(), in: directory, cluster)
+    let witness = try await RunningVoter(
+      cluster.voters[2], NoStateMachine(), state: nil, in: directory, cluster)
     let log = ConsensusLog(driver: first.node.driver)
     for number in 0..<150 {
       for command in Self.commit(number) { try await Self.propose(command, to: log) }
@@ -167,8 +164,8 @@ import Testing
     #expect(base.logSizeBytes < 100_000)
 
     let two = try state("two")
-    let second = try await Voter(
-      cluster.members[1], two, state: try await two.base(), in: directory, cluster)
+    let second = try await RunningVoter(
+      cluster.voters[1], two, state: try await two.base(), in: directory, cluster)
     for number in 150..<200 {
       for command in Self.commit(number) { try await Self.propose(command, to: log) }
     }
@@ -177,11 +174,11 @@ import Testing
       try await eventually { try await two.appliedIndex() >= applied }
     }
     try await untilTheSecondFollows()
-    // The second master got the first images and the membership from the snapshot, not from
+    // The second master got the first objects and the membership from the snapshot, not from
     // entries.
     #expect(await two.marks().first?.index ?? .max > 256)
-    #expect(try await two.base().membership == Membership(cluster.members))
-    #expect(try await two.counts().images == 200)
+    #expect(try await two.base().membership == Membership(cluster.voters))
+    #expect(try await two.counts().files == 200)
     #expect(try await two.search([MaskedCode(test: 7)], count: 1).first?.distance == 0)
     // A reader of one master can continue at the other.
     let reached = try await one.changes(after: ChangePosition(), mayBeBehind: false)
@@ -195,8 +192,8 @@ import Testing
     let mark = try #require(await two.marks().last)
     #expect(await one.marks().contains(mark))
     for name in ["snapshot.incoming", "snapshot.outgoing"] {
-      for member in ["mcs-1", "mcs-2"] {
-        #expect(!FileManager.default.fileExists(atPath: directory.path("\(member)/\(name)")))
+      for voter in ["mcs-1", "mcs-2"] {
+        #expect(!FileManager.default.fileExists(atPath: directory.path("\(voter)/\(name)")))
       }
     }
     // A follower answers reads with an age limit, or refuses them.
@@ -211,13 +208,13 @@ import Testing
     let directory = try TemporaryDirectory("voters")
     let cluster = try Cluster()
     let state = try ClusterState(path: directory.path("state.sqlite"))
-    let voter = try await Voter(
-      cluster.members[0], state, state: try await state.base(), in: directory, cluster)
+    let voter = try await RunningVoter(
+      cluster.voters[0], state, state: try await state.base(), in: directory, cluster)
     let dialer = TestServers.network.dialer(
-      as: try cluster.identity(cluster.members[1]), group: cluster.group,
+      as: try cluster.identity(cluster.voters[1]), group: cluster.group,
       logger: MasterServiceTests.quietLogger)
     let channel = dialer.channel(
-      to: try #require(Address(cluster.members[0].address)),
+      to: try #require(Address(cluster.voters[0].address)),
       expecting: PeerExpectation(
         cluster: cluster.authority.cluster, role: .master, node: "mcs-1"))
     let call = try await channel.open(
@@ -244,16 +241,16 @@ import Testing
     #expect(!ConsensusFolder.exists(in: folder))
     func make() async throws {
       try await ConsensusFolder.create(
-        in: folder, cluster: cluster.authority.cluster, node: "mcs-1", members: cluster.members)
+        in: folder, cluster: cluster.authority.cluster, node: "mcs-1", voters: cluster.voters)
     }
     try await make()
     #expect(ConsensusFolder.exists(in: folder))
     #expect(!FileManager.default.fileExists(atPath: "\(folder)/raft.new"))
     await #expect(throws: JournalDamage.self) { try await make() }
     let state = try ClusterState(path: directory.path("state.sqlite"))
-    let voter = try await Voter(
-      cluster.members[0], state, state: try await state.base(), in: directory, cluster)
-    #expect(await voter.node.driver.status().membership == Membership(cluster.members))
+    let voter = try await RunningVoter(
+      cluster.voters[0], state, state: try await state.base(), in: directory, cluster)
+    #expect(await voter.node.driver.status().membership == Membership(cluster.voters))
     await voter.stop()
     // The term of a log can be raised and lowered, but not below its last entry.
     func setTerm(_ term: Term) async throws -> Term {
@@ -265,11 +262,11 @@ import Testing
     #expect(try await setTerm(before + 1) == 1 << 40)
     await #expect(throws: RPCError.self) { _ = try await setTerm(0) }
     await #expect(throws: RPCError.self) { _ = try await setTerm(1 << 61) }
-    let again = try await Voter(
-      cluster.members[0], state, state: try await state.base(), in: directory, cluster)
+    let again = try await RunningVoter(
+      cluster.voters[0], state, state: try await state.base(), in: directory, cluster)
     let status = await again.node.driver.status()
     #expect(status.leadership.term == before + 1)
-    #expect(status.membership == Membership(cluster.members))
+    #expect(status.membership == Membership(cluster.voters))
     await again.stop()
   }
 
@@ -278,15 +275,15 @@ import Testing
     let directory = try TemporaryDirectory("voters")
     let cluster = try Cluster()
     var states: [ClusterState] = []
-    var voters: [Voter<ClusterState>] = []
-    for member in cluster.members.prefix(2) {
-      let state = try ClusterState(path: directory.path("\(member.id.name).sqlite"))
+    var voters: [RunningVoter<ClusterState>] = []
+    for voter in cluster.voters.prefix(2) {
+      let state = try ClusterState(path: directory.path("\(voter.id.name).sqlite"))
       states.append(state)
       voters.append(
-        try await Voter(member, state, state: try await state.base(), in: directory, cluster))
+        try await RunningVoter(voter, state, state: try await state.base(), in: directory, cluster))
     }
-    let witness = try await Voter(
-      cluster.members[2], NoStateMachine(), state: nil, in: directory, cluster)
+    let witness = try await RunningVoter(
+      cluster.voters[2], NoStateMachine(), state: nil, in: directory, cluster)
     var leader: Int?
     await eventually("a leader") {
       for (number, voter) in voters.enumerated()
@@ -302,7 +299,7 @@ import Testing
     // second.
     #expect(await rpcError { try await follower.readBarrier() } != nil)
     await eventually { (try? await follower.readBarrier(noOlderThan: 1000)) != nil }
-    try await eventually { try await states[1 - leading].counts().images > 0 }
+    try await eventually { try await states[1 - leading].counts().files > 0 }
     // Without a leader, the follower's state becomes too old.
     await voters[leading].stop()
     await witness.stop()
@@ -312,7 +309,7 @@ import Testing
     }
     #expect(refusal?.reason == .tooStale)
     try await follower.readBarrier(noOlderThan: 3_600_000)
-    #expect(try await states[1 - leading].counts().images == 1)
+    #expect(try await states[1 - leading].counts().files == 1)
     await voters[1 - leading].stop()
   }
 }

@@ -13,9 +13,9 @@ import Testing
   private let body = Array("the bytes of a shadow".utf8)
   private let id = [UInt8](repeating: 1, count: 16)
 
-  private func name(of id: [UInt8], owner: String = "mo-1", storedAt time: UInt64 = 5000) -> [UInt8]
+  private func name(of id: [UInt8], site: String = "main", storedAt time: UInt64 = 5000) -> [UInt8]
   {
-    ShadowName(objectID: id, owner: owner, slave: "scs-1").make(storedAt: time)
+    ShadowName(id: id, site: site, slave: "scs-1").make(storedAt: time)
   }
 
   @Test func aDeletedShadowIsKeptForFourteenDaysDespiteRestartsAndPurges() async throws {
@@ -54,33 +54,33 @@ import Testing
 
   @Test func aGenuineOrderDestroysOnlyTheShadowsOfItsImages() async throws {
     let (slave, other) = (try ServedSlave(), [UInt8](repeating: 2, count: 16))
-    let plain = ErasureOrder(number: 1, site: "main", objectIDs: [id])
+    let plain = ErasureOrder(number: 1, site: "main", fileIDs: [id])
     let order = slave.authority.signed(plain, at: 6000)
     // Another image, the same id at another site, and the same file stored again.
-    let spared = [name(of: other), name(of: id, owner: "north/mo"), name(of: id, storedAt: 7000)]
+    let spared = [name(of: other), name(of: id, site: "north"), name(of: id, storedAt: 7000)]
     let erased = name(of: id)
     for name in spared + [erased] { try await slave.put(name == erased ? body : [1], named: name) }
-    func destroyed(by order: ErasureOrder, of owner: String) async throws -> UInt32 {
+    func destroyed(by order: ErasureOrder, of site: String) async throws -> UInt32 {
       try await slave.call(
         SlaveCloudMethods.deleteShadows,
         DeleteShadowsRequest(
-          names: spared + [erased], order: order, owner: owner, objectIDs: [id, other])
+          names: spared + [erased], order: order, site: site, ids: [id, other])
       ).destroyed
     }
     for forged in [plain, try TestAuthority().signed(plain)] {
-      #expect(await rpcError { try await destroyed(by: forged, of: "mo-1") }?.reason == .notOrdered)
+      #expect(await rpcError { try await destroyed(by: forged, of: "main") }?.reason == .notOrdered)
     }
-    #expect(try await destroyed(by: order, of: "north/mo") == 0)
-    #expect(try await destroyed(by: order, of: "mo-1") == 1)
+    #expect(try await destroyed(by: order, of: "north") == 0)
+    #expect(try await destroyed(by: order, of: "main") == 1)
     #expect(try await !slave.keeps(body))
     #expect(
       try await slave.call(SlaveCloudMethods.restoreShadows, .init(names: spared)).names.count == 3)
   }
 
   @Test(arguments: [false, true])
-  func aGenuineOrderOverwritesOnlyItsFilesInAPack(isDeleted: Bool) async throws {
+  func aGenuineOrderOverwritesOnlyItsFilesInAShadow(isDeleted: Bool) async throws {
     let (slave, other) = (try ServedSlave(), [UInt8](repeating: 2, count: 16))
-    let (pack, body) = (name(of: [9]), SystemEntropy().bytes(ShadowParts.partBytes + 300))
+    let (shadow, body) = (name(of: [9]), SystemEntropy().bytes(ShadowParts.partBytes + 300))
     let erased = ShadowParts.partBytes - 100..<ShadowParts.partBytes + 100
     // The second one is the same file, stored again after the order.
     let files = [
@@ -91,15 +91,15 @@ import Testing
     let contents = ShadowContents(
       files: files.map { ShadowFile(name: $0, ranges: [ByteRange($1)]) })
     try await call.send(
-      PutShadowHeader(name: pack, bodyBytes: UInt64(body.count), contents: contents))
+      PutShadowHeader(name: shadow, bodyBytes: UInt64(body.count), contents: contents))
     try await call.send(bulk: body)
     try await call.finishSending()
     _ = try await call.receiveOnly()
-    if isDeleted { try await slave.call(SlaveCloudMethods.deleteShadows, .init(names: [pack])) }
-    let plain = ErasureOrder(number: 1, site: "main", objectIDs: [id])
+    if isDeleted { try await slave.call(SlaveCloudMethods.deleteShadows, .init(names: [shadow])) }
+    let plain = ErasureOrder(number: 1, site: "main", fileIDs: [id])
     func request(_ order: ErasureOrder) -> DeleteShadowsRequest {
       DeleteShadowsRequest(
-        order: order, owner: "mo-1", objectIDs: [id, other], packs: isDeleted ? [] : [pack])
+        order: order, site: "main", ids: [id, other], overwritten: isDeleted ? [] : [shadow])
     }
     let refusal = await rpcError {
       try await slave.call(SlaveCloudMethods.deleteShadows, request(plain))
@@ -130,17 +130,17 @@ import Testing
     #expect(
       await rpcError { try await slave.put([1], named: expected) }?.reason == .shadowNameTaken)
     let order = slave.authority.signed(
-      ErasureOrder(number: 1, site: "main", objectIDs: [id]), at: 6000)
+      ErasureOrder(number: 1, site: "main", fileIDs: [id]), at: 6000)
     try await slave.call(
       SlaveCloudMethods.deleteShadows,
-      .init(order: order, owner: "mo-1", objectIDs: [id], packs: [stored]))
+      .init(order: order, site: "main", ids: [id], overwritten: [stored]))
     #expect(try await slave.keeps(body))
   }
 
   @Test func massDeletionRaisesAnAlarmEvenIfItIsSlow() async throws {
     let slave = try ServedSlave()
     for number in 1...25 {
-      let name = name(of: id, owner: "mo-\(number)")
+      let name = name(of: id, site: "site-\(number)")
       try await slave.put(body, named: name)
       try await slave.call(SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [name]))
       #expect(slave.audit.events.count(where: \.isAlarm) == (number < 20 ? 0 : 1))

@@ -117,7 +117,7 @@ struct LeaderDuties: Sendable {
     let status = await voter.driver.status()
     guard status.leadership.role == .leader, restores.isSound, (try? await log.readBarrier()) != nil
     else { return nil }
-    // A master needs the threshold key for the tags of the entries that it lacks.
+    // A master needs the threshold key for the MACs of the entries that it lacks.
     let shared = status.peers.filter { $0.voter.role == .data }.map(\.match).min() ?? .max
     let closed = keys.ring.closed.filter { key in
       key.kind != .threshold

@@ -9,7 +9,7 @@ import RPC
 /// Finds the new places of shadows that moved after the copy from which the masters were restored.
 ///
 /// Such a shadow is missing at its old place, and unknown to the state at its new one. Its name
-/// shows its object, and its tag which shadow it is. Then only the log changes.
+/// shows its object, and its MAC which shadow it is. Then only the log changes.
 struct ShadowAdoption: Sendable {
   let state: ClusterState
   let log: any ReplicatedLog

@@ -7,7 +7,7 @@ import Shadows
 /// is split.
 final class ArrivingObject: Sendable {
   let byteCount: Int
-  private let head: [UInt8]
+  private let start: [UInt8]
   private let rest: BulkReader?
   private let memory: AdmissionPass?
   private let lastMac: [UInt8]
@@ -21,10 +21,10 @@ final class ArrivingObject: Sendable {
   ) async throws {
     (byteCount, lastMac) = (Int(record.sealedBytes), record.lastMac)
     if byteCount <= StripeLayout.windowBytes {
-      (head, memory) = try await call.receiveBulk(
+      (start, memory) = try await call.receiveBulk(
         count: record.sealedBytes, maximum: byteCount, entering: gate, workBytes: byteCount)
       rest = nil
-      try checkSeal(head)
+      try checkSeal(start)
     } else {
       let reader = call.bulkReader(count: byteCount)
       // The first bytes come before the pass, so that a mere announcement holds no memory.
@@ -32,14 +32,14 @@ final class ArrivingObject: Sendable {
       memory = try await gate.enter(
         sizeBytes: min(byteCount, StripeLayout.windowBytes + ShadowFeed.backlogBytes),
         for: call.context.caller)
-      head = first + (try await reader.next(StripeLayout.windowBytes - first.count))
+      start = first + (try await reader.next(StripeLayout.windowBytes - first.count))
       rest = reader
     }
   }
 
   /// An object that is in memory already.
   init(_ bytes: [UInt8]) {
-    (byteCount, lastMac, head, memory, rest) = (bytes.count, Self.end(of: bytes), bytes, nil, nil)
+    (byteCount, lastMac, start, memory, rest) = (bytes.count, Self.end(of: bytes), bytes, nil, nil)
   }
 
   func release() { memory?.leave() }
@@ -50,9 +50,9 @@ final class ArrivingObject: Sendable {
 
   /// Ranges come in order, one at a time.
   func bytes(_ range: Range<Int>) async throws -> ArraySlice<UInt8> {
-    guard let rest, range.upperBound > head.count else { return head[range] }
-    let before = tail.withLock { exchange(&$0, with: []) } ?? Self.end(of: head)
-    let known = head[min(head.count, range.lowerBound)...]
+    guard let rest, range.upperBound > start.count else { return start[range] }
+    let before = tail.withLock { exchange(&$0, with: []) } ?? Self.end(of: start)
+    let known = start[min(start.count, range.lowerBound)...]
     let bytes = try await rest.next(range.count - known.count)
     tail.withLock { $0 = Self.end(of: before + Self.end(of: bytes)) }
     if rest.remaining == 0 { try checkSeal(before + Self.end(of: bytes)) }

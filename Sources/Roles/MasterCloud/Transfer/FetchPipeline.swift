@@ -165,12 +165,12 @@ struct FetchPipeline: Sendable {
     do { sealed = try sharing.codec.join(shadows) } catch {
       throw RPCError(.contradictoryShadows, "object \(sharing.id): \(error)")
     }
-    // This compares only the last tag. The user's daemon verifies all of them.
-    let tag = object.record.lastMac.suffix(sealed.count)
+    // This compares only the last MAC. The user's daemon verifies all of them.
+    let mac = object.record.lastMac.suffix(sealed.count)
     guard
       shadows[0].stripes.upperBound < sharing.layout.stripes.upperBound
         || !sharing.layout.erasedParts.isEmpty
-        || sealed[(sealed.count - tag.count)...] == tag
+        || sealed[(sealed.count - mac.count)...] == mac
     else { throw RPCError(.dataLoss, "the rebuilt object has a wrong seal", reason: .sealMismatch) }
     return sealed
   }

@@ -5,7 +5,7 @@ import Messages
 import RPC
 import Shadows
 
-/// Reads shadows from slaves and verifies their tags.
+/// Reads shadows from slaves and verifies their MACs.
 struct ShadowReader: Sendable {
   let slaves: SlaveDirectory
   let state: ClusterState
@@ -194,7 +194,7 @@ struct ShadowReader: Sendable {
     return bodies
   }
 
-  /// Returns the placement whose tags the shadow with this name has. It reads the first and the
+  /// Returns the placement whose MACs the shadow with this name has. It reads the first and the
   /// last window.
   func identify(
     _ name: [UInt8], on slave: String, among placements: [ShadowPlacement], _ sharing: OpenedSharing

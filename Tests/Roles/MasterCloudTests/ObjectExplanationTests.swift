@@ -8,7 +8,7 @@ import Testing
 @testable import MasterCloud
 @testable import MasterState
 
-/// The explanation of an image's shadows. Its numbers must be consistent.
+/// The explanation of an object's shadows. Its numbers must be consistent.
 extension RepairTests {
   private static func states(_ reply: ExplainObjectReply) -> [ShadowState: Int] {
     reply.shadows.reduce(into: [:]) { $0[$1.state, default: 0] += 1 }
@@ -51,21 +51,21 @@ extension RepairTests {
     let harness = try await MasterHarness(
       slaves: 2, extra: refusing, sharing: Sharing(threshold: 3, shadowCount: 5),
       authority: authority, background: false, change: { $0.repair.repairAfter = .seconds(3600) })
-    let image = try #require(try await Self.put(1, on: harness).first)
+    let object = try #require(try await Self.put(1, on: harness).first)
     // Without verification, slaves that answer status calls count as good.
-    var reply = try await Self.explain(image, on: harness)
+    var reply = try await Self.explain(object, on: harness)
     #expect(Self.states(reply) == [.good: 5])
     #expect(reply.good == 5 && reply.lossesSurvived == 2 && reply.missing == 0)
     #expect(reply.mostOnAHost == 1 && !reply.verified)
     #expect(reply.plan.isEmpty)
     // An unreadable shadow on a draining slave counts like other unreadable ones.
     try await Self.set("scs-r1", .draining, on: harness)
-    reply = try await Self.explain(image, on: harness)
+    reply = try await Self.explain(object, on: harness)
     #expect(Self.states(reply) == [.good: 4, .leaving: 1] && reply.good == 5)
-    reply = try await Self.explain(image, on: harness, verify: true)
+    reply = try await Self.explain(object, on: harness, verify: true)
     #expect(Self.states(reply) == [.good: 2, .unread: 3] && reply.good == 2 && reply.missing == 1)
     try await Self.set("scs-r1", .active, on: harness)
-    reply = try await Self.explain(image, on: harness, verify: true)
+    reply = try await Self.explain(object, on: harness, verify: true)
     #expect(!reply.plan.isEmpty)
     // The two slaves that return their shadows crash one after the other.
     for away in 0...2 {
@@ -73,10 +73,10 @@ extension RepairTests {
         await harness.slaves[away - 1].kill()
         try await harness.master.poller.poll()
       }
-      reply = try await Self.explain(image, on: harness)
+      reply = try await Self.explain(object, on: harness)
       #expect(reply.good == 5 - away && reply.missing == 0)
       #expect(reply.lossesSurvived == 2 - away)
-      reply = try await Self.explain(image, on: harness, verify: true)
+      reply = try await Self.explain(object, on: harness, verify: true)
       #expect(Self.states(reply)[.good, default: 0] == 2 - away)
       #expect(Self.states(reply)[.away, default: 0] == away)
       #expect(Self.states(reply)[.unread] == 3)
@@ -107,12 +107,12 @@ extension RepairTests {
       slaves: 2, extra: refusing, sharing: Sharing(threshold: 2, shadowCount: 4),
       authority: authority, background: false,
       change: { $0.repair.repairAfter = .seconds(3600) })
-    let image = try #require(try await Self.put(1, on: harness).first)
+    let object = try #require(try await Self.put(1, on: harness).first)
     let slaves = harness.master.slaves
     harness.clock.before(reading: 2) { [weak slaves] in
       slaves?.reportFailure(of: "scs-r1", RPCError(.unavailable, "no answer"))
     }
-    let reply = try await Self.explain(image, on: harness, verify: true)
+    let reply = try await Self.explain(object, on: harness, verify: true)
     #expect(Self.states(reply) == [.good: 2, .unread: 2])
     #expect(reply.good == 2 && reply.lossesSurvived == 0 && reply.missing == 0)
   }

@@ -9,26 +9,13 @@ import Testing
 @testable import MasterCloud
 @testable import MasterState
 
-@Suite(.calls, .teardown) struct PackTests {
+@Suite(.calls, .teardown) struct SeveralFilesTests {
   /// Its files cross stripes and windows.
   private let contents = [70, 300_000, 3 << 20, 2 << 20, 5000].map { SystemEntropy().bytes($0) }
-  private var pack = TestImage(seed: 1, bytes: 16)
-  private let ids: [[UInt8]]
+  private let object: SampleObject
+  private var ids: [[UInt8]] { object.record.files.map(\.fileID) }
 
-  init() {
-    let random = SystemEntropy()
-    let parts =
-      contents.indices.map { FileDescription(sealedTags: [UInt8($0)]).encoded() } + contents
-    ids = contents.map { _ in random.bytes(16) }
-    pack.sealed = parts.reduce([], +)
-    pack.record.sealedBytes = UInt64(pack.sealed.count)
-    pack.record.sealedTag = contents[4].suffix(16)
-    pack.record.tokens = StudyTokens(study: random.bytes(16), series: random.bytes(16))
-    (pack.record.fileCount, pack.record.partBytes) = (5, parts.map { UInt32($0.count) })
-    pack.record.files = zip(UInt32(0)..., ids).map {
-      ObjectFile(number: $0, objectID: $1, instanceToken: random.bytes(16), salt: random.bytes(16))
-    }
-  }
+  init() { object = SampleObject(seed: 1, contents: contents) }
 
   private func harness() async throws -> MasterHarness {
     try await MasterHarness(
@@ -44,7 +31,7 @@ import Testing
     var numbers: [Int] = []
     for (number, id) in ids.enumerated() {
       guard let file = try? await fetch(id, on: harness.user), file.bytes == contents[number],
-        file.record.packedFile?.sealed?.sealedTags == [UInt8(number)]
+        file.record.files[0].sealed == SampleObject.description(number)
       else { continue }
       numbers.append(number)
     }
@@ -55,18 +42,18 @@ import Testing
   {
     let named = numbers.map { ids[$0] }
     let erase = EraseFiles(
-      objectIDs: named, removedUntilMilliseconds: .max >> 1,
-      order: order.map { ErasureOrder(number: $0, site: "main", objectIDs: named) },
+      fileIDs: named, removedUntilMilliseconds: .max >> 1,
+      order: order.map { ErasureOrder(number: $0, site: "main", fileIDs: named) },
       completesOrder: true)
     try await harness.master.log.propose(.eraseFiles(erase)).check()
   }
 
   @Test func repairSkipsAnErasedFileAndRebuildsTheOthers() async throws {
     let harness = try await harness()
-    _ = try await pack.put(on: harness.owner)
+    _ = try await object.put(on: harness.owner)
     #expect(await intact(harness) == [0, 1, 2, 3, 4])
     try await erase([1, 4], harness, order: 1)
-    let before = try #require(try await harness.master.state.image(pack.record.objectID))
+    let before = try #require(try await harness.master.state.object(object.record.objectID))
     let holders = before.placements.map { place in harness.slaves.first { $0.node == place.slave }!
     }
     await holders[0].kill()
@@ -74,17 +61,30 @@ import Testing
     try await harness.repairRound()
     for holder in holders[1...2] { await holder.kill() }
     #expect(await intact(harness) == [0, 2, 3])
-    #expect(try await harness.status().images == 3)
+    #expect(try await harness.status().files == 3)
   }
 
-  @Test func aPackGoesWithItsLastFile() async throws {
+  @Test func lostFilesAreCountedAndNotCalledStored() async throws {
     let harness = try await harness()
-    _ = try await pack.put(on: harness.owner)
-    for id in ids[..<2] {
-      try await harness.owner.ask(MasterCloudMethods.deleteImage, .init(objectID: id))
-    }
+    _ = try await harness.store(object)
+    for slave in harness.slaves { await slave.kill() }
+    try await harness.master.poller.poll()
+    try await harness.repairRound()
+    #expect(try await harness.status().repair?.lostFiles == 5)
+    #expect(
+      try await harness.owner.ask(MasterCloudMethods.hasFiles, .init(names: [ids[1]])).stored == [
+        false
+      ])
+    let listed = try await harness.owner.ask(MasterCloudMethods.listFiles, .init())
+    #expect(listed.records.flatMap(\.files).map(\.fileID) == ids)
+  }
+
+  @Test func anObjectGoesWithItsLastFile() async throws {
+    let harness = try await harness()
+    _ = try await object.put(on: harness.owner)
+    try await harness.owner.remove(object, files: [0, 1])
     var status = try await harness.status()
-    #expect((status.images, status.removedImages) == (3, 2))
+    #expect((status.files, status.removedFiles) == (3, 2))
     // Its only picture belongs to a removed file.
     let search = SearchCodesRequest(codes: [MaskedCode(test: 0)], count: 5)
     let call = try await harness.user.open(
@@ -93,38 +93,38 @@ import Testing
     #expect(try await call.receiveMessage() == nil)
     // Without an order only removed files expire.
     try await erase([0, 1, 2], harness)
-    #expect(
-      try await !harness.owner.ask(MasterCloudMethods.restoreImage, .init(objectID: ids[0])).existed
-    )
+    try await harness.owner.remove(object, files: [])
     #expect(await intact(harness) == [2, 3, 4])
     try await erase([2, 3, 4], harness, order: 1)
     status = try await harness.status()
     #expect(
-      (status.images, status.removedImages, status.imageBytes, status.shadows) == (0, 0, 0, 0))
+      (status.files, status.removedFiles, status.fileBytes, status.shadows) == (0, 0, 0, 0))
     // Its instances stay out.
-    await #expect(throws: RPCError.self) { try await pack.put(on: harness.owner) }
+    var again = SampleObject(2)
+    again.record.files[0].instanceToken = object.record.files[2].instanceToken
+    #expect(await rpcError { try await harness.store(again) }?.reason == .instanceErased)
   }
 
-  @Test func aPackWithFalseOrTakenFilesIsRefused() async throws {
+  @Test func anObjectWithFalseOrTakenFilesIsRefused() async throws {
     let harness = try await harness()
     let changes: [(inout ObjectRecord) -> Void] = [
       { $0.fileCount = 4 }, { $0.partBytes[0] += 1 }, { $0.partBytes.removeLast() },
-      { $0.files[1].objectID = $0.files[0].objectID }, { $0.files[1].number = 0 },
-      { $0.files[1].salt = [] }, { $0.files[1].erased = true }, { $0.pictures[0].frame = 5 },
-      { $0.packID = $0.objectID }, { $0.files[1].objectID = $0.objectID },
+      { $0.files[1].number = 0 },
+      { $0.files[1].salt = [] }, { $0.files[1].erased = true }, { $0.pictures[0].file = 5 },
+      { $0.files[1].fileID = $0.objectID },
     ]
     for change in changes {
-      var wrong = pack
+      var wrong = object
       change(&wrong.record)
       let error = await #expect(throws: RPCError.self) { try await wrong.put(on: harness.owner) }
       #expect(error?.code == .invalidArgument)
     }
-    _ = try await pack.put(on: harness.owner)
-    var (other, single) = (pack, TestImage(seed: 2, bytes: 99))
-    (other.record.objectID, single.record.objectID) = (single.record.objectID, ids[2])
-    let error = await #expect(throws: RPCError.self) { try await other.put(on: harness.owner) }
-    #expect(error?.reason == .instanceExists)
-    #expect(try await single.put(on: harness.owner).existed)
+    _ = try await object.put(on: harness.owner)
+    var twice = SampleObject(2, files: 2)
+    twice.record.files[1].fileID = twice.fileID
+    for other in [twice, object.copy(3)] {
+      #expect(await rpcError { try await harness.store(other) }?.reason == .instanceExists)
+    }
     #expect(await intact(harness) == [0, 1, 2, 3, 4])
   }
 }

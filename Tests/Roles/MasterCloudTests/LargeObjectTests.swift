@@ -9,15 +9,12 @@ import Testing
 @testable import MasterCloud
 @testable import MasterState
 
-/// Images of several windows, whose shadows have several parts.
-@Suite(.calls, .teardown) struct LargeImageTests {
+/// Objects of several windows, whose shadows have several parts.
+@Suite(.calls, .teardown) struct LargeObjectTests {
   private static let window = StripeLayout.windowBytes
 
-  private func image(_ count: Int = 9 << 20 + 5) -> TestImage {
-    var image = TestImage(seed: 1, bytes: 16)
-    image.sealed = SystemEntropy().bytes(count - 16) + image.sealed
-    image.record.sealedBytes = UInt64(count)
-    return image
+  private func object(_ count: Int = 9 << 20 + 5) -> SampleObject {
+    SampleObject(seed: 1, contents: [SystemEntropy().bytes(count)])
   }
 
   private func harness() async throws -> MasterHarness {
@@ -28,11 +25,11 @@ import Testing
 
   @Test func anyRangeComesBack() async throws {
     let harness = try await harness()
-    let image = try await harness.store(image())
-    let (id, count) = (image.record.objectID, image.sealed.count)
+    let object = try await harness.store(object())
+    let (id, count) = (object.fileID, object.sealed.count)
     for range in [0..<count, 0..<1, Self.window - 3..<2 * Self.window + 9, count - 7..<count] {
       let isEqual =
-        try await fetch(id, on: harness.user, range: range).bytes == Array(image.sealed[range])
+        try await fetch(id, on: harness.user, range: range).bytes == Array(object.sealed[range])
       #expect(isEqual, "\(range)")
     }
     for range in [0..<0, 0..<count + 1, Int.max - 1..<Int.max] {
@@ -46,22 +43,22 @@ import Testing
 
   @Test func anUploadThatEndsWronglyStoresNothingAndBlamesNoSlave() async throws {
     let harness = try await harness()
-    var (short, forged) = (image(), image())
-    short.sealed.removeLast(1 << 20)
-    forged.sealed[forged.sealed.count - 16] ^= 1
+    var (short, forged) = (object(), object())
+    short.contents[0].removeLast(1 << 20)
+    forged.contents[0][forged.sealed.count - 16] ^= 1
     for wrong in [short, forged] {
       let error = await #expect(throws: RPCError.self) { try await wrong.put(on: harness.owner) }
       #expect(error?.code != .unavailable)
     }
-    #expect(try await harness.status().images == 0)
+    #expect(try await harness.status().files == 0)
     #expect(harness.slaves.allSatisfy { harness.accepts($0.node, for: .upload) })
-    #expect(try await harness.returns(harness.store(image())))
+    #expect(try await harness.returns(harness.store(object())))
   }
 
   @Test func repairRebuildsAllWindows() async throws {
     let harness = try await harness()
-    let image = try await harness.store(image())
-    let before = try #require(try await harness.master.state.image(image.record.objectID))
+    let object = try await harness.store(object())
+    let before = try #require(try await harness.master.state.object(object.record.objectID))
     let holders = before.placements.map { place in harness.slaves.first { $0.node == place.slave }!
     }
     await holders[0].kill()
@@ -69,14 +66,14 @@ import Testing
     try await harness.repairRound()
     // The rebuilt shadow is one of the two that are left.
     for holder in holders[1...2] { await holder.kill() }
-    #expect(try await harness.returns(image))
+    #expect(try await harness.returns(object))
   }
 
   /// No two shadows are whole, but each window has two good ones.
   @Test func shadowsThatAreDamagedAtDifferentPlacesRepairEachOther() async throws {
     let harness = try await harness()
-    let image = try await harness.store(image())
-    let stored = try #require(try await harness.master.state.image(image.record.objectID))
+    let object = try await harness.store(object())
+    let stored = try #require(try await harness.master.state.object(object.record.objectID))
     for (place, offset) in zip(stored.placements, [100_000, 2_500_000, 4_400_000]) {
       let folder = try #require(harness.slaves.first { $0.node == place.slave }).directory
       let name = try #require(
@@ -84,11 +81,11 @@ import Testing
       let file = try SystemDisk().open(folder.path("segments/\(name)"), mode: .readWrite)
       try file.write([UInt8](repeating: 0, count: 32), at: UInt64(offset))
     }
-    #expect(try await harness.returns(image))
+    #expect(try await harness.returns(object))
     func verified() async throws -> UInt32 {
       try await harness.channel(.operator, "ada").ask(
         MasterCloudMethods.explainObject,
-        ExplainObjectRequest(objectID: image.record.objectID, verify: true)
+        ExplainObjectRequest(id: object.record.objectID, verify: true)
       ).good
     }
     #expect(try await verified() == 1)
