@@ -39,8 +39,8 @@ package actor ClusterState: ReplicatedStateMachine {
   }
   package nonisolated var taskExecutor: (any TaskExecutor)? { queue }
 
-  /// - Parameter indexedAtOnce: Objects that are read in one step to fill the index. Everything else
-  ///   waits during a step, and an object has up to 32 codes.
+  /// - Parameter indexedAtOnce: Objects that are read in one step to fill the index. Everything
+  ///   else waits during a step, and an object has up to 32 codes.
   package init(
     path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 64,
     highestLevel: UInt32 = ClusterLevel.highest, audit: (any AuditTrail)? = nil

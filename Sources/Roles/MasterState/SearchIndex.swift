@@ -25,9 +25,9 @@ struct SearchIndex {
     }
   }
 
-  /// An object may have several codes in a space, one for each picture. The n-th code is in the n-th
-  /// index, so that no index has an object twice. An object that is missing in one index is missing
-  /// in all later ones.
+  /// An object may have several codes in a space, one for each picture. The n-th code is in the
+  /// n-th index, so that no index has an object twice. An object that is missing in one index is
+  /// missing in all later ones.
   private var indices: [Space: [HammingIndex<ObjectID>]] = [:]
   /// The fill has reached this id; nil if it is complete.
   private(set) var filledThrough: [UInt8]? = []

@@ -132,8 +132,8 @@ struct ChangingState {
     try await reader.read(changing.state)
     #expect(reader.objects == changing.objects)
     let restarts = reader.restarts
-    // Object 1 is deleted, object 2 is replaced three times, and object 9 is deleted before the reader
-    // sees it.
+    // Object 1 is deleted, object 2 is replaced three times, and object 9 is deleted before the
+    // reader sees it.
     try await changing.delete(1)
     for _ in 0..<3 {
       try await changing.delete(2)

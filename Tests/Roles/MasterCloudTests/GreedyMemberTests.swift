@@ -93,7 +93,7 @@ import Testing
 
   /// The slave answers status calls, so it looks healthy.
   ///
-  /// An object with 5 shadows can do without one. An object with 4 has to be stored on other slaves.
+  /// An object with 5 shadows can do without one. An object with 4 must be stored on other slaves.
   @Test(arguments: [5, 4]) func aSlaveThatStoresNoShadowsDelaysNoUpload(shadows: Int) async throws {
     let authority = try TestAuthority()
     let slow = try SlowSlave("scs-9", authority, takesShadows: false)

@@ -10,8 +10,8 @@ import Testing
 @testable import MasterState
 
 extension RepairTests {
-  /// Slaves crash, return, return empty, are drained and activated at random, while objects come and
-  /// go. No object is lost, and in the end no slave has missing or surplus shadows.
+  /// Slaves crash, return, return empty, are drained and activated at random, while objects come
+  /// and go. No object is lost, and in the end no slave has missing or surplus shadows.
   @Test func noObjectIsLostInRandomFailures() async throws {
     let entropy = SeededEntropy.announced()
     let harness = try await Self.harness(slaves: 7, sharing: Sharing(threshold: 2, shadowCount: 4))

@@ -17,9 +17,8 @@ struct SampleState {
 
   @discardableResult
   func apply(_ command: LogCommand.Command, at time: UInt64 = 0) async throws -> LogOutcome {
-    try await state.apply(
-      [LogCommand(command: command, proposedAtMilliseconds: time)], first: state.appliedIndex() + 1)[
-        0]
+    let entry = LogCommand(command: command, proposedAtMilliseconds: time)
+    return try await state.apply([entry], first: state.appliedIndex() + 1)[0]
   }
 
   func outcome(of object: SampleObject, overridesErasure: Bool = false) async throws -> LogOutcome {

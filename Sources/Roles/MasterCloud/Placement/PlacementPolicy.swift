@@ -8,8 +8,8 @@ import Shadows
 /// The policy is a pure value: it reads no clock, no disk and no network. Callers pass the slaves,
 /// the places that the object has, the purpose and a source of random numbers.
 ///
-/// When a shadow moves, ``StateMachine`` checks again that no slave gets two shadows of an object. A
-/// mistake here cannot make repair or balance break that rule.
+/// When a shadow moves, ``StateMachine`` checks again that no slave gets two shadows of an object.
+/// A mistake here cannot make repair or balance break that rule.
 public struct PlacementPolicy: Sendable {
   /// The smallest s - r: how many lost slaves every object survives. Nil: two if s can be 6, and
   /// else one.

@@ -44,8 +44,8 @@ struct RepairSurvey: Sendable {
     var lostFiles = 0
     /// Lost objects whose threshold cannot be decrypted, so that nothing more is known about them.
     var unreadableObjects = 0
-    /// The smallest number of further losses that an object in `items` survives. Lost objects do not
-    /// count.
+    /// The smallest number of further losses that an object in `items` survives. Lost objects do
+    /// not count.
     var fewestLossesSurvived: Int? { items.last { $0.margin >= 0 }?.margin }
   }
 

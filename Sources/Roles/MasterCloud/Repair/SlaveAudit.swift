@@ -8,8 +8,8 @@ import RPC
 /// Compares the shadows on a slave with the placements.
 ///
 /// This finds what a slave lost if it came back with an empty or an older disk, which the slave
-/// itself cannot know. It takes back deleted shadows that objects need. Unknown shadows are counted,
-/// and only officers can have them deleted.
+/// itself cannot know. It takes back deleted shadows that objects need. Unknown shadows are
+/// counted, and only officers can have them deleted.
 struct SlaveAudit: Sendable {
   let state: ClusterState
   let log: any ReplicatedLog

@@ -47,8 +47,8 @@ struct ShadowReader: Sendable {
     return try await collect([collection], recordsFaults: true, within: context)[0]
   }
 
-  /// Collects r verified shadows of each object, with one call to each slave. It asks one more slave
-  /// for an object whenever one fails, is slow or sends a corrupt shadow.
+  /// Collects r verified shadows of each object, with one call to each slave. It asks one more
+  /// slave for an object whenever one fails, is slow or sends a corrupt shadow.
   ///
   /// - Parameter recordsFaults: Count corrupt shadows against their slaves.
   /// - Returns: The shadows of all objects before the first one that has too few.

@@ -175,8 +175,8 @@ struct UploadPipeline: Sendable {
           !sealed.isInMemory && !isEnough(all.subtracting(failures.keys), placements, sharing)
         if isHopeless { break }
         if stored.count + failures.count == placements.count { break }
-        // Stop waiting for slow slaves if the object is safe without them, or if another attempt can
-        // use other slaves. Otherwise they have until the calls time out.
+        // Stop waiting for slow slaves if the object is safe without them, or if another attempt
+        // can use other slaves. Otherwise they have until the calls time out.
         if isPatienceOver,
           isEnough(stored, placements, sharing) || canAvoidOthers(than: stored, placements, failed)
         {

@@ -29,7 +29,8 @@ package struct NameTable: StateTable {
   /// The objects of a patient, a study, a series, a consent or a token of their records.
   func objects(below name: [UInt8], samples: Bool = false) throws -> [Match] {
     let groups = try database.all(
-      "SELECT series, study, files FROM names WHERE site = ? AND name = ? ORDER BY files = 0, series",
+      "SELECT series, study, files FROM names WHERE site = ? AND name = ?"
+        + " ORDER BY files = 0, series",
       [.text(site), .blob(name)]
     ) { (series: $0.blob(0), study: $0.blob(1), hasFiles: $0.integer(2) > 0) }
     var studies: Set<[UInt8]> = []

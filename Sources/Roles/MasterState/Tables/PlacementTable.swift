@@ -107,7 +107,8 @@ struct PlacementTable: StateTable {
     }
     guard var sharing = found else { return nil }
     try database.query(
-      "SELECT shadow, slave, name FROM placements WHERE object_id = ? AND epoch = ? ORDER BY shadow",
+      "SELECT shadow, slave, name FROM placements WHERE object_id = ? AND epoch = ?"
+        + " ORDER BY shadow",
       [.blob(id), .integer(Int64(sharing.epoch))]
     ) { (row) throws(DatabaseError) in
       sharing.places.append(
