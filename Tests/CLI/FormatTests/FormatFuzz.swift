@@ -14,6 +14,7 @@ import Shadows
 import Similarity
 
 @testable import Audit
+@testable import ImagePipeline
 
 /// The fuzz target "formats": files and messages of people, other sites and clouds. The first byte
 /// of an input selects the format.
@@ -27,7 +28,9 @@ final class FormatFuzz {
   init() throws {
     folder = try Runtime.disk.makeTemporaryDirectory(prefix: "sfmedir-fuzz")
     formats =
-      try Self.texts() + Self.models() + Self.trust() + Self.shared() + [Self.backup(folder)]
+      try Self.texts() + Self.models() + Self.trust() + Self.shared() + Self.records() + [
+        Self.backup(folder)
+      ]
   }
 
   deinit { try? Runtime.disk.removeTree(folder) }
@@ -101,8 +104,8 @@ final class FormatFuzz {
       fatalError("the names are valid")
     }
     let join = JoinFile(identity: identity, token: secret, authorityPEM: authority.pem)
-    var head = ChainHead.empty
-    let journal = (0..<2).flatMap { _ in AuditSegment.encode(AuditEntry(), after: &head) }
+    var tip = ChainTip.empty
+    let journal = (0..<2).flatMap { _ in AuditSegment.encode(AuditEntry(), after: &tip) }
     let keyID = KeyID(KeyName(KeyKind(rawValue: 1), scope: "a"), 1)
     return [
       (join.encoded(), { try JoinFile.parse($0) }),
@@ -122,8 +125,8 @@ final class FormatFuzz {
   private static func shared() throws -> [Format] {
     let (digest, key) = (sha256([]), SecretBytes(Array(0..<32)))
     let order = try Order(
-      mode: .secure, minimumMembers: 3, invited: 3, campaign: Array(0..<16), round: 1,
-      parameters: 4, riders: 64, weightCap: 9, normBound: 1, modelDigest: digest,
+      mode: .secure, minimumParticipants: 3, invited: 3, campaign: Array(0..<16), round: 1,
+      parameters: 4, statistics: 64, weightCap: 9, normBound: 1, modelDigest: digest,
       termsDigest: digest)
     let entries = ["a", "b", "c"].map {
       Roster.Entry(
@@ -147,6 +150,43 @@ final class FormatFuzz {
         Packing.pack(samples[...]),
         { try Packing.unpack($0, count: samples.count) ?? { throw ImageCipherError.wrongTable }() }
       ),
+    ]
+  }
+
+  /// A master can send any record, and an owner of another site can seal any summary.
+  private static func records() throws -> [Format] {
+    let key = SecretBytes(Array(0..<32))
+    let ring = KeyRing(keys: [
+      KeyID(.identity(of: "a"), 1): key, KeyID(.image(CollectionName(site: "a")), 1): key,
+    ])
+    let ids = [0xBB, 0xEE, 0xDD, 0xCC].map { [UInt8](repeating: $0, count: 16) }
+    let rows = [RowKind.object, .series, .study].enumerated().map { at, kind in
+      var row = PlainRow(RowName(kind, ids[at]))
+      row.facts.parent = ids[at + 1]
+      row.objectKey = kind == .object ? key : nil
+      return row
+    }
+    let summary = ObjectSummary(
+      common: FileMetadata(frames: 1), instanceNumbers: [1, 2],
+      places: SlicePlaces(slices: 2, normals: [2], positions: [2, 4000]))
+    let cipher = PartCipher(summaryUnder: key)
+    let record = ObjectRecord(
+      objectID: ids[0], site: "a", pictures: [SearchablePicture()],
+      sealedSummary: cipher.seal(summary), fileCount: 2, files: [ObjectFile()],
+      rows: try RowCipher(site: "a", keys: ring).commit(of: rows).rows)
+    func use(_ record: ObjectRecord) throws -> Any? {
+      let view = try CaseView(record, keys: ring)
+      return (record.files.map(view.entry), KeySlices.chosen(among: [view], encoder: 0))
+    }
+    func useSummary(_ bytes: [UInt8]) throws -> Any? {
+      let summary = try ObjectSummary(decoding: bytes)
+      var forged = record
+      forged.sealedSummary = cipher.seal(summary)
+      forged.fileCount = UInt32(summary.instanceNumbers.count)
+      return try use(forged)
+    }
+    return [
+      (record.encoded(), { try use(ObjectRecord(decoding: $0)) }), (summary.encoded(), useSummary),
     ]
   }
 

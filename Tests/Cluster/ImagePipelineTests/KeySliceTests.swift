@@ -1,4 +1,5 @@
 import Dicom
+import ImageTestSupport
 import Messages
 import TestScheduling
 import Testing
@@ -6,34 +7,59 @@ import Testing
 @testable import ImagePipeline
 
 @Suite(.calls) struct KeySliceTests {
-  private static func slice(at millimetres: Double?, isKey: Bool = false) -> KeySlices.File {
-    let place = SlicePlace(position: millimetres.flatMap { .init(millimetres: $0) })
-    let tags = FileMetadata(places: SlicePlaces([place]))
-    let picture = SearchablePicture(sealedEmbedding: isKey ? [1] : [], encoder: 7)
-    return KeySlices.File(ObjectRecord(pictures: [picture]), tags: tags)
+  private let template: ObjectRecord
+  private let cipher: PartCipher
+  private let ring = TestImages.keys()
+
+  init() async throws {
+    let object = try await TestObject([TestImages.png()])
+    template = try object.answer()
+    cipher = PartCipher(summaryUnder: try #require(object.rows[0].objectKey))
   }
 
-  private static func keys(_ files: [KeySlices.File]) -> [Int] {
-    let frames = KeySlices.frames(of: files, encoder: 7)
-    return frames.indices.filter { !frames[$0].isEmpty }
+  /// An object with one file for each place.
+  private func object(
+    at places: [SlicePlace] = [SlicePlace()], _ pictures: [SearchablePicture],
+    _ metadata: FileMetadata = FileMetadata()
+  ) throws -> CaseView {
+    var summary = ObjectSummary(
+      common: metadata, instanceNumbers: places.map { _ in 0 }, places: SlicePlaces(places))
+    if places.count == 1 { summary.common?.fileDigest = Array(0..<32) }
+    var record = template
+    record.files = []
+    record.fileCount = UInt32(places.count)
+    record.pictures = pictures
+    record.sealedSummary = cipher.seal(summary)
+    return try CaseView(record, keys: ring)
+  }
+
+  /// The key slices of a series whose files have come one by one.
+  private func keys(at positions: [Double?], present: [Int] = []) throws -> [Int] {
+    let objects = try positions.enumerated().map { number, millimetres in
+      try object(
+        at: [SlicePlace(position: millimetres.flatMap { .init(millimetres: $0) })],
+        [SearchablePicture(sealedEmbedding: present.contains(number) ? [1] : [], encoder: 7)])
+    }
+    let chosen = KeySlices.chosen(among: objects, encoder: 7)
+    return chosen.indices.filter { !chosen[$0].isEmpty }
   }
 
   @Test(arguments: [(30, 5.0, 10), (30, 20, 30), (600, 3, 32), (9, 0, 4), (1, 1, 1)])
-  func oneSliceStandsFor15Millimetres(count: Int, spacing: Double, expected: Int) {
-    let keys = Self.keys((0..<count).map { Self.slice(at: -70 + spacing * Double($0)) })
+  func oneSliceStandsFor15Millimetres(count: Int, spacing: Double, expected: Int) throws {
+    let keys = try keys(at: (0..<count).map { -70 + spacing * Double($0) })
     #expect(keys.count == expected)
     let gaps = zip(keys.dropFirst(), keys).map(-)
     #expect((gaps.max() ?? 0) - (gaps.min() ?? 0) <= 1)
   }
 
-  @Test(arguments: [20, 24, 36]) func eachKeySliceOfAPackGetsAnEmbedding(count: Int) {
-    let slices = (0..<count).map { Self.slice(at: 150 * Double($0) / Double(count)).tags }
-    let numbers = KeySlices.described(at: slices.map(\.filePlace))
-    let pack = KeySlices.File(
-      ObjectRecord(pictures: numbers.map { SearchablePicture(frame: $0) }),
-      tags: FileMetadata(
-        instanceNumbers: slices.map { _ in 0 }, places: SlicePlaces(slices.map(\.filePlace))))
-    #expect(numbers.count == 10 && KeySlices.frames(of: [pack], encoder: 7) == [numbers])
+  @Test(arguments: [20, 24, 36]) func eachKeySliceOfAnObjectGetsAnEmbedding(count: Int) throws {
+    let places = (0..<count).map {
+      SlicePlace(position: .init(millimetres: 150 * Double($0) / Double(count)))
+    }
+    let numbers = KeySlices.described(at: places)
+    let object = try object(at: places, numbers.map { SearchablePicture(file: $0) })
+    #expect(numbers.count == 10)
+    #expect(KeySlices.chosen(among: [object], encoder: 7)[0].map(\.file) == numbers)
   }
 
   @Test func placesSurviveTheirEncodingAndTakeTwoBytesInARegularSeries() {
@@ -48,22 +74,24 @@ import Testing
     #expect(SlicePlaces(regular).encoded().count < 620)
   }
 
-  @Test func picturesWithoutPositionsAreAllKeySlices() {
-    #expect(Self.keys([nil, .nan, 1e30, 4].map { Self.slice(at: $0) }) == [0, 1, 2, 3])
+  @Test func picturesWithoutPositionsAreAllKeySlices() throws {
+    #expect(try keys(at: [nil, .nan, 1e30, 4]) == [0, 1, 2, 3])
   }
 
-  @Test func aGrowingSeriesKeepsItsKeySlices() {
-    let early = Self.keys((0..<20).map { Self.slice(at: 3 * Double($0)) })
-    let late = Self.keys((0..<40).map { Self.slice(at: 3 * Double($0), isKey: early.contains($0)) })
+  @Test func aGrowingSeriesKeepsItsKeySlices() throws {
+    let early = try keys(at: (0..<20).map { 3 * Double($0) })
+    let late = try keys(at: (0..<40).map { 3 * Double($0) }, present: early)
     #expect(late.count == 8 && Set(early).isSubset(of: late))
   }
 
-  @Test func framesOfAVolumeUseTheirSpacing() {
-    let record = ObjectRecord(pictures: (0..<50).map { SearchablePicture(frame: 2 * $0) })
-    let tags = FileMetadata(frames: 100, frameSpacingMicrometres: 1000)
-    #expect(KeySlices.frames(of: [.init(record, tags: tags)], encoder: 7)[0].count == 7)
-    let huge = ObjectRecord(pictures: (0..<64).map { SearchablePicture(frame: $0 << 25) })
-    let absurd = FileMetadata(frames: .max, frameSpacingMicrometres: .max)
-    #expect(KeySlices.frames(of: [.init(huge, tags: absurd)], encoder: 7)[0].count == 32)
+  @Test func framesOfAVolumeUseTheirSpacing() throws {
+    let volume = try object(
+      (0..<50).map { SearchablePicture(frame: 2 * $0) },
+      FileMetadata(frames: 100, frameSpacingMicrometres: 1000))
+    #expect(KeySlices.chosen(among: [volume], encoder: 7)[0].count == 7)
+    let absurd = try object(
+      (0..<64).map { SearchablePicture(frame: $0 << 25) },
+      FileMetadata(frames: .max, frameSpacingMicrometres: .max))
+    #expect(KeySlices.chosen(among: [absurd], encoder: 7)[0].count == 32)
   }
 }

@@ -1,11 +1,12 @@
-import ImagePipeline
 import ImageTestSupport
 import Messages
 import TestScheduling
 import Testing
 
+@testable import ImagePipeline
+
 @Suite(.calls) struct LabelTests {
-  private func image(path: String = "a", _ labels: [Label] = []) throws -> IncomingFile {
+  private func file(path: String = "a", _ labels: [Label] = []) throws -> IncomingFile {
     try IncomingFile(bytes: TestImages.png(), path: path, labels: labels)
   }
 
@@ -17,30 +18,23 @@ import Testing
     ("a.png", "a.png"), ("/x/y/a.png", "a.png"), ("../../a", "a"), ("dir/", "dir"), ("", ""),
     ("/", ""), ("..", ""), ("x/..", ""), ("./.", ""), ("Schädel 1.dcm", "Schädel 1.dcm"),
   ]) func keepsOnlyTheLastComponentOfAPath(path: String, name: String) throws {
-    #expect(try image(path: path).fileName == name)
+    #expect(try file(path: path).fileName == name)
   }
 
   @Test func limitsAreExact() throws {
     let longest = String(repeating: "n", count: 255)
-    #expect(try image(path: longest).fileName == longest)
+    #expect(try file(path: longest).fileName == longest)
     for path in [longest + "n", "a\nb"] {
-      #expect(throws: PipelineError.self) { try image(path: path) }
+      #expect(throws: PipelineError.self) { try file(path: path) }
     }
-    for good in [labels(1, bytes: 1024), labels(64, bytes: 1)] { _ = try image(good) }
+    for good in [labels(1, bytes: 1024), labels(64, bytes: 1)] { _ = try file(good) }
     let keys = ["", "Grade", "a b", "a=b"].map { [Label(key: $0, value: "v")] }
-    let twice = labels(1, bytes: 1) + labels(1, bytes: 2)
+    let twice = [Label](["patient": "1", "patient": "2"])
     for bad in keys + [
       twice, labels(1, bytes: 1025), labels(65, bytes: 1), labels(52, bytes: 1024),
     ] {
-      #expect(throws: PipelineError.self) { try image(bad) }
+      #expect(throws: PipelineError.self) { try file(bad) }
     }
-  }
-
-  @Test func theLargestLabelsFitTheLimitOfTheMasters() throws {
-    let sealer = ImageSealer(
-      owner: "mo-1", model: try TestImages.model(), keys: TestImages.keys())
-    let sealed = try sealer.seal(image(labels(51, bytes: 1024)))
-    #expect((51 << 10...64 << 10).contains(sealed.record.sealedIdentity.count))
   }
 
   @Test func aChangeSetsReplacesAndRemoves() {
@@ -48,6 +42,11 @@ import Testing
     #expect(
       present.changed(by: .init(["b": "", "c": "4", "d": "5"]))
         == .init(["a": "1", "c": "4", "d": "5"]))
+  }
+
+  @Test func aChangeReplacesAllValuesOfItsKey() {
+    let present = [Label](["a": "1", "a": "2", "b": "3"])
+    #expect(present.changed(by: .init(["a": "4", "a": "5", "a": "4"])).text == "a=4 a=5 b=3")
   }
 
   @Test func olderOrWeakerEvidenceDoesNotReplaceADiagnosisButAPersonDoes() {
@@ -80,10 +79,10 @@ import Testing
   }
 
   @Test func anotherPatientsRecordGetsOnlyACodedDiagnosisAndChosenLabels() {
-    let tags = FileMetadata(
+    let metadata = FileMetadata(
       labels: .init(["diagnosis": "C71", "grade": "3", "hiv": "positive", "name": "Li Wu"]),
       dicom: DicomAttributes(patientName: "LI^WU"))
-    #expect(tags.summaryLabels(adding: []).text == "diagnosis=C71")
-    #expect(tags.summaryLabels(adding: ["grade", "name"]).text == "diagnosis=C71 grade=3")
+    #expect(metadata.summaryLabels(adding: []).text == "diagnosis=C71")
+    #expect(metadata.summaryLabels(adding: ["grade", "name"]).text == "diagnosis=C71 grade=3")
   }
 }

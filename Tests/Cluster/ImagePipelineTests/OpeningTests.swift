@@ -1,133 +1,122 @@
 import Base
-import Enrollment
-import ImageCipher
-import ImagePipeline
 import ImageTestSupport
+import Keys
 import Messages
 import RPC
 import TestScheduling
 import Testing
 
+@testable import ImagePipeline
+
+/// Records and contents from a dishonest master or owner.
 @Suite(.calls) struct OpeningTests {
-  let sealed: SealedObject
-  let other: SealedObject
-  let keys = TestImages.keys(imageVersions: 2)
-  var opener: ImageOpener { ImageOpener(keys: keys) }
+  private let object: TestObject
 
-  init() throws {
-    let sealer = ImageSealer(owner: "mo-1", model: try TestImages.model(), keys: keys)
-    sealed = try sealer.seal(IncomingFile(bytes: TestImages.png(), path: "a.png", labels: []))
-    other = try sealer.seal(IncomingFile(bytes: TestImages.png(1), path: "b.png", labels: []))
+  init() async throws { object = try await TestObject(TestFiles.series(2), into: "research") }
+
+  private func read(_ record: ObjectRecord, at site: String) throws -> [UInt8] {
+    try CaseView(record, keys: TestImages.keys(site: site)).open(record.files[0]).decrypt(
+      object.content(of: 0))
   }
 
-  private func refusal(_ change: (inout ObjectRecord) -> Void) -> PipelineError? {
-    var record = sealed.record
-    change(&record)
-    do throws(PipelineError) {
-      _ = try opener.open(record)
-      return nil
-    } catch {
-      return error
+  @Test func filesFromBeforeAKeyRotationOpen() throws {
+    let file = try object.opened(keys: TestImages.keys(imageVersions: 2))
+    #expect(try file.decrypt(object.content(of: 0)) == TestFiles.series(2)[0])
+  }
+
+  @Test func errorsTellAMissingKeyFromAWrongOne() async throws {
+    let error = #expect(throws: PipelineError.self) {
+      try object.opened(keys: TestImages.keys(seed: 9))
     }
-  }
-
-  @Test func opensImagesFromBeforeAKeyRotation() throws {
-    let old = try ImageSealer(
-      owner: "mo-1", model: TestImages.model(), keys: TestImages.keys(imageVersions: 1)
-    ).seal(IncomingFile(bytes: TestImages.png16(), path: "a.png", labels: []))
-    #expect(old.record.imageKeyVersion == 1)
-    #expect(sealed.record.imageKeyVersion == 2)
-    #expect(try opener.file(from: old.bytes, of: opener.open(old.record)) == TestImages.png16())
-  }
-
-  @Test func errorsNameTheWrongKey() {
-    let stranger = ImageOpener(keys: TestImages.keys(seed: 9, imageVersions: 2))
-    #expect(throws: PipelineError.otherKey(TestImages.imageKey, version: 2)) {
-      try stranger.open(sealed.record)
-    }
-    let late = ImageOpener(keys: TestImages.keys(imageVersions: 1))
+    #expect(error?.rpcError.reason == .sealBroken)
+    let newer = try await TestObject([TestImages.png()], keys: TestImages.keys(imageVersions: 2))
     #expect(throws: PipelineError.keyMissing(TestImages.imageKey, version: 2)) {
-      try late.open(sealed.record)
-    }
-    let answer = PipelineError.sealBroken("the data key").rpcError
-    #expect((answer.code, answer.reason) == (.dataLoss, .sealBroken))
-  }
-
-  @Test func detectsChangedRecords() throws {
-    #expect(refusal { _ in } == nil)
-    #expect(refusal { $0.wrappedDataKey[40] ^= 1 } == .sealBroken("the data key"))
-    #expect(
-      refusal { $0.wrappedDataKey = other.record.wrappedDataKey } == .sealBroken("the data key"))
-    #expect(refusal { $0.sealedTags = other.record.sealedTags } == .sealBroken("the tags"))
-    #expect(refusal { $0.sealedTags[20] ^= 1 } == .sealBroken("the tags"))
-    // All fields of another image with this id, or with another owner's name.
-    #expect(refusal { $0.fileID = other.record.fileID } == .sealBroken("the data key"))
-    #expect(refusal { $0.owner = "mo-2" }?.rpcError.reason == .otherKey)
-    #expect(
-      refusal { ($0.owner, $0.imageKeyFingerprint) = ("mo-2", []) } == .sealBroken("the data key"))
-    #expect(
-      refusal { ($0.collection, $0.imageKeyFingerprint) = ("research", []) }
-        == .sealBroken("the data key"))
-    for change: (inout ObjectRecord) -> Void in [
-      { $0.fileID = [1, 2, 3] }, { $0.wrappedDataKey = [] }, { $0.wrappedDataKey[0] = 9 },
-      { $0.sealedTags = [] }, { $0.sealedTags[0] = 9 },
-    ] { #expect(refusal(change)?.rpcError.reason == .malformedRecord) }
-  }
-
-  @Test func detectsChangedImages() throws {
-    let record = try opener.open(sealed.record)
-    for position in [0, 30, 47, 48, 500, sealed.bytes.count - 1] {
-      var bytes = sealed.bytes
-      bytes[position] ^= 0x10
-      let error = #expect(throws: PipelineError.self) { try opener.file(from: bytes, of: record) }
-      #expect(error?.rpcError.code == .dataLoss, "byte \(position)")
-    }
-    var bytes = sealed.bytes
-    bytes[100] ^= 1
-    #expect(throws: PipelineError.sealBroken("the encrypted image")) {
-      try opener.file(from: bytes, of: record)
-    }
-    #expect(throws: PipelineError.sealBroken("the encrypted image")) {
-      try opener.file(from: other.bytes, of: record)
-    }
-    let error = #expect(throws: PipelineError.self) { try opener.file(from: [], of: record) }
-    #expect(error?.rpcError.reason == .malformedRecord)
-  }
-
-  /// Seals tags that an owner would never create. Authentication alone does not detect them.
-  private func crafted(
-    digest: [UInt8], file: [UInt8], _ change: (inout FileMetadata) -> Void = { _ in }
-  ) throws -> (record: ObjectRecord, bytes: [UInt8]) {
-    let dataKey = TestImages.key(77)
-    let id = try SiteNaming(owner: "mo-1", keys: keys).fileID(fileDigest: digest)
-    var tags = FileMetadata(fileBytes: UInt64(file.count), fileDigest: digest)
-    change(&tags)
-    let record = ObjectRecord(
-      fileID: id.bytes, owner: "mo-1",
-      wrappedDataKey: DataKeyWrap.wrap(
-        dataKey, under: keys.key(TestImages.imageKey, version: 2)!, keyVersion: 2, fileID: id,
-        entropy: SystemEntropy()),
-      sealedTags: SealedTags.seal(
-        tags.encoded(), dataKey: dataKey, entropy: SystemEntropy()), collection: "default")
-    let bytes = StripeCipher(key: dataKey, fileBytes: file.count).seal(
-      file, entropy: SystemEntropy())
-    return (record, bytes)
-  }
-
-  @Test func checksTheDigestOfTheOriginal() throws {
-    let lie = try crafted(digest: sha256([1]), file: [2])
-    let record = try opener.open(lie.record)
-    #expect(throws: PipelineError.digestMismatch) {
-      try opener.file(from: lie.bytes, of: record)
+      try newer.opened()
     }
   }
 
-  @Test(arguments: ["../../etc/passwd", "..", "a\u{1b}[2J", String(repeating: "x", count: 256)])
-  func refusesMaliciousFileNames(name: String) throws {
-    let hostile = try crafted(digest: sha256([1]), file: [1]) { $0.fileName = name }
-    let error = #expect(throws: PipelineError.self) { try opener.open(hostile.record) }
-    #expect(error?.rpcError.reason == .malformedRecord)
-    let harmless = try crafted(digest: sha256([1]), file: [1]) { $0.fileName = "ok.png" }
-    #expect(try opener.open(harmless.record).tags.fileName == "ok.png")
+  @Test(arguments: ["main", "north"]) func eachChangedFieldOfARecordIsDetected(site: String)
+    async throws
+  {
+    let other = try await TestObject(TestFiles.series(2, number: 2), into: "research").answer()
+    var changes: [(inout ObjectRecord) -> Void] = [
+      { $0.objectID = other.objectID }, { $0.objectID = [1] }, { $0.site = "south" },
+      { $0.fileCount = 1 }, { $0.fileCount = .max }, { $0.pictures[0].file = 2 },
+      { $0.files = other.files }, { $0.files[0].number = 1 }, { $0.files[1].number = .max },
+      { $0.files[0].fileID = $0.files[1].fileID }, { $0.files[0].fileID = [] },
+      { $0.files[0].salt = $0.files[1].salt }, { $0.files[0].salt = [] },
+      { $0.files[0].sealed = $0.files[1].sealed }, { $0.files[0].sealed = nil },
+      { $0.files.reverse() }, { $0.rows = other.rows }, { $0.rows.append($0.rows[0]) },
+      { $0.rows.remove(at: 0) }, { $0.rows.remove(at: 1) }, { $0.rows.remove(at: 2) },
+      { $0.rows[0].facts?.removed = [1] },
+    ]
+    let own: [WritableKeyPath<ObjectRecord, [UInt8]>] = [
+      \.sealedSummary, \.rows[0].sealed, \.files[0].sealed!.sealedIdentity,
+      \.files[0].sealed!.sealedRemainder,
+    ]
+    let shared: [WritableKeyPath<ObjectRecord, [UInt8]>] = [
+      \.sharedSummary, \.rows[0].shared, \.rows[1].shared, \.rows[2].shared,
+    ]
+    for seal in (site == "main" ? own : shared) + [\.files[0].sealed!.sealedMetadata] {
+      changes += [
+        { $0[keyPath: seal][20] ^= 1 }, { $0[keyPath: seal][0] = 9 }, { $0[keyPath: seal] = [] },
+        { $0[keyPath: seal] = other[keyPath: seal] },
+      ]
+    }
+    let honest = try object.answer()
+    _ = try read(honest, at: site)
+    for (number, change) in changes.enumerated() {
+      var record = honest
+      change(&record)
+      #expect(throws: PipelineError.self, "change \(number)") { try read(record, at: site) }
+    }
+  }
+
+  @Test(arguments: ["main", "north"]) func aSoleFileCannotBeListedUnderAnotherID(site: String)
+    async throws
+  {
+    var sole = try await TestObject([TestImages.png()], into: "research")
+    _ = try sole.view(at: site)
+    sole.record.files[0].fileID = object.fileIDs[0].bytes
+    #expect(throws: PipelineError.self) { try sole.view(at: site) }
+  }
+
+  @Test func changedContentsAreDetected() throws {
+    let file = try object.opened()
+    let content = object.content(of: 0)
+    var forged = [[], object.content(of: 1)]
+    for position in [0, 30, 47, 48, 100, content.count - 1] {
+      forged.append(content)
+      forged[forged.count - 1][position] ^= 0x10
+    }
+    for bytes in forged {
+      let error = #expect(throws: PipelineError.self) { try file.decrypt(bytes) }
+      #expect(error?.rpcError.code == .dataLoss)
+    }
+  }
+
+  /// Seals metadata that an owner would never create. Authentication alone does not detect them.
+  private func readCrafted(_ change: (inout FileMetadata) -> Void) throws {
+    var record = try object.answer()
+    var metadata = try object.opened(keys: TestImages.keys(site: "north")).metadata
+    change(&metadata)
+    let key = ObjectKeys(own: try #require(object.rows[0].objectKey)).shared
+    let sealed = PartCipher(describing: record.files[0], under: key).seal(metadata)
+    record.files[0].sealed?.sealedMetadata = sealed
+    _ = try read(record, at: "north")
+  }
+
+  @Test func digestAndSizesOfAFileAreChecked() {
+    #expect(throws: PipelineError.digestMismatch) { try readCrafted { $0.fileDigest[0] ^= 1 } }
+    #expect(throws: PipelineError.self) { try readCrafted { $0.fileBytes = .max } }
+    #expect(throws: PipelineError.self) { try readCrafted { $0.attachedBytes = .max } }
+  }
+
+  @Test func maliciousFileNamesAreRefused() throws {
+    try readCrafted { $0.fileName = "ok.png" }
+    for name in ["../../etc/passwd", "..", "a\u{1b}[2J", String(repeating: "x", count: 256)] {
+      let error = #expect(throws: PipelineError.self) { try readCrafted { $0.fileName = name } }
+      #expect(error?.rpcError.reason == .malformedRecord)
+    }
   }
 }

@@ -1,101 +1,96 @@
 import Base
-import ImageOwner
 import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
 import TestScheduling
+import TestSupport
 import Testing
 
-@Suite(.calls) struct OwnerQuestionTests {
+@Suite(.calls, .teardown) struct OwnerQuestionTests {
   @Test func checkReportsWhichFilesAreStored() async throws {
     let fixture = try OwnerFixture()
     let stored = try await fixture.store(TestImages.png())
-    // More than one request to the master can contain.
-    var request = CheckFilesRequest(
-      fileDigests: (0..<1500).map { sha256(Array("\($0)".utf8)) })
-    request.fileDigests[1200] = sha256(TestImages.png())
-    let before = fixture.master.calls(MasterCloudMethods.hasFiles)
-    let reply = try await fixture.ask(ImageOwnerMethods.checkFiles, request)
-    #expect(fixture.master.calls(MasterCloudMethods.hasFiles) == before + 2)
-    #expect(reply.stored.count == 1500)
-    #expect(reply.stored.firstIndex(of: true) == 1200)
-    #expect(reply.stored.count { $0 } == 1)
-    #expect(reply.fileIDs[1200] == stored.fileID)
-    request.fileDigests = [[1, 2]]
-    let error = await refusalOf { [request] in
-      _ = try await fixture.ask(ImageOwnerMethods.checkFiles, request)
-    }
-    #expect(error?.code == .invalidArgument)
-    await fixture.stop()
-  }
-
-  @Test func aRemovalHidesTheImageAndIsAuditedByOwnerAndMaster() async throws {
-    let fixture = try OwnerFixture(network: await .withRealMaster())
-    var request = RemoveImageRequest(fileID: try await fixture.store(TestImages.png()).fileID)
-    #expect(try await fixture.ask(ImageOwnerMethods.removeImage, request).existed)
-    let list = try await fixture.ask(ImageOwnerMethods.listEntries, ListEntriesRequest())
-    #expect(list.images.isEmpty)
-    #expect(try await !fixture.ask(ImageOwnerMethods.removeImage, request).existed)
-    let (audit, id) = (fixture.network.audit, request.fileID)
-    #expect(audit.callers(of: ImageOwnerMethods.removeImage, image: id) == ["person", "person"])
-    #expect(audit.callers(of: MasterCloudMethods.deleteImage, image: id) == ["mo-1", "mo-1"])
-    request.fileID = [1]
-    let error = await refusalOf { [request] in
-      _ = try await fixture.ask(ImageOwnerMethods.removeImage, request)
-    }
-    #expect(error?.code == .invalidArgument)
-    await fixture.stop()
-  }
-
-  private func pages(of fixture: OwnerFixture, limit: UInt32 = 0) async throws -> [[FileEntry]] {
-    var request = ListEntriesRequest(limit: limit)
-    var pages: [[FileEntry]] = []
-    while true {
-      let reply = try await fixture.ask(ImageOwnerMethods.listEntries, request)
-      pages.append(reply.images)
-      guard reply.more, let last = reply.images.last else { return pages }
-      request.after = last.fileID
+    var digests = (0..<1000).map { sha256(Array("\($0)".utf8)) }
+    digests[700] = sha256(TestImages.png())
+    let before = fixture.master.allCalls
+    let files = try await fixture.ask(ImageOwnerMethods.checkFiles, .init(fileDigests: digests))
+      .files
+    #expect(fixture.master.allCalls == before + 1)
+    #expect(files.count == 1000 && files.filter(\.existed).map(\.index) == [700])
+    #expect(files[700].fileID == stored.fileID && files[700].seriesID == stored.seriesID)
+    for wrong in [[[1, 2]], digests + digests] {
+      let error = await refusalOf {
+        _ = try await fixture.ask(ImageOwnerMethods.checkFiles, .init(fileDigests: wrong))
+      }
+      #expect(error?.code == .invalidArgument)
     }
   }
 
-  @Test func listingHasPagesAndReportsUnreadableImages() async throws {
+  @Test func aRemovalHidesTheFileAndIsAuditedByOwnerAndMaster() async throws {
     let fixture = try OwnerFixture()
-    var ids: [FileID] = []
-    for index in 0..<5 {
-      let reply = try await fixture.store(TestImages.png(index), name: "\(index).png")
-      ids.append(try #require(FileID(reply.fileID)))
-    }
-    ids.sort()
-    fixture.master.alter(ids[1]) { $0.record.sealedTags[30] ^= 1 }
-    // An image of another owner in the middle of the first page.
-    fixture.master.alter(ids[2]) { $0.record.owner = "mo-2" }
-    let pages = try await pages(of: fixture, limit: 2)
-    #expect(pages.count == 2 && pages.allSatisfy { $0.count <= 2 })
-    let listed = Array(pages.joined())
-    #expect(listed.map(\.fileID) == [0, 1, 3, 4].map { ids[$0].bytes })
-    #expect(listed[1].tags == nil)
-    #expect(listed[1].problem.contains("authentication of the tags failed"))
-    for image in [listed[0], listed[2], listed[3]] {
-      #expect(image.problem == "")
-      #expect(image.tags?.fileName.hasSuffix(".png") == true)
-      #expect(image.owner == "mo-1")
-      #expect(image.storedAtMilliseconds == 1_700_000_000_000)
-    }
-    await fixture.stop()
+    let id = try await fixture.store(TestImages.png()).fileID
+    #expect(try await fixture.remove(id).hasChanged)
+    #expect(try await fixture.listed().isEmpty)
+    #expect(try await !fixture.remove(id).hasChanged)
+    #expect(fixture.network.audit.callers(of: ImageOwnerMethods.remove, file: id) == ["person"])
+    #expect(fixture.network.audit.callers(of: MasterCloudMethods.commit, file: id) == ["mo-1"])
+    #expect(await refusalOf { try await fixture.remove([1]) }?.code == .invalidArgument)
   }
 
-  /// Each image may have 52 KiB of labels, but a page must fit into one message.
+  @Test func aCommitWhoseAnswerIsLostTakesEffectOnce() async throws {
+    let fixture = try OwnerFixture()
+    let id = try await fixture.store(TestImages.png()).fileID
+    fixture.master.loseAnswer(of: MasterCloudMethods.commit)
+    #expect(try await fixture.remove(id).files == 1)
+    try await fixture.remove(id, restores: true)
+    let ids = fixture.master.requests(MasterCloudMethods.commit).map(\.commitID)
+    #expect(ids.count == 3 && ids[0] == ids[1] && ids[1] != ids[2])
+    #expect(try await fixture.history().map(\.action) == [.store, .remove, .restore])
+  }
+
+  @Test func aListHasPagesAndABadObjectCostsOnlyItsRow() async throws {
+    let fixture = try OwnerFixture()
+    let ids = try await fixture.store(all: (0..<5).map(TestImages.png), name: "a.png").map(\.fileID)
+    fixture.master.alter(try #require(FileID(ids[1]))) { $0.sealedSummary[30] ^= 1 }
+    let pages = try await fixture.pages(.init(limit: 2))
+    #expect(pages.map(\.count) == [2, 2, 1] && Set(pages.joined().map(\.fileID)) == Set(ids))
+    for entry in pages.joined() {
+      #expect(entry.problem.contains("authentication of the summary") == (entry.fileID == ids[1]))
+      #expect(entry.metadata?.fileName == (entry.fileID == ids[1] ? nil : "a.png"))
+      #expect(entry.site == "main" && entry.storedAtMilliseconds > 0)
+    }
+  }
+
+  @Test func recordsThatAMasterReturnsWronglyAreNotBelieved() async throws {
+    let fixture = try OwnerFixture()
+    let record = try await fixture.view(fixture.store(slice()).fileID).record
+    fixture.master.alter(MasterCloudMethods.lookup) { reply in
+      reply.records = [record]
+      reply.matches = (0..<4).map {
+        NameMatch(index: $0, objectIDs: [record.objectID], counts: .init(files: 1))
+      }
+    }
+    for name: SubjectTarget.Name in [
+      .uid("1.9"), .patient("2"), .accession("B"), .fileDigest(sha256([])),
+    ] {
+      #expect(try await fixture.listed(name).isEmpty)
+      #expect(await refusalOf { try await fixture.label(name, ["a": "1"]) }?.reason == .notStored)
+    }
+    fixture.master.alter(MasterCloudMethods.listFiles) { $0.records[0].site = "north" }
+    await #expect(throws: RPCError.self) { try await fixture.listed() }
+  }
+
+  /// Each series may have 52 KiB of labels.
   @Test func pagesFitIntoAMessage() async throws {
-    let fixture = try OwnerFixture(network: await .withRealMaster())
+    let fixture = try OwnerFixture()
     let labels = (0..<52).map { Label(key: "k\($0)", value: String(repeating: "v", count: 1000)) }
     for index in 0..<12 {
       _ = try await fixture.store(TestImages.png(index), labels: labels)
     }
-    let pages = try await pages(of: fixture)
+    let pages = try await fixture.pages(.init())
     #expect(pages.joined().count == 12)
-    #expect(pages.dropLast().allSatisfy { $0.count < 12 })
-    await fixture.stop()
+    #expect(pages.count > 1)
   }
 
   @Test func statusReportsAnUnreachableMaster() async throws {
@@ -112,25 +107,5 @@ import Testing
     let problem = try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty())
     #expect(problem.master == "")
     #expect(problem.problem.contains("asleep"))
-    await fixture.stop()
-  }
-
-  /// If the leader fails after a deletion, its reply can be lost. The next leader must recognise
-  /// the retry.
-  @Test func retriedDeletionsKeepTheirRequestNumber() async throws {
-    let fixture = try OwnerFixture(keys: TestImages.keys(imageVersions: 2))
-    fixture.master.fail(
-      MasterCloudMethods.deleteImage,
-      with: [RPCError(.outcomeUnknown, "the outcome is unknown")])
-    let request = RemoveImageRequest(fileID: [UInt8](repeating: 1, count: 16))
-    for _ in 0..<2 {
-      _ = try await fixture.ask(ImageOwnerMethods.removeImage, request)
-    }
-    let deletions = fixture.master.deletions
-    #expect(deletions.count == 3)
-    #expect(deletions.allSatisfy { $0.client.count == 16 && $0.client == deletions[0].client })
-    #expect(deletions[0].sequence == deletions[1].sequence)
-    #expect(deletions[1].sequence != deletions[2].sequence)
-    await fixture.stop()
   }
 }

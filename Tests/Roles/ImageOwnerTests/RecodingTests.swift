@@ -1,58 +1,49 @@
 import Base
-import Enrollment
-import ImageCipher
+import ImagePipeline
 import ImageTestSupport
 import Imaging
-import Keys
 import Messages
-import RPC
 import Similarity
 import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ImageOwner
-@testable import ImagePipeline
 
-/// New models, with a real master.
-@Suite(.calls) struct RecodingTests {
+/// New models and new keys.
+@Suite(.calls, .teardown) struct RecodingTests {
   private let fixture: OwnerFixture
   private let files = [TestImages.dicom(), TestImages.png()]
-  private var ids: [[UInt8]] = []
+  private let ids: [[UInt8]]
   private var owner: ImageOwner { fixture.owner }
 
   init() async throws {
-    fixture = try OwnerFixture(network: await .withRealMaster())
-    for file in files {
-      ids.append(try await fixture.store(file, labels: [.init(key: "patient", value: "7")]).fileID)
-    }
+    fixture = try OwnerFixture()
+    ids = try await fixture.store(all: files, labels: .init(["patient": "7"])).map(\.fileID)
   }
 
-  /// Re-codes after a restart, checks all records, and returns the number of changed images.
+  /// Re-codes after a restart, checks all records, and returns the number of changed objects.
   private func recode(to model: HashModel) async throws -> Int {
     let (done, left) = try await fixture.restarted(with: model).recode()
     #expect(left == 0)
     for (id, file) in zip(ids, files) {
-      let record = try await owner.record(id, .background())
+      let view = try await fixture.view(id)
+      let record = view.record
       #expect(record.coding == Coding(codeSpace: model.codeSpace, model: model.id))
       let expected = model.description(of: try PictureFile(file).frame(0).measured)
-      let stored = try PlainPicture(
-        record.pictures[0], in: #require(FileID(id)), of: record.collectionName,
-        opener: DescriptorOpener(owner.keys.ring))
       let masker = CodeMasker(codeSpace: model.codeSpace, keys: owner.keys.ring)
-      #expect(try stored.code.code == masker.current(expected.code).code)
-      #expect(stored.descriptor.starts(with: expected.descriptor.bytes))
+      #expect(try record.pictures[0].code?.code == masker.current(expected.code).code)
+      #expect(view.pictureCipher().descriptor(of: record.pictures[0]) == expected.descriptor)
     }
     return done
   }
 
   private var fetches: [Int] {
-    ids.map { fixture.network.audit.callers(of: MasterCloudMethods.fetchFiles, image: $0).count }
+    ids.map { fixture.network.audit.callers(of: MasterCloudMethods.fetchFiles, file: $0).count }
   }
 
-  @Test func eachModelFetchesAnImageOnceEvenIfItIsWithheld() async throws {
-    _ = try await fixture.ask(
-      ImageOwnerMethods.withholdPatient, .init(patient: "7", withheld: true))
+  @Test func eachModelFetchesAFileOnceEvenIfItIsWithheld() async throws {
+    try await fixture.withhold("7")
     // The second model is the original one.
     for model in try [TestImages.model(seed: 8), TestImages.model()] {
       #expect(try await recode(to: model) == 2)
@@ -60,7 +51,6 @@ import Testing
     let odd = try TestImages.model(seed: 8, side: 48)
     #expect(try await recode(to: odd) == 2)
     #expect(fetches == [3, 3])
-    await fixture.stop()
   }
 
   @Test func anotherCodeSpaceSurvivesNewKeysAndIsLeftAgain() async throws {
@@ -68,36 +58,53 @@ import Testing
     #expect(try await recode(to: other) == 2)
     try await fixture.network.publish(
       TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
-    #expect(try await owner.rewrap() == 2)
+    #expect(try await owner.rewrap() == 10, "two codes and eight rows")
     #expect(try await recode(to: other) == 0)
     #expect(try await recode(to: TestImages.model()) == 2)
-    await fixture.stop()
   }
 
-  @Test func theStatusCountsTheImagesOfAnotherModel() async throws {
-    #expect(try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty()).imagesToRecode == 0)
+  @Test func theStatusCountsTheFilesOfAnotherModel() async throws {
+    #expect(try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty()).filesToRecode == 0)
     #expect(try await recode(to: TestImages.model(seed: 8)) == 2)
-    #expect(try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty()).imagesToRecode == 2)
-    await fixture.stop()
+    #expect(try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty()).filesToRecode == 2)
   }
 
   @Test func theBackgroundWaitsForUploadsAndPassesADamagedRecord() async throws {
     #expect(try await recode(to: TestImages.model(seed: 8)) == 2)
-    try await owner.update(owner.record(ids[0], .background()), .background()) { record in
-      var damaged = record
-      damaged.wrappedDataKey[20] ^= 1
-      return damaged
-    }
-
-    owner.uploads.begin()
+    fixture.master.alter(try #require(FileID(ids[0]))) { $0.sealedSummary[20] ^= 1 }
+    let upload = Locked<UploadActivity.Token?>(owner.uploads.begin())
     let workers = Workers(clock: ManualClock(), logger: CapturedLog().logger)
     owner.start(on: workers)
-    await eventually { owner.backlog.withLock { $0.images } > 0 }
+    await eventually { owner.backlog.withLock { $0.files } > 0 }
     for index in 1...3 { _ = try await fixture.store(TestImages.png(index)) }
-    #expect(owner.backlog.withLock { $0.imagesToRecode } == 2)
-    owner.uploads.end()
-    await eventually { owner.backlog.withLock { $0.imagesToRecode } == 1 }
+    #expect(owner.backlog.withLock { $0.filesToRecode } == 2)
+    upload.withLock { $0 = nil }
+    await eventually { owner.backlog.withLock { $0.filesToRecode } == 1 }
     await workers.stop()
-    await fixture.stop()
+  }
+
+  @Test func rewrappedFilesEmbeddingsAndCodesNeedOnlyTheNewKeys() async throws {
+    let encoder = try TestEncoder.model()
+    #expect(
+      try await fixture.restarted(with: TestImages.model(), encoder: encoder).recode() == (2, 0))
+    try await fixture.move(ids[1], to: "research")
+    try await fixture.remove(ids[1])
+    try await fixture.network.publish(
+      TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
+    #expect(await fixture.network.keyUsage()?.count { $0.records > 0 } == 3)
+    // The owner learns of the new keys from the refusal of this upload.
+    try await fixture.store(TestImages.png(2))
+    #expect(try await owner.rewrap() == 10, "two codes and eight rows")
+    #expect(await fixture.network.keyUsage()?.filter { $0.records > 0 } == [])
+    try await fixture.remove(ids[1], restores: true)
+    let keys = TestImages.keys(imageVersions: 2, indexVersions: 2, older: .retired)
+    #expect(try await recode(to: TestImages.model()) == 0)
+    for (id, file) in zip(ids, files) {
+      let stored = try await fixture.fetch(id, keys: keys)
+      let picture = try await fixture.view(id).record.pictures[0]
+      #expect(stored.file == file && stored.metadata.labels.map(\.value) == ["7"])
+      #expect(stored.view.pictureCipher().embedding(of: picture, encoder: encoder.id) != nil)
+      #expect(try await fixture.hasRegions(id, keys: keys))
+    }
   }
 }

@@ -2,164 +2,110 @@ import Base
 import Dicom
 import ImagePipeline
 import ImageTestSupport
-import Keys
 import Messages
-import RPC
-import Similarity
 import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ImageOwner
 
-/// Packs, with a real master.
-@Suite(.calls) struct SeriesTests {
-  private let fixture: OwnerFixture
+/// Objects with several files.
+@Suite(.calls, .teardown) struct SeriesTests {
   private let files = TestFiles.series(40)
-  private var owner: ImageOwner { fixture.owner }
+  private let fixture: OwnerFixture
 
-  init() async throws { fixture = try OwnerFixture(network: await .withRealMaster()) }
+  init() throws { fixture = try OwnerFixture() }
 
-  /// Returns a reply for each file that the call has stored.
-  @discardableResult
-  private func store(_ files: [[UInt8]]) async throws -> [StoreImageReply?] {
-    let call = try await fixture.client.open(
-      ImageOwnerMethods.storeSeries, CallOptions(timeout: .seconds(300)))
-    try await call.send(
-      StoreSeriesHeader(
-        files: files.map { SeriesFile(fileName: "a.dcm", fileBytes: UInt64($0.count)) }))
-    for file in files { try await call.send(bulk: file) }
-    try await call.finishSending()
-    var replies = [StoreImageReply?](repeating: nil, count: files.count)
-    while let one = try await call.receiveMessage() { replies[Int(one.index)] = one.reply }
-    return replies
-  }
-
-  private func stored() async throws -> [[UInt8]] {
-    try await store(files).map { try #require($0?.fileID) }
-  }
-
-  /// In pages that end inside a pack.
-  private func listed(removed: Bool = false) async throws -> [FileEntry] {
-    var (request, images) = (ListEntriesRequest(limit: 17, removed: removed), [FileEntry]())
-    while true {
-      let page = try await fixture.ask(ImageOwnerMethods.listEntries, request)
-      images += page.images
-      guard page.more, let last = page.images.last else { return images }
-      request.after = last.position
-    }
-  }
-
-  private func records() async throws -> [ObjectRecord] {
-    let token = try owner.naming.token(.series, "1.3.1")
-    return try await owner.ask(
-      MasterCloudMethods.listRecords, .init(selection: .token(token)), .background()
-    ).records
-  }
-
-  private func keySlice(_ number: UInt32, of pack: ObjectRecord) async throws -> [UInt8] {
-    guard case .pack(let file) = try await owner.pictures(of: pack),
-      case .whole(let bytes) = try await file(number)
-    else { return [] }
-    return bytes
-  }
-
-  @Test func aSeriesInAnyOrderIsOneRecordAndABrokenFileStaysOut() async throws {
-    var sent = files.shuffled()
+  @Test func aSeriesInAnyOrderAndTwiceIsOneObjectAndBrokenFilesStayOutOfIt() async throws {
+    var sent = (0..<40).map { files[$0 * 17 % 40] } + files[..<3]
     sent.insert(Array(TestFiles.series(41)[40].dropLast(999)), at: 7)
     sent.insert([1, 2, 3], at: 9)
-    let replies = try await store(sent)
-    #expect(replies.indices.filter { replies[$0] == nil } == [7, 9])
-    let pack = try #require(try await records().first)
-    #expect(try await records().count == 1 && pack.fileCount == 40 && pack.pictures.count == 8)
-    #expect(try await listed().map(\.tags?.fileDigest) == files.map { sha256($0) })
-    let number = pack.pictures[3].frame
-    #expect(try await keySlice(number, of: pack) == files[Int(number)])
-    #expect(try await store(files).allSatisfy { $0?.existed == true })
-    #expect(try await fixture.store(files[5]).existed)
-    await fixture.stop()
+    let replies = try await fixture.store(all: sent)
+    #expect(replies.filter { $0.failure != nil }.map(\.index) == [9])
+    #expect(replies.count(where: \.existed) == 3 && replies[7].metadata?.damage != "")
+    let object = try await fixture.view(replies[0].fileID)
+    #expect(object.record.fileCount == 40 && object.record.pictures.count == 8)
+    #expect(
+      try await fixture.listed(.id(object.id.bytes)).map(\.metadata?.fileDigest)
+        == files.map { sha256($0) })
+    #expect(try await fixture.fetch(replies[3].fileID).file == sent[3])
+    #expect(try await fixture.store(all: files).allSatisfy(\.existed))
+    #expect(fixture.master.uploads.count == 2)
   }
 
-  @Test func twoSendersAtOnceStoreEachFileOnce() async throws {
-    async let one = store(Array(files[..<30]))
-    async let other = store(Array(files[10...]))
-    _ = try await (one, other)
-    #expect(try await Set(listed().map(\.fileID)).count == 40)
-    #expect(try await records().map(\.fileCount).sorted() == [10, 30])
-    await fixture.stop()
+  @Test func twoOwnersAtOnceStoreEachFileOnce() async throws {
+    let second = try OwnerFixture(beside: fixture)
+    try await fixture.race(at: MasterCloudMethods.putObject) {
+      let replies = try await fixture.store(all: Array(files[..<30]))
+      #expect(replies.map(\.existed) == (0..<30).map { $0 >= 10 })
+    } with: {
+      try await second.store(all: Array(files[10...]))
+    }
+    let listed = try await second.listed()
+    try #require(listed.count == 40 && Set(listed.map(\.fileID)).count == 40)
+    #expect(
+      try await fixture.views(listed[0].seriesID).map(\.record.fileCount).sorted() == [10, 30])
+    #expect(try await second.remove(listed[0].seriesID).files == 40)
   }
 
-  @Test func oneFileIsRemovedRestoredAndCorrected() async throws {
-    let ids = try await stored()
-    #expect(try await fixture.ask(ImageOwnerMethods.removeImage, .init(fileID: ids[3])).existed)
-    #expect(try await listed(removed: true).map(\.fileID) == [ids[3]])
-    #expect(try await listed().count == 39)
+  @Test func oneFileIsRemovedStoredAgainAndCorrected() async throws {
+    let ids = try await fixture.store(all: files).map(\.fileID)
+    #expect(try await fixture.remove(ids[3]).files == 1)
+    #expect(try await fixture.listed(removed: true).map(\.fileID) == [ids[3]])
+    #expect(try await fixture.listed().count == 39)
     let asked = CheckInstancesRequest(instanceUids: ["1.4.1.3", "1.4.1.4"])
     #expect(
       try await fixture.ask(ImageOwnerMethods.checkInstances, asked).instances.map(\.intact) == [
         false, true,
       ])
     #expect(try await fixture.store(files[3]).fileID == ids[3])
-    #expect(try await listed().count == 40)
-
     let corrected = TestFiles.series(40, [.patientName: "Right^Name"])
-    #expect(try await store(Array(corrected[4...5])).allSatisfy { $0 == nil })
-    let reply = try await fixture.store(corrected[4])
-    #expect(reply.removedIDs == [ids[4]])
-    #expect(try await fixture.ask(ImageOwnerMethods.restoreImage, .init(fileID: ids[4])).existed)
-    #expect(try await listed(removed: true).map(\.fileID) == [reply.fileID])
+    let replies = try await fixture.store(all: Array(corrected[4...5]))
+    #expect(replies.map(\.removedIDs) == [[ids[4]], [ids[5]]])
+    #expect(try await fixture.remove(ids[4], restores: true).files == 1)
+    #expect(
+      try await Set(fixture.listed().map(\.fileID)).symmetricDifference(ids) == [
+        ids[5], replies[1].fileID,
+      ])
     // A copy that has lost its pixels replaces nothing, also if the stored one is no key slice.
     #expect(try await fixture.store(files[0].dropLast(999)).existed)
-    await fixture.stop()
   }
 
-  @Test func labelsReachOneFileOrAll() async throws {
-    let ids = try await stored()
-    func label(_ target: LabelImagesRequest.Target, _ key: String) async throws -> UInt64 {
-      let request = LabelImagesRequest(target: target, labels: [Label(key: key, value: "x")])
-      return try await fixture.ask(ImageOwnerMethods.labelImages, request).changed
+  @Test func anIDRemovesExactlyItsLevelAndARestorationTakesBackTheLastRemoval() async throws {
+    let sets = [
+      slice(1), slice(2), slice(3, [.seriesUID: "1.7"]), slice(4, [.studyUID: "1.8"]),
+      slice(5, [.studyUID: "1.9", .patientID: "2"]),
+    ]
+    let first = try await fixture.store(all: sets.map { $0.file() })[0]
+    for (count, id) in zip(1..., [first.fileID, first.seriesID, first.studyID, first.patientID]) {
+      #expect(try await fixture.remove(id).files == count)
+      #expect(try await fixture.listed().count == 5 - count)
+      #expect(try await fixture.remove(id, restores: true).files == count)
     }
-    #expect(try await label(.fileID(ids[2]), "one") == 1)
-    #expect(try await label(.uid("1.4.1.3"), "other") == 1)
-    #expect(try await label(.seriesOf(ids[9]), "all") == 40)
-    #expect(try await label(.fileID(ids[2]), "one") == 0)
-    let keys = try await listed().map { $0.tags?.labels.map(\.key) }
-    #expect(keys[1...4] == [["all"], ["all", "one"], ["all", "other"], ["all"]])
-    await fixture.stop()
+    try await fixture.remove(first.fileID)
+    try await fixture.remove(first.patientID)
+    try await fixture.remove(first.patientID, restores: true)
+    #expect(try await fixture.listed(removed: true).map(\.fileID) == [first.fileID])
   }
 
-  @Test func newKeysAndModelsAndWithholdingChangeOnlyTheRecord() async throws {
-    let ids = try await stored()
-    let number = try await records()[0].pictures[0].frame
-    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(fileID: ids[Int(number)]))
-    let withheld = try await fixture.ask(
-      ImageOwnerMethods.withholdPatient, .init(patient: "ID-1", withheld: true))
-    #expect(withheld.images == 40)
+  @Test func newKeysAndModelsAndWithholdingUploadNothing() async throws {
+    let ids = try await fixture.store(all: files).map(\.fileID)
+    let number = Int(try await fixture.view(ids[0]).record.pictures[0].file)
+    try await fixture.remove(ids[number])
+    #expect(try await fixture.withhold("ID-1").files == 39)
     try await fixture.network.publish(
       TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
-    try await owner.keys.refresh()
-    #expect(try await owner.rewrap() == 40)
+    #expect(try await fixture.owner.rewrap() == 5, "the codes and four rows")
     #expect(try await fixture.restarted(with: TestImages.model(seed: 8)).recode().done == 1)
-    let pack = try await records()[0]
-    #expect(pack.imageKeyVersion == 2 && pack.withheld && pack.visibleFiles == 39)
-    #expect(try await keySlice(number, of: pack) == files[Int(number)])
-    await fixture.stop()
+    try await fixture.remove(ids[number], restores: true)
+    let stored = try await fixture.fetch(
+      ids[number], keys: TestImages.keys(imageVersions: 2, older: .retired))
+    #expect(stored.view.isWithheld && stored.file == files[number])
+    #expect(fixture.master.uploads.count == 1)
   }
 
-  @Test func aMasterCannotExchangeTheFilesOfAPack() async throws {
-    let ids = try await stored()
-    let (one, other) = try await (
-      owner.record(ids[0], .background()), owner.record(ids[1], .background())
-    )
-    var forged = [one, one, one, one]
-    forged[0].files[0].sealed = other.files[0].sealed
-    forged[1].files = other.files
-    forged[2].files[0].number = 1
-    forged[3].files[0].salt = []
-    _ = try await owner.opened(one)
-    for record in forged {
-      await #expect(throws: PipelineError.self) { try await owner.opened(record) }
-    }
-    await fixture.stop()
+  @Test func sixtyFourFramesAreIndexed() async throws {
+    let pictures = try await fixture.view(fixture.store(slice(frames: 70)).fileID).record.pictures
+    #expect(pictures.count == 64 && pictures.last?.frame == 69)
   }
 }

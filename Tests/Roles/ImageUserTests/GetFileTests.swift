@@ -17,7 +17,7 @@ import Testing
     #expect(header.site == "main")
     #expect(header.metadata?.fileName == kind.name)
     #expect(
-      fixture.network.audit.callers(of: ImageUserMethods.getFile, image: id.bytes) == ["person"])
+      fixture.network.audit.callers(of: ImageUserMethods.getFile, file: id.bytes) == ["person"])
     #expect(fixture.network.audit.alarms == [])
     await fixture.stop()
   }

@@ -21,7 +21,7 @@ import Testing
     #expect(answer.string(.studyUID) == "1.2.1" && answer.string(.patientName) == "Name^1")
     #expect(answer.string(.seriesUID) == empty.string(.seriesUID))
     #expect(answer.string(.instanceUID) != empty.string(.instanceUID))
-    let callers = fixture.network.audit.callers(of: ImageUserMethods.similar, image: id.bytes)
+    let callers = fixture.network.audit.callers(of: ImageUserMethods.similar, file: id.bytes)
     #expect(callers == ["pacs-1"])
     #expect(try await fixture.similar(query).string(.instanceUID) == answer.string(.instanceUID))
     for file in [answer.file(), TestImages.png(), try scan(0, patient: 1, [.studyUID: ""])] {

@@ -13,7 +13,8 @@ import Testing
 /// A real master with slaves in this process.
 final class InProcessCluster: Sendable {
   let master: MasterService
-  /// That of the master and the slaves.
+  private let server: Server
+  /// The clock of the background jobs of master and slaves.
   private let clock = ManualClock()
   private let workers: Workers
   /// The master's keys.
@@ -24,9 +25,10 @@ final class InProcessCluster: Sendable {
   /// The folders are removed with the last reference.
   private let directories: [TemporaryDirectory]
 
-  private static let slaveCount = 5
+  static let address = Address(host: "mcs-1", port: 2)
+  private static let slaveCount = 3
 
-  init(on network: InProcessNetwork, group: EventLoopGroup) async throws {
+  init(on network: InProcessNetwork, group: EventLoopGroup, audit: CapturedAudit) async throws {
     let logger = TestNetwork.quietLogger
     var slaves: [(service: SlaveService, server: Server)] = []
     var addresses: [SlaveAddress] = []
@@ -59,6 +61,10 @@ final class InProcessCluster: Sendable {
       workers: workers)
     self.slaves = slaves
     self.directories = directories
+    var router = Router()
+    master.register(on: &router)
+    server = TestNetwork.makeServer(router, Self.address, group, audit: audit)
+    try network.listen(server, as: TestNetwork.identity(.master, "mcs-1"), at: Self.address)
     await master.start()
   }
 
@@ -67,12 +73,53 @@ final class InProcessCluster: Sendable {
     await clock.advance(workers, until: condition)
   }
 
-  /// Call it after the master's server has stopped.
   func stop() async {
+    await server.shutdown(graceMilliseconds: 0)
     await master.stop()
     for slave in slaves {
       await slave.server.shutdown(graceMilliseconds: 0)
       await slave.service.stop()
     }
+  }
+}
+
+/// Starts the cluster at its first use, because many tests never call a master.
+actor LazyCluster {
+  private let network: InProcessNetwork
+  private let group: EventLoopGroup
+  private let audit: CapturedAudit
+  private var start: Task<InProcessCluster, any Error>?
+  private var channels: [Identity: Channel] = [:]
+  private var isStopped = false
+
+  init(on network: InProcessNetwork, group: EventLoopGroup, audit: CapturedAudit) {
+    self.network = network
+    self.group = group
+    self.audit = audit
+  }
+
+  func started() async throws -> InProcessCluster {
+    guard !isStopped else { throw RPCError(.unavailable, "the master has stopped") }
+    let task = start ?? Task { try await InProcessCluster(on: network, group: group, audit: audit) }
+    start = task
+    return try await task.value
+  }
+
+  /// A channel to the master itself.
+  func channel(as caller: Identity) async throws -> Channel {
+    _ = try await started()
+    if let channel = channels[caller] { return channel }
+    let channel = network.channel(
+      to: InProcessCluster.address, as: caller,
+      expecting: PeerExpectation(cluster: TestNetwork.cluster, role: .master), group: group,
+      logger: TestNetwork.quietLogger)
+    channels[caller] = channel
+    return channel
+  }
+
+  func stop() async {
+    isStopped = true
+    for channel in channels.values { channel.close() }
+    try? await start.take()?.value.stop()
   }
 }

@@ -85,37 +85,52 @@ public enum TestImages {
     SecretBytes(randomCount: 32, entropy: SeededEntropy(seed: seed))
   }
 
-  /// The key of mo-1's default collection.
-  public static let imageKey = KeyName.image(CollectionName(owner: "mo-1"))
+  /// The key of the main site's default collection.
+  public static let imageKey = KeyName.image(CollectionName(site: "main"))
+  static let sites = ["main", "north", "south"]
 
-  /// All keys of a cluster. Each `seed` gives another cluster.
+  /// The keys of a site, with those of all collections that other sites could grant to it. Each
+  /// `seed` gives another cluster.
   ///
   /// - Parameter older: the state of all versions but the newest.
   public static func keys(
-    seed: UInt64 = 1, imageVersions: UInt32 = 1, indexVersions: UInt32 = 1, older: KeyState = .open,
+    site: String = "main", seed: UInt64 = 1, imageVersions: UInt32 = 1, indexVersions: UInt32 = 1,
+    older: KeyState = .open,
     grants: [Grant] = [], collections: [String] = ["default", "research"]
   ) -> KeyRing {
     var newest: [(KeyName, UInt32)] = [(.index, indexVersions), (.threshold, 1)]
-    for owner in ["mo-1", "mo-2"] {
-      newest.append((.identity(of: owner), 1))
+    for site in sites {
+      newest.append((.identity(of: site), 1))
       for name in collections {
-        newest.append((.image(CollectionName(owner: owner, name: name)), imageVersions))
+        newest.append((.image(CollectionName(site: site, name: name)), imageVersions))
       }
     }
-    var keys: [KeyID: SecretBytes] = [:]
     var known: [KnownKey] = []
     for (name, last) in newest {
       for id in (1...last).map({ KeyID(name, $0) }) {
-        let key = SecretBytes(sha256(Array("\(seed) \(id)".utf8)))
-        var entry = KnownKey(id, fingerprint: KeyRing.fingerprint(of: key))
+        var entry = KnownKey(id, fingerprint: KeyRing.fingerprint(of: key(id, seed: seed)))
         if id.version < last { entry.state = older }
-        if entry.state != .retired { keys[id] = key }
         known.append(entry)
       }
     }
+    return keys(site: site, seed: seed, among: known, grants: grants)
+  }
+
+  static func keys(site: String, seed: UInt64 = 1, among known: [KnownKey], grants: [Grant])
+    -> KeyRing
+  {
+    let foreign = sites.filter { $0 != site }.flatMap {
+      [KeyName.identity(of: $0), .image(CollectionName(site: $0))]
+    }
+    let held = known.filter { $0.state != .retired && !foreign.contains($0.id.name) }
     return KeyRing(
-      keys: keys, codeSpaces: ["radiology-1", "new"], known: known, grants: grants,
+      keys: Dictionary(uniqueKeysWithValues: held.map { ($0.id, key($0.id, seed: seed)) }),
+      codeSpaces: ["radiology-1", "new"], known: known, grants: grants,
       inventory: SignedInventory(inventory: KeyInventory(keys: known).encoded()))
+  }
+
+  private static func key(_ id: KeyID, seed: UInt64) -> SecretBytes {
+    SecretBytes(sha256(Array("\(seed) \(id)".utf8)))
   }
 }
 

@@ -10,12 +10,14 @@ import TestSupport
 /// Servers and channels within this process. Identities are given without certificates.
 public final class TestNetwork: Sendable {
   public let group: EventLoopGroup
-  /// Answers unless the network was created with ``withRealMaster()``.
-  public let master: FakeMaster
+  /// Stands in front of a real master with slaves.
+  public let master: MasterProxy
   public let masterAddress = Address(host: "mcs-1", port: 1)
   private let network: InProcessNetwork
-  private let masterServer: Server
-  private let realCluster: InProcessCluster?
+  private let backend: LazyCluster
+  private let teardown: Teardown
+  private let servers = Locked<[Server]>([])
+  private let published = Locked<KeyRing?>(nil)
   public let logger = TestNetwork.quietLogger
   /// The log of the owner or user under test.
   public let log = CapturedLog()
@@ -25,34 +27,34 @@ public final class TestNetwork: Sendable {
   static let cluster = "test"
   static let quietLogger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
 
-  /// Creates a network with a fake master, for tests that need errors or count calls.
-  public convenience init() throws {
-    let master = FakeMaster()
+  /// In a suite with the trait `.teardown`, all servers stop at the end of the test.
+  public init() throws {
+    group = EventLoopGroup(count: 2)
+    network = InProcessNetwork()
+    let backend = LazyCluster(on: network, group: group, audit: audit)
+    self.backend = backend
+    master = MasterProxy { try await backend.channel(as: $0) }
     var router = Router()
     master.register(on: &router)
-    try self.init(
-      EventLoopGroup(count: 2), InProcessNetwork(), router, master: master, realCluster: nil)
+    let proxy = Self.makeServer(router, masterAddress, group)
+    teardown = Teardown { [servers] in
+      for server in servers.withLock({ exchange(&$0, with: []) }) + [proxy] {
+        await server.shutdown(graceMilliseconds: 100)
+      }
+      await backend.stop()
+    }
+    try network.listen(proxy, as: identity(.master, "mcs-1"), at: masterAddress)
   }
 
-  /// Creates a network with a real master and slaves.
-  public static func withRealMaster() async throws -> TestNetwork {
-    let (group, network) = (EventLoopGroup(count: 2), InProcessNetwork())
-    let cluster = try await InProcessCluster(on: network, group: group)
-    var router = Router()
-    cluster.master.register(on: &router)
-    return try TestNetwork(group, network, router, master: FakeMaster(), realCluster: cluster)
-  }
-
-  private init(
-    _ group: EventLoopGroup, _ network: InProcessNetwork, _ router: Router, master: FakeMaster,
-    realCluster: InProcessCluster?
-  ) throws {
-    self.group = group
-    self.network = network
-    self.master = master
-    self.realCluster = realCluster
-    masterServer = Self.makeServer(router, masterAddress, group, audit: audit)
-    try network.listen(masterServer, as: identity(.master, "mcs-1"), at: masterAddress)
+  /// Acts for a site without an owner.
+  ///
+  /// - Parameter keys: nil uses those that were published last.
+  public func site(_ name: String = "main", keys: KeyRing? = nil) -> TestSite {
+    let node = name == Identity.mainSite ? "mo-0" : "\(name)/mo-0"
+    let keys = keys ?? published.withLock { $0 }?.delivered(to: name) ?? TestImages.keys(site: name)
+    return TestSite(name: name, keys: keys) { [backend] in
+      try await backend.channel(as: Self.identity(.imageOwner, node))
+    }
   }
 
   public func identity(_ role: Role, _ node: String) throws -> Identity {
@@ -78,27 +80,31 @@ public final class TestNetwork: Sendable {
       router, Address(host: node, port: 1), group, audit: audit, interceptors: interceptors,
       permissions: permissions)
     try network.listen(server, as: identity(role, node), at: server.address)
+    servers.withLock { $0.append(server) }
     let person = Identity(
       uri: "sfmedir://test/\(Identity.site(of: node))/reader+uploader+admin/person")!
     return (server, channel(to: server.address, of: role, as: person))
   }
 
-  /// The keys of an owner or user. With a real master, a refresh gets those of ``publish(_:)``.
+  /// The keys of an owner or user. A refresh gets those of ``publish(_:)``.
   public func keySource(_ ring: KeyRing) -> KeySource {
-    KeySource(ring) { [delivered = realCluster?.delivered] _ in delivered?.withLock { $0 } ?? ring }
+    let site = TestImages.sites.first(where: ring.isAt) ?? ""
+    return KeySource(ring) { [published] _ in published.withLock { $0 }?.delivered(to: site) ?? ring
+    }
   }
 
-  /// Changes the cluster's keys and grants. Returns when the real master enforces them.
+  /// Changes the cluster's keys and grants. Returns when the master enforces them.
   public func publish(_ ring: KeyRing) async throws {
-    guard let realCluster else { preconditionFailure("a fake master has no keys") }
-    realCluster.delivered.withLock { $0 = ring }
-    try await realCluster.keys.refresh()
-    await realCluster.advance { await self.keyUsage()?.count == ring.closed.count }
+    let cluster = try await backend.started()
+    published.withLock { $0 = ring }
+    cluster.delivered.withLock { $0 = ring }
+    try await cluster.keys.refresh()
+    await cluster.advance { await self.keyUsage()?.count == ring.closed.count }
   }
 
-  /// The records under each closed key, according to the real master.
+  /// The records under each closed key, according to the master.
   public func keyUsage() async -> [KeyUsage]? {
-    await realCluster?.master.leaderReport(erasure: nil)?.usage
+    try? await backend.started().master.leaderReport(erasure: nil)?.usage
   }
 
   public func masterChannel(as role: Role, _ node: String) throws -> Channel {
@@ -117,21 +123,31 @@ public final class TestNetwork: Sendable {
       expecting: PeerExpectation(cluster: Self.cluster, role: role), group: group, logger: logger)
   }
 
-  /// Fetches a stored image from the master, as a user's daemon does.
-  public func fetch(_ id: FileID, as user: String = "mu-9") async throws -> FakeMaster.Stored {
-    let call = try await masterChannel(as: .imageUser, user).open(
-      MasterCloudMethods.fetchFiles, CallOptions(timeout: .seconds(300)))
+  /// Fetches a file from the master, as a user's daemon does. The record has no pictures.
+  public func fetch(_ id: FileID, as user: String = "mu-9") async throws
+    -> (record: ObjectRecord, sealed: [UInt8])
+  {
+    let call = try await backend.channel(as: identity(.imageUser, user))
+      .open(MasterCloudMethods.fetchFiles, .generous)
     try await call.sendLast(FetchFilesRequest(fileIDs: [id.bytes]))
     guard let record = try await call.receiveMessage()?.records.first else {
       throw RPCError(.internalError, "the master sent no record")
     }
-    let sealed = try await call.receiveBulk(count: record.sealedBytes, maximum: 1 << 30)
-    return FakeMaster.Stored(record: record, sealed: sealed)
+    var sealed: [UInt8] = []
+    while case .bulk(let bytes) = try await call.receive() { sealed += bytes }
+    return (record, sealed)
   }
 
-  public func stop(_ servers: [Server]) async {
-    for server in servers + [masterServer] { await server.shutdown(graceMilliseconds: 100) }
-    await realCluster?.stop()
+  /// The master's counts of files, series and log entries.
+  public func status() async throws -> ClusterStatusReply {
+    try await backend.channel(as: identity(.imageUser, "mu-9"))
+      .unary(MasterCloudMethods.clusterStatus, Empty(), .generous)
+  }
+
+  /// Stops the given servers first, and then all others.
+  public func stop(_ first: [Server] = []) async {
+    for server in first { await server.shutdown(graceMilliseconds: 100) }
+    await teardown()
   }
 
   static func makeServer(
@@ -145,5 +161,11 @@ public final class TestNetwork: Sendable {
     return Server(
       inProcess: configuration,
       router: router, group: group, logger: quietLogger)
+  }
+}
+
+extension KeyRing {
+  fileprivate func delivered(to site: String) -> KeyRing {
+    isAt(site) ? self : TestImages.keys(site: site, among: inventory?.keys ?? [], grants: grants)
   }
 }

@@ -11,17 +11,17 @@ public final class CapturedAudit: CallAuditor, AuditTrail {
   public var events: [AuditEvent] { recorded.withLock { $0 } }
   public var alarms: [AuditEvent] { recorded.withLock { $0.filter(\.isAlarm) } }
 
-  /// The caller's name in each entry of the method that names the image.
-  public func callers<Request, Reply>(of method: Method<Request, Reply>, image: [UInt8]) -> [String]
+  /// The caller's name in each entry of the method that names the file.
+  public func callers<Request, Reply>(of method: Method<Request, Reply>, file: [UInt8]) -> [String]
   {
-    recorded.withLock { $0 }.filter { $0.action == method.name && $0.images.contains(image) }.map(
+    recorded.withLock { $0 }.filter { $0.action == method.name && $0.files.contains(file) }.map(
       \.person)
   }
 
   public func record(_ event: AuditEvent) { recorded.withLock { $0.append(event) } }
 
-  public func record(_ context: CallContext, images: [[UInt8]], detail: String, error: RPCError?) {
-    record(AuditEvent(action: context.method, person: context.identity.node, images: images))
+  public func record(_ context: CallContext, files: [[UInt8]], detail: String, error: RPCError?) {
+    record(AuditEvent(action: context.method, person: context.identity.node, files: files))
   }
 
   public func admit(_ context: CallContext) {}

@@ -1,0 +1,161 @@
+import Base
+import Dicom
+import ImagePipeline
+import ImageTestSupport
+import Messages
+import RPC
+import TestScheduling
+import TestSupport
+import Testing
+
+/// What the owner concludes from copies, patients, notes and damaged files.
+@Suite(.calls, .teardown) struct CopyTests {
+  private let fixture: OwnerFixture
+
+  init() throws { fixture = try OwnerFixture() }
+
+  @Test func anotherPictureNeverTakesThePlaceOfAnInstance() async throws {
+    try await fixture.store(slice())
+    let lossy = DicomTag(0x0028, 0x2110, .cs)
+    for changes in [
+      [:], [.seriesUID: "1.8"], [.studyUID: "1.9"], [lossy: "01", .instanceNumber: "2"],
+    ] {
+      let refusal = await fixture.refusal(slice(shade: 2, changes).file())
+      #expect(refusal?.reason == .instanceConflict)
+    }
+    #expect(try await fixture.store(slice(1, [.issuer: "PACS"])).existed)
+  }
+
+  @Test func aDamagedInstanceIsNotIntactUntilAGoodCopyReplacesIt() async throws {
+    var bare = slice(2)
+    bare[.pixelData] = nil
+    let question = CheckInstancesRequest(instanceUids: ["1.2.3.1", "1.2.3.2"])
+    let cut = Array(slice().file().dropLast(9))
+    for (files, intact) in [
+      ([cut, bare.file()], false), ([1, 2].map { slice($0).file() }, true),
+    ] {
+      for file in files {
+        #expect(try await fixture.store(file).metadata?.damage.isEmpty == intact)
+      }
+      let states = try await fixture.ask(ImageOwnerMethods.checkInstances, question).instances
+      #expect(states.map(\.intact) == [intact, intact] && states.map(\.stored) == [true, true])
+    }
+  }
+
+  @Test func aShorterStumpDoesNotReplaceADamagedCopy() async throws {
+    let file = slice().file()
+    var removed: [Int] = []
+    for missing in [20, 40, 9] {
+      removed.append(try await fixture.store(Array(file.dropLast(missing))).removedIDs.count)
+    }
+    #expect(removed == [0, 0, 1])
+  }
+
+  @Test func copiesOfAnInstanceAreStoredOnceAndCorrectionsReplaceThem() async throws {
+    let first = try await fixture.store(slice()).fileID
+    let lossy = DicomTag(0x0028, 0x2110, .cs)
+    for copy in [
+      slice().file(transferSyntax: TransferSyntax.implicitLittleEndian),
+      slice(shade: 2, [lossy: "01"]).file(),
+      Array(slice().file().dropLast(100)),
+    ] {
+      let reply = try await fixture.store(copy)
+      #expect(reply.existed && reply.fileID == first)
+    }
+    #expect(
+      await fixture.refusal(slice(shade: 2, [lossy: "01", .patientID: "2"]).file())?.reason
+        == .lossyCorrection)
+    let object = try await fixture.view(first).id.bytes
+    let position = try await changes(since: nil).position
+    let corrected = try await fixture.store(slice(1, [.patientName: "MUELLER"]))
+    #expect(corrected.removedIDs == [first])
+    #expect(
+      try await changes(since: position).changes.filter { $0.record == nil }.map(\.objectID) == [
+        object
+      ])
+    try await fixture.remove(first, restores: true)
+    #expect(try await fixture.listed().map(\.fileID) == [first])
+    try await fixture.store(slice(1, [.patientName: "MUELLER"]))
+    #expect(try await fixture.listed().map(\.fileID) == [corrected.fileID])
+  }
+
+  private func changes(since position: ChangePosition?) async throws -> ObjectChanges {
+    let call = try await fixture.network.masterChannel(as: .imageUser, "mu-1").open(
+      MasterCloudMethods.streamChanges, .generous)
+    try await call.sendLast(StreamChangesRequest(position: position))
+    return try await call.receiveOnly()
+  }
+
+  @Test func concurrentCopiesLeaveOneFile() async throws {
+    try await withThrowingDiscardingTaskGroup { group in
+      for copy in 1...4 {
+        group.addTask { try await fixture.store(slice(1, [.manufacturer: "\(copy)"])) }
+        group.addTask { try await fixture.store(slice(2, [.patientName: "\(copy)"])) }
+      }
+    }
+    #expect(try await fixture.listed().count == 2)
+    #expect(
+      try await fixture.listed(removed: true).map(\.metadata?.dicom?.instanceUid)
+        == .init(repeating: "1.2.3.2", count: 3))
+  }
+
+  @Test func notesCopiesAndLabelsDoNotReachOtherPatients() async throws {
+    let other: [DicomTag: String] = [.studyUID: "1.9", .patientID: "2"]
+    try await fixture.store(slice(1, other))
+    #expect(await fixture.refusal(slice(shade: 2).file())?.reason == .instanceConflict)
+    #expect(try await fixture.store(note).removedIDs == [])
+    #expect(try await fixture.store(slice(2, other)).dropped == "")
+    let refusal = await refusalOf {
+      try await fixture.label(.accession("A-0815"), ["diagnosis": "C71"])
+    }
+    #expect(refusal?.reason == .severalPatients)
+  }
+
+  @Test func rejectedInstancesAndOwnAnswersAreDropped() async throws {
+    let id = try await fixture.store(slice()).fileID
+    #expect(try await fixture.store(note).removedIDs == [id])
+    let answer = DataSet.answer(
+      to: slice(), pixels: [1, 2, 3, 4], width: 2, height: 2, seriesUID: "1.5", instanceUID: "1.6",
+      milliseconds: 0)
+    for set in [slice(), slice(shade: 2), slice(2), answer] {
+      #expect(try await fixture.store(set).dropped != "")
+    }
+    let question = CheckInstancesRequest(instanceUids: ["1.2.3.1", "1.2.3.9", "1.6", ""])
+    #expect(
+      try await fixture.ask(ImageOwnerMethods.checkInstances, question).instances.map(\.stored) == [
+        false, true, false, false,
+      ])
+    try await fixture.remove(id, restores: true)
+    #expect(try await fixture.listed().count == 2)
+  }
+
+  @Test func aCorrectedPatientIDMovesTheStudyWithItsIDsAndLabels() async throws {
+    let wrong = try await fixture.store(all: [slice(1).file(), slice(2).file()])[0]
+    try await fixture.label(.id(wrong.patientID), ["smoker": "yes"])
+    try await fixture.label(.id(wrong.seriesID), ["diagnosis": "C71"])
+    #expect(await fixture.refusal(slice(3, [.patientID: "2"]).file())?.reason == .severalPatients)
+    let right = try await fixture.store(slice(1, [.patientID: "2"]))
+    #expect(right.studyID == wrong.studyID && right.seriesID == wrong.seriesID)
+    #expect(right.patientID != wrong.patientID)
+    try await fixture.store(slice(3, [.patientID: "2"]))
+    #expect(try await fixture.listed(.patient("2")).count == 3)
+    #expect(try await fixture.listed(.patient("P-4711")).isEmpty)
+    #expect(try await Set(fixture.labels()) == ["diagnosis=C71"])
+  }
+
+  @Test func aCopyThatCannotBeReadNowIsNotReplaced() async throws {
+    let id = try await fixture.store(slice()).fileID
+    fixture.master.alter(try #require(FileID(id))) { $0.files[0].sealed = nil }
+    #expect(await fixture.refusal(slice(shade: 2).file())?.reason == .notEnoughShadows)
+    try await fixture.remove(id)
+    #expect(await fixture.refusal(slice(shade: 2).file()) == nil)
+  }
+
+  @Test func twoPatientsCannotBeginOneStudyAtOnce() async throws {
+    try await fixture.race(at: MasterCloudMethods.putObject) {
+      #expect(await fixture.refusal(slice(2, [.patientID: "2"]).file())?.reason == .severalPatients)
+    } with: {
+      try await fixture.store(slice())
+    }
+  }
+}

@@ -1,0 +1,183 @@
+import Dicom
+import ImagePipeline
+import ImageTestSupport
+import Messages
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import ImageOwner
+
+/// History and undo of a shared series with two files and a diagnosis.
+@Suite(.calls, .teardown) struct UndoTests {
+  private let fixture: OwnerFixture
+  private let first: StoreReply
+  private let original: [FileEntry]
+  private var series: SubjectTarget.Name { .id(first.seriesID) }
+
+  init() async throws {
+    fixture = try OwnerFixture()
+    first = try await fixture.store(
+      all: [slice(1).file(), slice(2).file()], labels: .init(["diagnosis": "glioma"]),
+      into: "research")[0]
+    original = try await fixture.listed()
+  }
+
+  private func lastCommand() async throws -> [UInt8] {
+    try #require(await fixture.history().last).command
+  }
+
+  @Test func theHistoryNamesEachChangeWithItsPerson() async throws {
+    let label = try await fixture.called(by: .uploader, "bob").label(
+      series, ["diagnosis": "normal"])
+    try await fixture.remove(first.fileID)
+    try await fixture.move(first.seriesID, to: "default")
+    try await fixture.withhold("P-4711")
+    try await fixture.store(TestImages.png())
+    let entries = try await fixture.history(.init(target: .init(name: series)))
+    try #require(entries.count == 6)
+    #expect(Set(entries[..<2].map(\.change)) == ["diagnosis: (none) -> glioma", "stored 2 files"])
+    #expect(
+      entries[2...].map(\.change) == [
+        "diagnosis: glioma -> normal", "removed 1 file", "collection: research -> default",
+        "patient P-4711 withheld",
+      ])
+    #expect(entries[2].command == label.command && label.undoDays == 14)
+    #expect(try await fixture.history(.init(person: "bob")) == [entries[2]])
+    #expect(
+      try await fixture.history(.init(sinceMilliseconds: entries[5].timeMilliseconds)).map(\.action)
+        == [.withhold, .store])
+  }
+
+  @Test func anotherOwnerTakesBackEachKindOfChange() async throws {
+    let second = try OwnerFixture(beside: fixture)
+    let changes: [() async throws -> Void] = [
+      { try await fixture.label(series, ["diagnosis": "normal", "grade": "1"]) },
+      { try await fixture.label(series, ["diagnosis": ""]) },
+      { try await fixture.label(.id(first.fileID), ["diagnosis": "bleed"]) },
+      { try await fixture.label(.id(first.patientID), ["smoker": "yes"]) },
+      { try await fixture.remove(first.fileID) }, { try await fixture.remove(first.patientID) },
+      { try await fixture.move(first.studyID, to: "default") },
+      { try await fixture.store(slice(3)) }, { try await fixture.store(TestImages.png()) },
+      { try await fixture.store(slice(1, [.patientID: "2"])) },
+      { try await fixture.store(slice(1, [.studyUID: "1.9"])) },
+      { try await fixture.store(note) },
+    ]
+    for (number, change) in changes.enumerated() {
+      try await change()
+      #expect(try await fixture.listed() != original, "change \(number)")
+      let reply = try await second.undo(lastCommand())
+      #expect(reply.entries.allSatisfy { $0.obstacle.isEmpty }, "change \(number)")
+      try #require(await fixture.listed() == original, "change \(number)")
+      #expect(
+        try await fixture.fetchElsewhere(first.fileID).metadata.labels.text == "diagnosis=glioma")
+    }
+  }
+
+  @Test func aRestorationAndAnUndoCanBeUndone() async throws {
+    try await fixture.remove(first.seriesID)
+    let undo = try await fixture.undo(fixture.remove(first.seriesID, restores: true).command)
+    #expect(try await fixture.listed() == [])
+    try await fixture.undo(undo.command)
+    #expect(try await fixture.listed() == original)
+    #expect(try await fixture.undo(undo.command).command == [], "nothing is left to do")
+  }
+
+  @Test func aPictureReturnsToItsPatient() async throws {
+    let id = try await fixture.store(
+      TestImages.png(), labels: .init(["patient": "7", "study": "s"])
+    ).fileID
+    let before = try await fixture.listed()
+    let change = try await fixture.label(.id(id), ["patient": "8"])
+    #expect(try await fixture.listed(.patient("8")).map(\.fileID) == [id])
+    try await fixture.undo(change.command)
+    #expect(try await fixture.listed() == before)
+  }
+
+  @Test func oneUndoTakesBackAllThatAPersonHasDoneButKeepsNewSeries() async throws {
+    let thief = try fixture.called(by: .uploader, "thief")
+    for value in ["F", "M"] {
+      try await thief.label(series, ["diagnosis": value])
+      try await thief.store(slice(1, [.sex: value, .patientID: value]))
+    }
+    try await thief.move(first.seriesID, to: "default")
+    try await thief.store(note)
+    let new = try await thief.store(TestImages.png()).fileID
+    let reply = try await fixture.undo(ChangeSelection(person: "thief"))
+    #expect(reply.entries.filter { $0.obstacle != "" }.map(\.isKept) == [true])
+    #expect(try await fixture.remove(new).files == 1)
+    #expect(try await fixture.listed() == original)
+  }
+
+  @Test func aValueThatWasChangedAgainStaysAndIsNamed() async throws {
+    let wrong = try await fixture.label(series, ["diagnosis": "normal", "grade": "1"])
+    try await fixture.label(series, ["diagnosis": "bleed"])
+    #expect(
+      try await fixture.undo(wrong.command).entries.map(\.obstacle) == ["it was changed again", ""])
+    #expect(try await Set(fixture.labels()) == ["diagnosis=bleed"])
+    let removal = try await fixture.remove(first.seriesID)
+    let copy = try await fixture.store(slice(1, [.sex: "F"])).fileID
+    #expect(
+      try await fixture.undo(removal.command).entries.map(\.obstacle) == [
+        "", "another copy was stored since",
+      ])
+    #expect(try await Set(fixture.listed().map(\.fileID)) == [copy, original[1].fileID])
+  }
+
+  @Test func onlyThePlanThatWasShownIsCarriedOut() async throws {
+    let bob = try fixture.called(by: .uploader, "bob")
+    try await bob.label(series, ["a": "1"])
+    let shown = try await fixture.undo(.init(person: "bob"), plan: [])
+    try await bob.label(series, ["b": "2"])
+    #expect(
+      await refusalOf { _ = try await fixture.undo(.init(person: "bob"), plan: shown.plan) }?.code
+        == .failedPrecondition)
+    #expect(await refusalOf { try await fixture.undo(ChangeSelection()) }?.code == .invalidArgument)
+    #expect(try await Set(fixture.labels()) == ["diagnosis=glioma a=1 b=2"])
+  }
+
+  @Test func anUndoNeverEndsAWithholdingButTakesBackARelease() async throws {
+    let objection = try await fixture.withhold("P-4711")
+    #expect(try await fixture.undo(objection.command).entries.map(\.isKept) == [true, true])
+    #expect(try await fixture.listed().map(\.withheld) == [true, true])
+    let release = try await fixture.withhold("P-4711", false)
+    try await fixture.undo(objection.command)
+    #expect(try await !fixture.isShared(first.fileID))
+    try await fixture.undo(release.command)
+    #expect(try await fixture.listed().map(\.withheld) == [true, true])
+  }
+
+  @Test func theUndoOfAMoveOrACorrectionKeepsALaterObjection() async throws {
+    let move = try await fixture.move(first.seriesID, to: "default")
+    try await fixture.store(slice(1, [.patientID: "2"]))
+    let correction = try await lastCommand()
+    try await fixture.withhold("2")
+    try await fixture.undo(correction)
+    #expect(try await fixture.undo(move.command).entries.map(\.isKept) == [true])
+    #expect(try await fixture.listed(.patient("P-4711")).map(\.withheld) == [true, true])
+  }
+
+  @Test func aSpoiledRowIsRepaired() async throws {
+    for row in try await fixture.view(first.fileID).record.rows {
+      try await fixture.network.site().change(row.name, .label) { _ in
+      } forge: {
+        $0.sealed[30] ^= 1
+      }
+      #expect(try await fixture.listed().map(\.problem.isEmpty) == [false, false], "\(row.name)")
+      try await fixture.undo(ChangeSelection(person: "unknown"))
+      try #require(await fixture.listed() == original, "\(row.name)")
+    }
+    #expect(try await fixture.fetch(first.fileID).file == slice().file())
+  }
+
+  @Test func aKeyThatAThiefHasReplacedReturnsAlsoAfterARewrap() async throws {
+    let row = RowName(.object, try await fixture.view(first.fileID).id.bytes)
+    try await fixture.network.site().change(row, .rewrap) { $0.objectKey = TestImages.key(5) }
+    await #expect(throws: PipelineError.self) { try await fixture.fetch(first.fileID) }
+    let keys = TestImages.keys(imageVersions: 2, older: .closed)
+    try await fixture.network.publish(keys)
+    #expect(try await fixture.owner.rewrap() == 4)
+    try await fixture.undo(ChangeSelection(person: "test"))
+    #expect(try await fixture.fetch(first.fileID, keys: keys).file == slice().file())
+  }
+}
