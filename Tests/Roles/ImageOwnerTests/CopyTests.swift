@@ -151,6 +151,19 @@ import Testing
     #expect(await fixture.refusal(slice(shade: 2).file()) == nil)
   }
 
+  @Test func anUploadReplacesALostFileAndKeepsItsLabels() async throws {
+    let id = try await fixture.store(slice(), into: "research").fileID
+    try await fixture.label(.id(id), ["a": "1"])
+    let lost = try await fixture.view(id).id
+    fixture.master.alter(MasterCloudMethods.hasFiles) { $0.stored = [false] }
+    let question = CheckFilesRequest(fileDigests: [sha256(slice().file())])
+    #expect(try await !fixture.ask(ImageOwnerMethods.checkFiles, question).files[0].existed)
+    try await fixture.store(slice())
+    let stored = try await fixture.fetch(id)
+    #expect(stored.view.id != lost && stored.view.collection == "research")
+    #expect(try await fixture.labels() == ["a=1"])
+  }
+
   @Test func twoPatientsCannotBeginOneStudyAtOnce() async throws {
     try await fixture.race(at: MasterCloudMethods.putObject) {
       #expect(await fixture.refusal(slice(2, [.patientID: "2"]).file())?.reason == .severalPatients)

@@ -16,7 +16,7 @@ import Testing
     let before = fixture.master.allCalls
     let files = try await fixture.ask(ImageOwnerMethods.checkFiles, .init(fileDigests: digests))
       .files
-    #expect(fixture.master.allCalls == before + 1)
+    #expect(fixture.master.allCalls == before + 2)
     #expect(files.count == 1000 && files.filter(\.existed).map(\.index) == [700])
     #expect(files[700].fileID == stored.fileID && files[700].seriesID == stored.seriesID)
     for wrong in [[[1, 2]], digests + digests] {
