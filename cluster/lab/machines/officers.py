@@ -44,8 +44,8 @@ class Officers:
             self.run(name, f"sfmedir login {PASSPHRASE}")
         self.decide(script(GUIDE, "## Add a second site"))
         self.run("ida", f"sfmedir login ida.join {PASSPHRASE}")
-        self.decide(script(GUIDE, "## Erase images").replace("ID", image))
-        self.run("eva", script(GUIDE, "## Share images", "## Read the audit"))
+        self.decide(script(GUIDE, "## Erase files").replace("ID", image))
+        self.run("eva", script(GUIDE, "## Share files", "## Read the audit"))
 
     def split_and_restore(self):
         """Splits the seal key, deletes the KCE's state, and restores it from a backup."""
