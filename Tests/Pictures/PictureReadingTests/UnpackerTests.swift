@@ -187,7 +187,7 @@ import Testing
     #expect(try await unpack(zip).files == ["a": [1]])
   }
 
-  @Test mutating func aReaderServesManyArchivesAndIsReplacedIfItDies() async throws {
+  @Test mutating func aReaderServesManyGzipFilesButNothingAfterAnArchive() async throws {
     let reader = try await TakenOverReader("", readers: 0)
     unpacker.program = reader.folder.path("reader")
     let file = try TestArchive.compressed([1])
@@ -195,6 +195,9 @@ import Testing
     try #require(reader.pids.count == 1)
     kill(reader.pids[0], SIGKILL)
     #expect(try await unpack(file).files == ["upload": [1]])
+    let tar = try TestArchive.make("ustar", [.file("a")], filter: "gzip")
+    for _ in 0..<3 { _ = try await unpack(tar) }
+    #expect(reader.pids.count == 4)
   }
 
   @Test func theDiskGetsNeitherNamesNorPlainBytes() async throws {

@@ -5,6 +5,13 @@ import RPC
 
 /// The daemon's side of unpacking one archive. It checks all that the reader sends, and blocks.
 struct Extraction {
+  struct Outcome {
+    let files: [ArchiveListing.File]
+    let contents: Scratch
+    /// The input was one gzip file, so libarchive has not seen it.
+    var usedOnlyZlib = false
+  }
+
   private let archive: Scratch
   private let process: ReaderProcess
   private let limits: Unpacker.Limits
@@ -27,7 +34,7 @@ struct Extraction {
     allowedBytes = min(limits.totalBytes, limits.freeBytes + limits.ratio * archive.count)
   }
 
-  func run(name: String) throws -> (files: [ArchiveListing.File], contents: Scratch) {
+  func run(name: String) throws -> Outcome {
     process.beginFile(allowing: limits.seconds + Double(archive.count >> 18))
     guard try isCompressed(0..<archive.count, of: archive) else { return try extract(archive) }
     let plain = archive.another()
@@ -37,13 +44,13 @@ struct Extraction {
     let isArchive =
       path.lowercased().hasSuffix(".tar") || start.dropFirst(257).starts(with: "ustar".utf8)
     if isArchive { return try extract(plain) }
-    return (
-      [ArchiveListing.File(path: path.isEmpty ? "file" : path, range: .success(range))], plain
-    )
+    let file = ArchiveListing.File(path: path.isEmpty ? "file" : path, range: .success(range))
+    return Outcome(
+      files: [file], contents: plain, usedOnlyZlib: try archive.read(0..<2) == [0x1F, 0x8B])
   }
 
   private func extract(_ input: Scratch) throws
-    -> (files: [ArchiveListing.File], contents: Scratch)
+    -> Outcome
   {
     let contents = input.another()
     var listing = ArchiveListing(limits: limits)
@@ -66,7 +73,7 @@ struct Extraction {
         files[index].path = Self.plainName(files[index].path)
       }
     }
-    return (files, contents)
+    return Outcome(files: files, contents: contents)
   }
 
   /// False for a compressed NIfTI file, which is stored as it is.

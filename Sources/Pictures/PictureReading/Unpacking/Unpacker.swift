@@ -34,7 +34,7 @@ public struct Unpacker: Sendable {
   private let memoryBytes: Int
   private let gate = AdmissionGate(
     name: "archives being unpacked", places: 4, bytes: 1, queueLimit: 256)
-  /// Saves the start of a process for each file of a folder of compressed files.
+  /// Saves the start of a process for each file of a folder of gzip files.
   private let idle = Locked<[ReaderPool.Reader]>([])
 
   /// - Parameter wholeFileBytes: the most bytes of a file that may be in memory.
@@ -53,12 +53,13 @@ public struct Unpacker: Sendable {
   public func unpack(
     name: String, start: [UInt8], rest: BulkReader, each: (Entry) async throws -> Void
   ) async throws {
-    let (files, contents) = try await extract(receive(start, rest), named: name)
-    for file in files {
+    let outcome = try await extract(receive(start, rest), named: name)
+    for file in outcome.files {
       try Task.checkCancellation()
       try await each(
         Entry(
-          path: file.path, isOnMedium: file.isOnMedium, content: file.range.map(contents.reader)))
+          path: file.path, isOnMedium: file.isOnMedium,
+          content: file.range.map(outcome.contents.reader)))
     }
   }
 
@@ -76,7 +77,7 @@ public struct Unpacker: Sendable {
   }
 
   private func extract(_ archive: Scratch, named name: String) async throws
-    -> (files: [ArchiveListing.File], contents: Scratch)
+    -> Extraction.Outcome
   {
     let place = try await gate.enter()
     defer { place.leave() }
@@ -91,12 +92,13 @@ public struct Unpacker: Sendable {
           reader.process = process
           return try Extraction(of: archive, by: process, limits: limits).run(name: name)
         }
-        if reader.process?.files ?? .max < ReaderPool.filesPerReader {
+        // A reader that an archive has taken over could falsify the files of the next one.
+        if result.usedOnlyZlib, reader.process?.files ?? .max < ReaderPool.filesPerReader {
           idle.withLock { $0.append(reader) }
         }
         return result
       } catch is ReaderSocket.Failure where used != nil {
-        // An earlier archive may have damaged the reader, or it was dead already.
+        // The reader may have died while it was idle.
         used = nil
       } catch {
         throw Self.explained(error, end: await reader.queue.run { reader.process?.stop() })
