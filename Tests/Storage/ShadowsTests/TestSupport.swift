@@ -122,7 +122,7 @@ final class ListedEntropy: Entropy, @unchecked Sendable {
 }
 
 /// The key of all tags in these tests: 64 65 ... 83 (hexadecimal).
-let tagKey = SecretBytes([UInt8](100..<132))
+let macKey = SecretBytes([UInt8](100..<132))
 
 extension BaiScheme {
   func codec(_ byteCount: Int, _ threshold: Int, epoch: UInt32 = 3, id: ObjectID = sequentialID)
@@ -130,7 +130,7 @@ extension BaiScheme {
   {
     ShadowCodec(
       try StripeLayout(scheme: self, parts: [UInt64(byteCount)], threshold: threshold),
-      objectID: id, epoch: epoch, tagKey: tagKey)
+      objectID: id, epoch: epoch, macKey: macKey)
   }
 
   /// The reference implementation writes 36 bytes before each share.

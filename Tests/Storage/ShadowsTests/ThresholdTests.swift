@@ -81,7 +81,7 @@ import Testing
     let other = SecretBytes(Array(1...32))
     func seal(_ threshold: Int) -> EncryptedThreshold {
       EncryptedThreshold(
-        threshold: threshold, tagKey: tagKey, key: key, keyVersion: 0x0102_0304,
+        threshold: threshold, macKey: macKey, key: key, keyVersion: 0x0102_0304,
         objectID: sequentialID, epoch: 9,
         entropy: SystemEntropy())
     }
@@ -91,7 +91,7 @@ import Testing
       let again = try EncryptedThreshold(parsing: sealed.bytes)
       #expect(again == sealed && again.keyVersion == 0x0102_0304)
       let opened = try again.open(key: key, objectID: sequentialID, epoch: 9)
-      #expect(opened == (threshold, tagKey))
+      #expect(opened == (threshold, macKey))
     }
     #expect(seal(3) != seal(3))
     let sealed = seal(6)
@@ -119,7 +119,7 @@ import Testing
   /// The vector of docs/formats/encrypted-threshold.md, from another implementation of AES-GCM.
   @Test func theEncryptedThresholdIsAsPublished() throws {
     let sealed = EncryptedThreshold(
-      threshold: 3, tagKey: tagKey, key: key, keyVersion: 1, objectID: sequentialID, epoch: 1,
+      threshold: 3, macKey: macKey, key: key, keyVersion: 1, objectID: sequentialID, epoch: 1,
       entropy: ListedEntropy(Array(0x20..<0x2c)))
     let published =
       "00000001" + "202122232425262728292a2b" + "d13aa6706c981a0e1a7c42cec118f4f9"
@@ -128,7 +128,7 @@ import Testing
     #expect(sealed.bytes.hex == published)
     let opened = try EncryptedThreshold(parsing: [UInt8](hex: published)!)
       .open(key: key, objectID: sequentialID, epoch: 1)
-    #expect(opened == (3, tagKey))
+    #expect(opened == (3, macKey))
   }
 
   /// The seal is valid, but the plain text has another format.
