@@ -10,7 +10,7 @@ import Testing
   @Test(arguments: [(9, 0), (0, 9)] as [(Term, Index)])
   func aNodeThatGoesBackIsFound(_ checked: (Term, Index)) throws {
     let simulation = Simulation(seed: 1)
-    let membership = Membership([Member(id: "a", role: .data)])
+    let membership = Membership([Voter(id: "a", role: .data)])
     let node = try SimulatedNode(
       id: "a", role: .data, membership: membership, clockDrift: 0, clockStart: 0)
     try node.start(at: 0, configuration: RaftConfiguration(), mutant: nil)
