@@ -9,8 +9,8 @@ import Testing
 @Suite(.computes) struct MessagesTests {
   private static func record(_ entropy: SeededEntropy) -> ObjectRecord {
     ObjectRecord(
-      fileID: entropy.bytes(16),
-      owner: "mo-\(entropy.uniform(below: 100))",
+      objectID: entropy.bytes(16),
+      site: "site-\(entropy.uniform(below: 100))",
       pictures: (0..<entropy.uniform(below: 4)).map { frame in
         let code = MaskedCode(
           codeSpace: entropy.bytes(8).hex,
@@ -19,8 +19,8 @@ import Testing
         return SearchablePicture(
           frame: UInt32(frame), code: code, sealedDescriptor: entropy.bytes(113))
       },
-      wrappedDataKey: entropy.bytes(Int(entropy.uniform(below: 80))),
-      sealedTags: entropy.bytes(Int(entropy.uniform(below: 3000))),
+      sealedSummary: entropy.bytes(Int(entropy.uniform(below: 80))),
+      sharedSummary: entropy.bytes(Int(entropy.uniform(below: 3000))),
       sealedBytes: entropy.next(),
       storedAtMilliseconds: entropy.next())
   }
@@ -31,7 +31,7 @@ import Testing
       var result = SearchResult(
         rank: UInt32(truncatingIfNeeded: entropy.next()),
         record: entropy.uniform(below: 4) == 0 ? nil : Self.record(entropy))
-      result.record?.owner = "größer ≠ kleiner"
+      result.record?.site = "größer ≠ kleiner"
       #expect(try SearchResult(decoding: result.encoded()) == result)
     }
     #expect(try Empty(decoding: Empty().encoded()) == Empty())
@@ -49,11 +49,11 @@ import Testing
 
   /// protobuf's rules: the last case in the bytes counts, and a case of a later version is ignored.
   @Test func aOneofHasAtMostOneCase() throws {
-    let delete = LogCommand(command: .deleteImage(DeleteImage(owner: "mo-1")), sequence: 7)
+    let commit = LogCommand(command: .commitRows(CommitRows(site: "main")), sequence: 7)
     let forget = LogCommand(command: .removeSlave(RemoveSlave(slave: "scs-1")))
-    #expect(try LogCommand(decoding: delete.encoded()) == delete)
-    #expect(try LogCommand(decoding: forget.encoded() + delete.encoded()) == delete)
-    let both = try LogCommand(decoding: delete.encoded() + forget.encoded())
+    #expect(try LogCommand(decoding: commit.encoded()) == commit)
+    #expect(try LogCommand(decoding: forget.encoded() + commit.encoded()) == commit)
+    let both = try LogCommand(decoding: commit.encoded() + forget.encoded())
     #expect(both == LogCommand(command: forget.command, sequence: 7))
     // Field 31 is not defined yet.
     #expect(try LogCommand(decoding: [0xfa, 0x01, 0x00]) == LogCommand())
