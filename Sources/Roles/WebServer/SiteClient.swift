@@ -98,7 +98,7 @@ struct SiteClient: Sendable {
   func store<Item>() async throws -> StoreClient<Item> {
     // The owner refuses a person without the role before the body arrives.
     _ = try await call(ImageOwnerMethods.checkFiles, CheckFilesRequest())
-    return StoreClient(try await channels.owner.open(ImageOwnerMethods.store, options(6 * 3600)))
+    return StoreClient(try await channels.owner.open(ImageOwnerMethods.store, options(3600)))
   }
 
   /// The items of a listing, and its last message. The user's daemon omits withheld patients.
