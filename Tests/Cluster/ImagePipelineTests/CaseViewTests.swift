@@ -46,7 +46,8 @@ import Testing
 
   @Test mutating func otherSitesGetOnlyCodesAndNeverAWiderOneInPlaceOfAText() throws {
     object.label(levels[0], ["diagnosis": "B20"])
-    #expect(try texts(at: "north") == ["", ""])
+    #expect(try object.answer().rows.last?.shared == [], "the labels of a patient stay")
+    object.rows.removeLast()
     object.label(levels[1], ["diagnosis": "normal", "grade": "4"])
     object.label(levels[3], ["diagnosis": "a small bleed"])
     #expect(try texts(at: "north") == ["", "diagnosis=normal"])

@@ -100,7 +100,14 @@ actor LazyCluster {
 
   func started() async throws -> InProcessCluster {
     guard !isStopped else { throw RPCError(.unavailable, "the master has stopped") }
-    let task = start ?? Task { try await InProcessCluster(on: network, group: group, audit: audit) }
+    let task =
+      start
+      ?? Task {
+        // Opening a slave blocks.
+        try await BlockingQueue(width: 1).host { [network, group, audit] in
+          try await InProcessCluster(on: network, group: group, audit: audit)
+        }
+      }
     start = task
     return try await task.value
   }

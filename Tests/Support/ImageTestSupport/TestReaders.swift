@@ -6,7 +6,7 @@ public let readerProgram = "\(productsFolder() ?? ".")/\(ReaderPool.programName)
 
 extension ReaderPool {
   /// One pool for all tests that do not examine it.
-  public static let forTests = ReaderPool(
+  static let forTests = ReaderPool(
     program: readerProgram, workers: 2, logger: TestNetwork.quietLogger)
 }
 
