@@ -10,6 +10,7 @@ final class ArchiveReader {
   /// libarchive uses these bytes until it asks for the next ones.
   private let input = UnsafeMutableRawBufferPointer.allocate(
     byteCount: UnpackChannel.pieceBytes, alignment: 16)
+  private var hasDamagedEntry = false
   private var position: Int64 = 0
   private var output = [UInt8](repeating: 0, count: UnpackChannel.pieceBytes)
 
@@ -61,12 +62,21 @@ final class ArchiveReader {
         // For ZIP and tar, warnings are about names. For a disc, they mean that content is skipped.
         guard format != ARCHIVE_FORMAT_ISO9660 else { return false }
         try copy(entry)
-      case ARCHIVE_EOF:
-        // libarchive accepts a tar file that is cut off between two entries.
-        return format != ARCHIVE_FORMAT_TAR
-          || archive_filter_bytes(archive, 0) > archive_read_header_position(archive)
+      case ARCHIVE_EOF: return hasProperEnd
       default: return false
       }
+    }
+  }
+
+  private var hasProperEnd: Bool {
+    switch format {
+    case ARCHIVE_FORMAT_TAR:
+      // libarchive accepts mere zeros, and a tar file that is cut off between two entries.
+      archive_file_count(archive) > 0
+        && archive_filter_bytes(archive, 0) > archive_read_header_position(archive)
+    // A disc has no checksums, so damage means that its end is missing.
+    case ARCHIVE_FORMAT_ISO9660: !hasDamagedEntry
+    default: true
     }
   }
 
@@ -86,6 +96,7 @@ final class ArchiveReader {
     } else {
       let size = archive_entry_size_is_set(entry) != 0 ? archive_entry_size(entry) : 0
       let isIntact = try copyContent().map { $0 >= size } ?? false
+      if !isIntact { hasDamagedEntry = true }
       try channel.endEntry(isIntact ? .intactFile : .damagedFile, path: path)
     }
   }
