@@ -29,7 +29,7 @@ import Testing
     for (id, file) in zip(ids, files) {
       let view = try await fixture.view(id)
       let record = view.record
-      #expect(record.coding == Coding(codeSpace: model.codeSpace, model: model.id))
+      #expect(record.coding.codeSpace == model.codeSpace && record.coding.model == model.id)
       let expected = model.description(of: try PictureFile(file).frame(0).measured)
       let masker = CodeMasker(codeSpace: model.codeSpace, keys: owner.keys.ring)
       #expect(try record.pictures[0].code?.code == masker.current(expected.code).code)

@@ -121,7 +121,8 @@ import Testing
       try await fixture.undo(removal.command).entries.map(\.obstacle) == [
         "", "another copy was stored since",
       ])
-    #expect(try await Set(fixture.listed().map(\.fileID)) == [copy, original[1].fileID])
+    let expected = original.map { $0.fileID == first.fileID ? copy : $0.fileID }
+    #expect(try await Set(fixture.listed().map(\.fileID)) == Set(expected))
   }
 
   @Test func onlyThePlanThatWasShownIsCarriedOut() async throws {

@@ -33,6 +33,9 @@ public struct ObjectCoder: Sendable {
       }
     }
     let cipher = view.pictureCipher()
+    let hasDamagedEmbedding = view.record.pictures.contains {
+      !$0.sealedEmbedding.isEmpty && cipher.embedding(of: $0, encoder: $0.encoder) == nil
+    }
     return try RecodedObject(view.record) { picture in
       guard let description = found[picture.index] else {
         throw PipelineError.malformedRecord("it names a frame that its file does not have")
@@ -40,6 +43,8 @@ public struct ObjectCoder: Sendable {
       let new = try cipher.picture(at: picture.index, as: description, by: model, keys: keys)
       picture.code = new.code
       picture.sealedDescriptor = new.sealedDescriptor
+      // Without an encoder the object returns to the backlog of embeddings.
+      if hasDamagedEmbedding { picture = new }
     }
   }
 
