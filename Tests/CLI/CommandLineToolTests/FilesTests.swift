@@ -9,7 +9,7 @@ import Testing
 
 @Suite(.computes) struct SafeNameTests {
   @Test(arguments: [
-    ("scan.png", "scan.png"), ("../../etc/passwd", "passwd"), ("..", "file"), ("", "image"),
+    ("scan.png", "scan.png"), ("../../etc/passwd", "passwd"), ("..", "file"), ("", "file"),
     ("/", "file"), (".hidden", "hidden"), ("-rf", "rf"), ("a b\u{1B}é.dcm", "a_b__.dcm"),
     ("C:\\Users\\x.dcm", "x.dcm"), ("....", "file"), ("name.", "name"), ("a\0b", "a_b"),
     ("con:1", "con_1"),

@@ -103,6 +103,15 @@ import Testing
     #expect(ListCommand.line(of: file).string("error") == "wrong key")
   }
 
+  @Test func aSeriesShowsNoLabelThatItOverrides() {
+    let labels = [
+      Label(key: "k", value: "own", level: .series), Label(key: "k", value: "slice", level: .file),
+      Label(key: "k", value: "hidden", level: .study),
+    ]
+    #expect(
+      CaseLine.line(of: SeriesEntry(labels: labels))["labels"]?.text == #"{"k":["own","slice"]}"#)
+  }
+
   @Test func clusterStatusHasStableKeys() {
     var daemon = ClusterReport.Daemon(role: .imageOwner, address: "h:1")
     daemon.status = NodeStatusReply()

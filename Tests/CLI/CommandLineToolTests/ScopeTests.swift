@@ -27,8 +27,11 @@ import Testing
     let shown = Set(try settingsOfExamples().flatMap { $0.split(separator: ".") })
     let read = try keysInSources()
     #expect(read.subtracting(shown) == [], "add these to cluster/config")
-    // The parser has these two names in constants.
-    #expect(shown.subtracting(read) == ["seal_key_file", "seal_key_command"])
+    // The parser has two names in constants, and derives two from other keys.
+    #expect(
+      shown.subtracting(read) == [
+        "seal_key_file", "seal_key_command", "image_owner_node", "image_user_node",
+      ])
   }
 
   private func expect(_ count: Int, _ things: String, atMost limit: Int) {

@@ -22,13 +22,13 @@ package struct SiteExport {
   /// Throws if a table is missing or wrong, or if a path leaves the folder.
   package init(folder: String) throws {
     self.folder = try Self.realPath(folder)
+    try read(ExportManifest.fileName, ExportManifest.columns) { try $0.addFile($1) }
     let path = "\(folder)/\(SiteTables.labelFile)"
     labels = try LabelFile.rows(of: bytes(of: SiteTables.labelFile), path: path)
     guard labels.allSatisfy(\.isVerbatim) else {
       throw Self.failure(
         path, "its columns must be \(LabelTable.exactColumns.joined(separator: ","))")
     }
-    try read(ExportManifest.fileName, ExportManifest.columns) { try $0.addFile($1) }
     try read(SiteTables.objectionFile, SiteTables.objectionColumns) { export, row in
       if !row["patient"].isEmpty { export.withheldPatients.append(row["patient"]) }
       if !row["sha256"].isEmpty { export.withheldDigests.append(try row.hex("sha256", bytes: 32)) }

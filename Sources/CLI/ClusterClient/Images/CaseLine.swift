@@ -36,7 +36,7 @@ package enum CaseLine {
       "bytes": JSONValue(series.bytes),
     ]
     add(ids: central.subjectIDs, to: &line)
-    addCase(metadata, labels: series.labels, to: &line)
+    addCase(metadata, labels: series.applyingLabels, to: &line)
     let texts: KeyValuePairs<String, String> = [
       "description": description(metadata, files: series.files), "body_part": dicom.bodyPart,
       "age": dicom.age,

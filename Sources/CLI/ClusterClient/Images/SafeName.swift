@@ -16,7 +16,7 @@ enum SafeName {
     }
     while let first = name.first, first == "." || first == "-" { name.removeFirst() }
     while name.last == "." { name.removeLast() }
-    if name.isEmpty { return "image" }
+    if name.isEmpty { return "file" }
     guard name.utf8.count > maximumBytes else { return name }
     guard let dot = name.lastIndex(of: "."), name.distance(from: dot, to: name.endIndex) <= 12
     else { return String(name.prefix(maximumBytes)) }

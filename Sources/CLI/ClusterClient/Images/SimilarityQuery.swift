@@ -103,7 +103,7 @@ package struct QueryAnswer {
 
   package var metadata: FileMetadata { result.metadata ?? FileMetadata() }
   /// Those of its series, if that is known.
-  package var labels: [Label] { result.series?.labels ?? metadata.labels }
+  package var labels: [Label] { result.series?.applyingLabels ?? metadata.labels }
 
   package var description: String {
     CaseLine.description(metadata, files: result.series?.files ?? 1)

@@ -39,6 +39,8 @@ package struct LabelRow: Equatable, Sendable {
       case .path(let path):
         Runtime.disk.exists(path) ? "\(name) is not stored" : "there is no file \(name)"
       case .uid: "no stored study, series or instance has the UID \(name)"
+      case .accession(let word) where origin.isEmpty && IDPrefix(word) != nil:
+        "nothing stored has the id or the accession number \(name)"
       case .accession: "no stored \(study) has the accession number \(name)"
       }
     return CommandFailure(

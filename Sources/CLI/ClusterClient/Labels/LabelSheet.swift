@@ -60,7 +60,9 @@ package struct LabelSheet {
   package var bytes: [UInt8] {
     let keys = keys
     return CSVWriter.line(Self.columns + keys.map(LabelTable.column))
-      + rows.flatMap { row in CSVWriter.line(row.start + keys.map { row.values[$0] ?? "" }) }
+      + rows.flatMap { row in
+        CSVWriter.line(row.start + keys.map { ExactCell.sheetCell(for: row.values[$0] ?? "") })
+      }
   }
 }
 

@@ -56,7 +56,7 @@ struct UndoCommand: ClusterCommand {
     let plan = try await owner.changes(ImageOwnerMethods.undo, request, during: "planning the undo")
     guard !plan.entries.isEmpty else {
       throw CommandFailure(
-        .notFound, "there is no such change to take back",
+        .notFound, "there is no such change, or it is taken back already",
         advice:
           "'sfmedir history' shows the changes of the last \(Units.count(plan.undoDays, "day"))",
         code: "NOT_FOUND")

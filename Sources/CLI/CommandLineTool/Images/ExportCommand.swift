@@ -158,7 +158,7 @@ struct ExportCommand: ClusterCommand {
     }
     output.emit(summary)
     let tables = all ? "tables of files, labels, objections and lists" : ExportManifest.fileName
-    output.print("\(printable(folder)): \(counts.text) and \(tables)")
+    output.print("\(printable(folder)): \(counts.text); \(tables)")
     if case let count = plan.files.count(where: \.file.withheld), count > 0 {
       output.remark(
         "the folder has \(Units.count(count, "file")) of withheld patients; do not pass it on")

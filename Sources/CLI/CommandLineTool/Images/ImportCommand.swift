@@ -15,7 +15,7 @@ struct ImportCommand: ClusterCommand {
       Records the objections, then stores the files under their original names, with their labels \
       and lists. Each file must have the SHA-256 that the manifest states. Nothing is shared: new \
       series go to the collection 'default'. After an interruption, run it again. It requires the \
-      role uploader, and for lists also reader and admin.
+      role uploader, and for lists also admin.
 
       EXAMPLE
         sfmedir import archive/
@@ -33,7 +33,7 @@ struct ImportCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let export = try SiteExport(folder: folder)
     let cluster = try await connection.connect(output)
-    for role in export.lists.isEmpty ? [Role.uploader] : [.uploader, .reader, .admin] {
+    for role in export.lists.isEmpty ? [Role.uploader] : [.uploader, .admin] {
       try cluster.require(role)
     }
     let owner = try cluster.remote(.imageOwner)

@@ -223,7 +223,7 @@ struct ListCommand: ClusterCommand {
         entry.slices > 0 ? "\(entry.slices)" : "-",
         place(of: file, in: entry.collections), withUIDs ? shown(file.patientID) : "",
         withUIDs ? shown(file.studyID) : "", names.accession, names.studyUid, names.seriesUid,
-        CaseLine.labels(entry.labels, searched: text),
+        CaseLine.labels(entry.applyingLabels, searched: text),
       ])
     }
     return table.withoutEmptyColumns

@@ -161,7 +161,7 @@ struct UploadReport {
     let folders = skipped.count { $0.reason == .folder }
     if folders > 0 { output.remark("\(Units.count(folders, "subfolder")) skipped") }
     output.print(summary)
-    if counts.files > 0 { output.print("in the archive: \(counts.text)") }
+    if counts.files > 0 { output.print("stored as \(counts.text)") }
     if notTried > 0 {
       output.print("run the command again to upload the rest; stored files are not sent again")
     }

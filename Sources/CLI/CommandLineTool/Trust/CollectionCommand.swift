@@ -11,13 +11,14 @@ struct CollectionCommand: AsyncParsableCommand {
     abstract: "Group series that share a key and its grants.",
     discussion: """
       New series go to the collection 'default', which no other site can open, unless 'upload \
-      --collection' or a rule in the owner's configuration names another.
+      --collection' or a rule in the owner's configuration names another. \
+      'sfmedir admin grant list' shows the collections.
 
       EXAMPLE
         sfmedir admin collection add research
         sfmedir admin collection move research ef3a5c81d2e1
       """,
-    subcommands: [GrantListCommand.self, CollectionAddCommand.self, CollectionMoveCommand.self])
+    subcommands: [CollectionAddCommand.self, CollectionMoveCommand.self])
 }
 
 struct CollectionAddCommand: ClusterCommand {

@@ -28,7 +28,20 @@ package struct CaseSummary: Sendable {
 
   /// The labels of the central file, and further keys of its series, without reports.
   package var labels: JSONObject {
-    let further = series.labels.filter { metadata.labels[$0.key] == nil }
+    let further = series.applyingLabels.filter { metadata.labels[$0.key] == nil }
     return (metadata.labels + further).filter { $0.key != Label.report }.json
+  }
+}
+
+extension SeriesEntry {
+  /// The labels of the series and of its files, without those that its study or itself overrides.
+  package var applyingLabels: [Label] {
+    let wider: [SubjectLevel] = [.patient, .study, .series]
+    let applying = wider.reduce([Label]()) { joined, level in
+      joined.overridden(by: labels.filter { $0.level == level })
+    }
+    return labels.filter {
+      !wider.contains($0.level) || $0.key == Label.report || applying.contains($0)
+    }
   }
 }

@@ -19,7 +19,7 @@ struct LabelColumns {
   private let labelling: [Int]
 
   /// An empty cell changes nothing, because most sheets have gaps.
-  private static let removal = "(none)"
+  static let removal = "(none)"
   /// Makes a key of a title that has another meaning.
   private static let keyMark = "label:"
   private static let targets = [
@@ -94,7 +94,8 @@ struct LabelColumns {
       let text = Self.trimmed(line.fields[column])
       if text.isEmpty { return nil }
       let key = String(titles[column].trimmingPrefix(Self.keyMark))
-      return text == Self.removal ? Label(key: key) : Label(writtenKey: key, value: text)
+      return text == Self.removal
+        ? Label(key: key) : Label(writtenKey: key, value: ExactCell.text(of: text))
     }
   }
 
@@ -151,7 +152,7 @@ struct LabelColumns {
     titles.firstIndex(of: title).map { Self.trimmed(line.fields[$0]) } ?? ""
   }
 
-  private static func trimmed(_ text: String) -> String {
+  static func trimmed(_ text: String) -> String {
     var rest = text.drop(while: \.isWhitespace)
     while rest.last?.isWhitespace == true { rest.removeLast() }
     return String(rest)
