@@ -123,12 +123,15 @@ import Testing
       let call = try await slave.channel.open(
         SlaveCloudMethods.putShadow, CallOptions(timeout: .seconds(120)))
       let contents = ShadowContents(files: [ShadowFile(name: name(of: id))])
-      try await call.send(PutShadowHeader(name: victim, bodyBytes: 9, contents: contents))
-      try? await call.finishSending()
-      await #expect(throws: RPCError.self) { try await call.receiveOnly() }
+      try await call.send(
+        PutShadowHeader(name: victim, bodyBytes: UInt64(body.count), contents: contents))
+      try await call.send(bulk: body)
+      try await call.finishSending()
+      let refusal = await rpcError { try await call.receiveOnly() }
+      #expect(refusal?.reason == (victim == stored ? .shadowNameTaken : nil))
     }
     #expect(
-      await rpcError { try await slave.put([1], named: expected) }?.reason == .shadowNameTaken)
+      await rpcError { try await slave.put(body, named: expected) }?.reason == .shadowNameTaken)
     let order = slave.authority.signed(
       ErasureOrder(number: 1, site: "main", fileIDs: [id]), at: 6000)
     try await slave.call(

@@ -74,6 +74,7 @@ struct ObjectExplanation: Sendable {
   }
 
   private func mostAtRisk(_ ids: [[UInt8]]) async throws -> ObjectID? {
+    if ids.count == 1 { return ObjectID(ids[0]) }
     var worst: (id: [UInt8], margin: Int)?
     for id in ids {
       guard let sharing = try await state.sharings(of: [id]).first else { continue }
