@@ -189,6 +189,8 @@ import Testing
       let field = LogCommand(command: command).encoded().prefix(1)
       for variant in LogCommand(command: command).extremes(depth: 5)
       where LogCommand(command: variant.command).encoded().starts(with: field) {
+        // The others are refused before they reach a table.
+        guard RecordRules.isPlausible(variant) else { continue }
         let fresh = try await SampleState()
         _ = try await fresh.state.apply(
           (object.upload() + [late[0]]).map { LogCommand(command: $0) } + [variant], first: 1)
