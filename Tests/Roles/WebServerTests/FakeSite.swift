@@ -42,7 +42,10 @@ final class FakeSite: Sendable {
     var headers: [StoreHeader] = []
     var replies: [StoreReply] = []
     while case .message(let header) = try await call.receive() {
-      let bytes = try await call.receiveBulk(count: header.fileBytes, maximum: 1 << 20)
+      var bytes: [UInt8] = []
+      while bytes.count < header.fileBytes, let piece = try await call.receivePiece() {
+        bytes += piece
+      }
       var reply = StoreReply(
         index: UInt32(headers.count), fileID: FileID(marking: sha256(bytes)).bytes)
       headers.append(header)

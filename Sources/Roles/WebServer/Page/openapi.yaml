@@ -241,7 +241,7 @@ paths:
       operationId: storeFiles
       summary: Store any files, and the files in archives
       description: |
-        It needs the role uploader. The answer comes when the files are durable.
+        It needs the role uploader. The answer comes when the files are durable. A request may take an hour.
 
         With `name`, the body is one file, and needs the field Content-Length. Otherwise the body has any
         number of files, each after a line of JSON such as `{"name": "1.dcm", "bytes": 526000}`. The line may
