@@ -24,7 +24,7 @@ struct EmbeddingPass: Sendable {
   /// Each reader holds a copy of the encoder.
   private var readers: Int { min(owner.limits.workers, 8) }
 
-  /// Returns how many objects the masters have taken. An object that fails does not stop the others.
+  /// Returns how many objects the masters have taken. One that fails does not stop the others.
   func run(_ records: [ObjectRecord]) async throws -> Int {
     var seen: Set<SeriesID> = []
     var queue: ArraySlice<Work> = []

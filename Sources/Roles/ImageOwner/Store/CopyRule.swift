@@ -80,8 +80,8 @@ struct CopyRule {
 extension FileIdentity {
   fileprivate var isDamaged: Bool { metadata?.damage != "" }
 
-  /// Why a copy with other content may be another object. Returns nil for a better or a worse copy of
-  /// the same picture, or a new version of a document.
+  /// Why a copy with other content may be another instance. Returns nil for a better or a worse
+  /// copy of the same picture, and for a new version of a document.
   fileprivate func conflict(with old: FileIdentity, isLesser: Bool) -> String? {
     let (before, after) = (
       old.metadata?.dicom ?? DicomAttributes(), metadata?.dicom ?? DicomAttributes()

@@ -73,7 +73,7 @@ struct StoreStream: Sendable {
 
   /// A sender that pauses may wait for its answers, and others may wait for the memory.
   private func storeAfterPauses(until end: Wakeup) async throws {
-    while !Task.isCancelled, !waiting.withLock({ $0.hasEnded }) {
+    while !waiting.withLock({ $0.hasEnded }) {
       await end.wait(atMost: Self.pause / 4, on: Runtime.clock)
       try Task.checkCancellation()
       try await store(waiting.withLock { $0.take(idleFor: Self.pause) })
