@@ -55,7 +55,9 @@ import Testing
     let other = String(id.prefix(11)) + (short.hasSuffix("0") ? "1" : "0")
     let get = { ["get", $0, "-o", cluster.directory.path("copy"), "--force"] as [String] }
     #expect(try await cluster.lines(of: get(String(id.prefix(13))))[0]["image_id"]?.text == id)
-    #expect(try await cluster.run(get(String(id.prefix(11)))).status == 64)
+    // Fewer digits count as an accession number.
+    let tooShort = try await cluster.run(get(String(id.prefix(11))))
+    #expect(tooShort.status == 66 && tooShort.errors.contains("at least 12 digits"))
     #expect(try await cluster.run(get(other)).status == 66)
     #expect(try await cluster.lines(of: ["why", short]).last?["id"]?.text == id)
     #expect(try await cluster.lines(of: ["label", short, "a=b"]).last?["changed"]?.number == 1)

@@ -37,7 +37,8 @@ def test_a_series_is_the_same_however_it_arrives(sites, uploads):
     print(f"  the label of {row['files']} files adds {entries} log entry with {size} bytes")
     assert entries == 1 and 0 < size <= 1024
 
-    sites.cluster.command("admin", "collection", "move", "research", ids[0], refusal="11 other")
+    code, lines, _ = sites.run("admin", "collection", "move", "research", ids[0])
+    assert code == 65 and "11 other files" in lines[0]["error"]
     sites.cluster.command("admin", "collection", "move", "research", series)
     [last] = sites.upload([late])
     sites.cluster.command("rm", *ids)
