@@ -217,8 +217,8 @@ package actor ImageIndex {
 
   package var labelStamps: [String: LabelLedger.Stamp] { progress.labels.stamps }
 
-  /// The key slices that have a label of this key, in the order of their ids, which are random. It
-  /// stops when there are enough for a head.
+  /// The key slices that have a label of this key, from objects in the order of their random ids.
+  /// Stops when there are enough for a head.
   package func labelledPictures(of key: String) throws -> (LabelLedger.Stamp, [LabelledPicture])? {
     guard let stamp = labelStamps[key] else { return nil }
     var pictures: [LabelledPicture] = []
@@ -245,7 +245,9 @@ package actor ImageIndex {
         }
       }
     }
-    return (stamp, pictures)
+    // The order decides the folds. Equal pictures must give equal heads, in any objects.
+    let order = pictures.map { Checksum.crc32c($0.descriptor.bytes) }
+    return (stamp, zip(order, pictures).sorted { $0.0 < $1.0 }.map(\.1))
   }
 
   /// The latest studies come first, and series without a date last.
