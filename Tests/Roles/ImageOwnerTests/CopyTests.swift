@@ -162,6 +162,21 @@ import Testing
     let stored = try await fixture.fetch(id)
     #expect(stored.view.id != lost && stored.view.collection == "research")
     #expect(try await fixture.labels() == ["a=1"])
+    try await fixture.undo(#require(await fixture.history().last).command)
+    #expect(try await fixture.fetch(id).view.id == stored.view.id, "the lost copy stays away")
+  }
+
+  @Test func aFormerAccessionNumberDoesNotNameTheCorrectedStudy() async throws {
+    try await fixture.store(slice(1, [.accession: "OLD"]))
+    try await fixture.store(slice(1, [.accession: "NEW", .patientID: "2"]))
+    #expect(try await fixture.listed(.accession("NEW")).count == 1)
+    #expect(try await fixture.listed(.accession("OLD")) == [])
+  }
+
+  @Test func aRefusedNoteRemovesNothing() async throws {
+    _ = try await fixture.store(all: (1...5).map { slice($0, [.patientID: "other"]).file() })
+    #expect(await fixture.refusal(note.file())?.reason == .severalPatients)
+    #expect(try await fixture.listed().count == 5)
   }
 
   @Test func twoPatientsCannotBeginOneStudyAtOnce() async throws {

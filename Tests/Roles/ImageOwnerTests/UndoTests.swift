@@ -158,6 +158,57 @@ import Testing
     #expect(try await fixture.listed(.patient("P-4711")).map(\.withheld) == [true, true])
   }
 
+  @Test func labelsFollowTheirInstanceThroughCorrectionsAndUndos() async throws {
+    let wrong = try await fixture.label(.id(first.fileID), ["diagnosis": "wrong"])
+    let copy = try await fixture.store(slice(1, [.sex: "F"])).fileID
+    let correction = try await lastCommand()
+    try await fixture.undo(wrong.command)
+    #expect(try await Set(fixture.labels()) == ["diagnosis=glioma"])
+    try await fixture.label(.id(copy), ["grade": "4"])
+    try await fixture.undo(correction)
+    #expect(try await fixture.listed(.id(first.fileID)).first?.metadata?.labels["grade"] == "4")
+  }
+
+  @Test func aNewSeriesIsNotSharedAgain() async throws {
+    try await fixture.move(first.seriesID, to: "default")
+    try await fixture.undo(ChangeSelection(sinceMilliseconds: 1))
+    #expect(try await fixture.listed().map(\.collection) == ["default", "default"])
+  }
+
+  @Test func anObjectionThatALabelHasBroughtIsNamed() async throws {
+    try await fixture.withhold("objector")
+    let alias = try await fixture.label(series, ["patient": "objector"])
+    let entries = try await fixture.undo(alias.command).entries
+    #expect(entries.contains { $0.obstacle.contains("stays withheld") && !$0.isKept })
+  }
+
+  @Test func aChangeThatRacesWithAnUndoIsNotTakenBack() async throws {
+    let bob = try fixture.called(by: .uploader, "bob")
+    try await bob.label(series, ["a": "1"])
+    try await fixture.race(at: MasterCloudMethods.commit) {
+      try await fixture.undo(ChangeSelection(person: "bob"))
+    } with: {
+      try await bob.label(series, ["b": "2"])
+    }
+    #expect(try await Set(fixture.labels()) == ["diagnosis=glioma b=2"])
+  }
+
+  @Test func aLabelSaysIfAFileKeepsAnotherValue() async throws {
+    try await fixture.label(.id(first.fileID), ["grade": "1"])
+    let reply = try await fixture.label(.id(first.studyID), ["grade": "2"])
+    #expect(reply.outcomes[0].remark.contains(first.fileID.hex.prefix(12)))
+  }
+
+  @Test func removingOneFileNeverReplacesTheKeyOfTheOthers() async throws {
+    let row = RowName(.object, try await fixture.view(first.fileID).id.bytes)
+    try await fixture.network.site().change(row, .label) { _ in
+    } forge: {
+      $0.sealed[30] ^= 1
+    }
+    #expect(await refusalOf { try await fixture.remove(first.fileID) }?.reason == .sealBroken)
+    #expect(try await fixture.remove(row.id).files == 2)
+  }
+
   @Test func aSpoiledRowIsRepaired() async throws {
     for row in try await fixture.view(first.fileID).record.rows {
       try await fixture.network.site().change(row.name, .label) { _ in

@@ -154,12 +154,6 @@ extension FileMetadata {
     }
   }
 
-  /// Whether the label `report` is the text of the file itself.
-  public var isDocument: Bool {
-    dicom != nil && width == 0
-      && labels.contains { $0.key == Label.report && $0.level == .unspecified }
-  }
-
   /// Whether the text contains the patient's name, id or accession number.
   public func namesPatient(_ text: String) -> Bool {
     let dicom = dicom ?? DicomAttributes()

@@ -18,6 +18,12 @@ extension DicomAttributes {
 }
 
 extension FileMetadata {
+  /// The value of `noCase` for a note that rejects instances (IHE IOCM).
+  static let rejectionNote = "it is a rejection note"
+
+  /// Only the own site knows this.
+  public var isRejectionNote: Bool { noCase == Self.rejectionNote }
+
   /// The Study Instance UID, or else the label `study`, or empty.
   public var study: String {
     [dicom?.studyUid, labels[Label.study]].compactMap { $0 }.first { !$0.isEmpty } ?? ""

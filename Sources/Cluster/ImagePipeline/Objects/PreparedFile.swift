@@ -84,6 +84,9 @@ public struct PreparedFile: Sendable {
     pictures = reading.pictures.filter { $0.exclusion == nil }
     if format == .dicom { try describeDicom(file, reading, naming) }
     describePictures(reading)
+    if !rejectedInstances.isEmpty {
+      description.identity?.metadata?.noCase = FileMetadata.rejectionNote
+    }
     if ![.png, .jpeg, .dicom].contains(format) {
       keepAtSite("its header may name the patient, and a volume may show a face")
     } else if !description.metadata.damage.isEmpty {

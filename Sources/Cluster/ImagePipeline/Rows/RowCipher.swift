@@ -156,7 +156,7 @@ public struct RowCipher: Sendable {
     let labels = exchange(&content.labels, with: [])
     content.namesPatient = true
     let needed = labels.reduce(content.encoded().count) {
-      $0 + 48 + $1.key.utf8.count + $1.value.utf8.count.roundedUp(to: 64)
+      $0 + ($1.hasPlace ? 48 : 12) + $1.key.utf8.count + $1.value.utf8.count.roundedUp(to: 64)
     }
     guard [.labels, .list].contains(row.name.kind) else { return needed.roundedUp(to: 32) }
     var size = 512

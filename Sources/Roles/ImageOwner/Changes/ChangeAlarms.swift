@@ -62,9 +62,11 @@ extension ChangeEffects {
 
   /// Compares rows with their stored versions, whatever has changed them.
   ///
-  /// - Parameter newFiles: those of the object that is stored with the rows.
-  init(of rows: [PlainRow], in draft: Draft, newFiles: UInt32) {
-    self.init()
+  /// - Parameter record: the object that is stored with the rows.
+  init(of rows: [PlainRow], in draft: Draft, storing record: ObjectRecord?) {
+    // A rejection note also keeps out instances that have not arrived yet.
+    self.init(files: UInt64(record?.rejected.count ?? 0))
+    let newFiles = record?.fileCount ?? 0
     var touchedSeries: Set<[UInt8]> = []
     for row in rows {
       let before = draft.before(row.name)
@@ -107,7 +109,9 @@ extension ChangeEffects {
   private static func losesSomething(_ row: PlainRow, _ before: PlainRow, _ draft: Draft) -> Bool {
     switch row.name.kind {
     case .consent: return row.facts.withheld != before.facts.withheld
-    case .study: return !before.content.patient.isEmpty && row.facts.parent != before.facts.parent
+    case .study:
+      // A further Patient ID brings its objection with it.
+      return !before.content.patient.isEmpty && row.facts != before.facts
     case .series:
       let study = draft.before(RowName(.study, before.facts.parent))
       return before.version > 0 && row.facts.collection != before.facts.collection

@@ -75,7 +75,7 @@ struct Committer: Sendable {
     let rows = draft.changes.map { $0.next(by: command) }
     var shadowBytes: UInt64 = 0
     _ = try await commit(
-      rows, draft.conditions(besides: rows), of: draft, newFiles: object.record.fileCount
+      rows, draft.conditions(besides: rows), of: draft, storing: object.record
     ) { commit in
       var record = object.record
       // K_IDX may have got a new version since the object was sealed.
@@ -93,10 +93,12 @@ struct Committer: Sendable {
   }
 
   private func commit(
-    _ rows: [PlainRow], _ conditions: [RowVersion], of draft: Draft, newFiles: UInt32 = 0,
+    _ rows: [PlainRow], _ conditions: [RowVersion], of draft: Draft,
+    storing record: ObjectRecord? = nil,
     send: (RowCommit) async throws -> CommitReply
   ) async throws -> CommitReply {
-    let effects = ChangeEffects(of: rows, in: draft, newFiles: newFiles)
+    try draft.checkDamagedObjects()
+    let effects = ChangeEffects(of: rows, in: draft, storing: record)
     let caller = draft.naming.token(.caller, command.person)
     let budget = owner.limits.removalsPerDay
     do {

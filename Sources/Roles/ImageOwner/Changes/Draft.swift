@@ -14,6 +14,8 @@ final class Draft {
     case samples
     /// The same, and the descriptions of named files.
     case descriptions
+    /// All objects, with the labels of their files.
+    case objects
     /// All objects with all their files.
     case everything
   }
@@ -44,7 +46,8 @@ final class Draft {
   func load(_ names: some Sequence<[UInt8]>, _ depth: Depth, study: StudyID? = nil) async throws {
     for part in Array(Set(names).subtracting([[]])).parts(of: RowLimits.lookupNames) {
       let request = LookupRequest(
-        names: part, samples: depth != .everything, withAllFiles: depth == .everything,
+        names: part, samples: [.samples, .descriptions].contains(depth),
+        withAllFiles: depth == .everything,
         withDescriptions: depth == .descriptions, studyID: study?.bytes ?? [])
       let replies = try await owner.rows.collect(MasterCloudMethods.lookup, request, context)
       let records = replies.flatMap(\.records).filter { $0.site == owner.identity.site }
@@ -131,6 +134,11 @@ final class Draft {
     !copy.file.isGone && !self[copy.object.row].facts.removed.contains(copy.file.number)
   }
 
+  /// Whether the file is visible without the changes of this draft.
+  func wasVisible(_ copy: FileCopy) -> Bool {
+    !before(copy.object.row).facts.removed.contains(copy.file.number)
+  }
+
   func visibleFiles(of object: FoundObject) -> [FileCopy] {
     let removed = Set(self[object.row].facts.removed)
     return found.files(of: object).filter { !removed.contains($0.file.number) }
@@ -157,6 +165,15 @@ final class Draft {
     }
   }
 
+  /// Gives a file the labels of the copy of its instance whose place it takes.
+  func passLabels(from old: FileCopy, to new: FileCopy) throws(PipelineError) {
+    guard let source = Subject(old.file.fileID), let target = Subject(new.file.fileID),
+      !labels(of: source).isEmpty
+    else { return }
+    try Labelling(draft: self, isVerbatim: true).set(
+      labels(of: source), of: target, in: new.object.lineage.series, describedBy: new.object.common)
+  }
+
   /// Runs one of many edits. If it throws, the draft stays as it was.
   func atomically<Value>(touching names: [RowName], _ edit: () throws -> Value) rethrows -> Value {
     let saved = names.map { edited[$0] }
@@ -177,6 +194,20 @@ final class Draft {
     }
     return edited.values.filter { damaged.contains($0.name) || $0.differs(from: before($0.name)) }
       .map { (rank: rank($0), row: $0) }.sorted { $0.rank < $1.rank }.map(\.row)
+  }
+
+  /// Throws if a change would replace the key of files that stay. The true key may return.
+  func checkDamagedObjects() throws(RPCError) {
+    for name in damaged where name.kind == .object {
+      guard let row = edited[name], row.objectKey == before(name).objectKey else { continue }
+      let isEmptied = found.object(name.id).map { row.facts.removed.count == $0.record.fileCount }
+      guard isEmptied == true, !context.hasRemovalBudget else {
+        throw RPCError(
+          .sealBroken,
+          "the key of the \(name) cannot be read; repair it with 'sfmedir undo', or remove the"
+            + " whole object by this id")
+      }
+    }
   }
 
   /// The versions that the changes depend on, without the rows that they write.

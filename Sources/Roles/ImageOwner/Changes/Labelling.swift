@@ -28,7 +28,7 @@ struct Labelling {
 
   private func plan(_ changes: [LabelChange]) async throws -> [TargetOutcome] {
     let targets = changes.map { $0.target ?? SubjectTarget() }
-    let resolutions = try await TargetResolver(draft).resolve(targets, .samples)
+    let resolutions = try await TargetResolver(draft).resolve(targets, .objects)
     try await draft.load(zip(changes, resolutions).flatMap(studiesNamed), .samples)
     return zip(changes, resolutions).map { change, resolution in
       TargetOutcome(resolution) { subjects, outcome in
@@ -68,7 +68,10 @@ struct Labelling {
   private func apply(_ changes: [Label], to subject: Subject, _ outcome: inout TargetOutcome) throws
   {
     let objects = draft.found.objects(of: subject).filter { $0.view != nil }
-    guard let object = objects.first else { throw PipelineError.sealBroken("its record") }
+    guard let object = objects.first(where: { $0.view?.visibleFiles != 0 }) ?? objects.first else {
+      throw PipelineError.sealBroken("its record")
+    }
+    try refuseRenaming(subject, by: changes, objects)
     guard subject.level == .file || !changes.contains(where: \.hasPlace) else {
       throw PipelineError.unusableLabels("only the label of a file has a frame or a box")
     }
@@ -84,10 +87,27 @@ struct Labelling {
       for (level, labels) in levels(of: changes, for: subject, in: object) where !labels.isEmpty {
         try set(labels, of: level, in: series, describedBy: object.common)
       }
-      for object in objects { try follow(changes, of: subject, in: object) }
+      try follow(changes, of: subject, in: object)
     }
     if names.map({ draft[$0].content.labels }) != before { outcome.changed = true }
-    outcome.remark = remark(on: changes, of: subject, in: object) ?? outcome.remark
+    for object in objects where object.view?.visibleFiles != 0 && outcome.remark.isEmpty {
+      outcome.remark = remark(on: changes, of: subject, in: object) ?? ""
+    }
+  }
+
+  /// A label of a patient or a study must not contradict the one that has placed its series.
+  private func refuseRenaming(_ subject: Subject, by changes: [Label], _ objects: [FoundObject])
+    throws(PipelineError)
+  {
+    for change in changes where Self.placingKeys.contains(change.key) {
+      let values = objects.compactMap { draft.labels(of: .series($0.lineage.series))[change.key] }
+      if subject.level == .patient
+        || subject.level == .study && values.contains(where: { $0 != change.value })
+      {
+        throw .unusableLabels(
+          "set the label \(change.key) for each series of this \(subject.level.name)")
+      }
+    }
   }
 
   /// A picture that is a series of its own keeps only frames and boxes at its file.
@@ -177,11 +197,19 @@ struct Labelling {
     let levels =
       (draft.lineage(of: object.lineage.series)?.subjects ?? [])
       + (subject.level == .file ? [subject] : [])
+    let files =
+      subject.level == .file
+      ? [] : draft.visibleFiles(of: object).compactMap { Subject($0.file.fileID) }
     let isWithdrawal = changes[Label.withdrawn] != nil
     var keys = Set(changes.map(\.key)).subtracting(Label.singleValued.union([Label.words]))
     if isWithdrawal { keys.insert(Label.diagnosis) }
     for key in keys.sorted() {
-      guard let holder = levels.last(where: { draft.labels(of: $0)[key] != nil }) else { continue }
+      let differing = files.first {
+        let values = draft.labels(of: $0).values(of: key)
+        return !values.isEmpty && values != changes.values(of: key)
+      }
+      guard let holder = differing ?? levels.last(where: { draft.labels(of: $0)[key] != nil })
+      else { continue }
       let shown = draft.labels(of: holder).values(of: key)
       guard shown != changes.values(of: key) || isWithdrawal && key == Label.diagnosis else {
         continue

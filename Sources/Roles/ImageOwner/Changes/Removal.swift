@@ -31,7 +31,7 @@ struct Removal {
     }
     return resolutions.map { resolution in
       TargetOutcome(resolution) { subjects, outcome in
-        let files = request.restores ? restore(subjects, &outcome) : remove(subjects)
+        let files = try request.restores ? restore(subjects, &outcome) : remove(subjects)
         reached += files.map(\.file.fileID)
         outcome.counts = SubjectCounts(of: files)
         // A call whose answer was lost finds its own work.
@@ -52,7 +52,7 @@ struct Removal {
     }
   }
 
-  private func restore(_ subjects: [Subject], _ outcome: inout TargetOutcome) -> [FileCopy] {
+  private func restore(_ subjects: [Subject], _ outcome: inout TargetOutcome) throws -> [FileCopy] {
     var restored: [FileCopy] = []
     for subject in subjects where subject.level == .file || !isDone(subject) {
       var files: [FileCopy] = []
@@ -63,6 +63,7 @@ struct Removal {
             outcome.remark = "files stay removed if another copy of their instance is stored"
             continue
           }
+          try draft.passLabels(from: rival, to: copy)
           draft.set([rival], removed: true)
         }
         files.append(copy)

@@ -35,6 +35,12 @@ struct TargetResolver {
       try await draft.load(names, needed)
       if needed == depth || depth == .samples { loaded.formUnion(names) }
     }
+    // See `hits(accession:)`.
+    let removed = targets.compactMap(\.accession).flatMap {
+      found.objects(named: naming.token(.accession, $0))
+    }
+    .filter { $0.view?.visibleFiles == 0 }
+    try await draft.load(Set(removed.map(\.lineage.study.bytes)).subtracting(loaded), .samples)
     let results = targets.map { target in Result { () throws(RPCError) in try subjects(of: target) }
     }
     let ids = results.flatMap { (try? $0.get()) ?? [] }.map(\.bytes)
@@ -131,9 +137,11 @@ struct TargetResolver {
     }
   }
 
+  /// After a correction only removed copies have the former number. It no longer names the study.
   private func hits(accession: String) -> [Hit] {
     found.objects(named: naming.token(.accession, accession))
       .filter { $0.common.dicom?.accession == accession }
+      .filter { $0.view?.visibleFiles != 0 || found.counts($0.lineage.study.bytes).files == 0 }
       .map { Hit(subject: .study($0.lineage.study), object: $0) }
   }
 
@@ -154,6 +162,13 @@ struct TargetResolver {
 }
 
 extension SubjectTarget {
+  fileprivate var accession: String? {
+    switch name {
+    case .uid(let text), .accession(let text): text
+    default: nil
+    }
+  }
+
   /// What a lookup must return to resolve the target; nil if anything will do.
   fileprivate var depth: Draft.Depth? {
     switch name {

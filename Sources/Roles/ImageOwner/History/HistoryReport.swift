@@ -64,6 +64,11 @@ struct HistoryReport {
     single.append(entry(field.text(from: step.before, to: step.after), step, obstacle))
   }
 
+  mutating func add(objectionBy step: RowHistory.Step) {
+    let obstacle = Obstacle(text: "the study stays withheld; release its own patient")
+    single.append(entry("got the id of a withheld patient", step, obstacle))
+  }
+
   mutating func add(forgotten step: RowHistory.Step) {
     let obstacle = Obstacle(text: "its former version is no longer kept")
     single.append(entry("changed the row '\(step.after.name)'", step, obstacle))

@@ -14,13 +14,13 @@ struct UndoPlan {
 
   private let draft: Draft
   private let selection: ChangeSelection
+  /// The versions that the first attempt has seen. Nobody has confirmed the undo of later ones.
+  private var confirmed: [RowName: UInt32]?
   private var report = HistoryReport()
   /// Series that selected uploads have begun. They have changed nothing, so they stay.
   private var newSeries: Set<[UInt8]> = []
   /// The selected uploads, by the rows of their objects.
   private var uploads: [RowName: Step] = [:]
-  /// The selected commands that have removed files.
-  private var removers: Set<[UInt8]> = []
   /// The removed files that return unless another copy is in their place.
   private var returning: [(copy: FileCopy, step: Step)] = []
 
@@ -33,9 +33,11 @@ struct UndoPlan {
     let committer = Committer(.undo, at: owner, call.context)
     var reply = HistoryReply()
     var series: Set<SeriesID> = []
+    var confirmed: [RowName: UInt32]?
     let report = try await committer.attempting { draft in
-      var plan = UndoPlan(draft: draft, selection: selection)
+      var plan = UndoPlan(draft: draft, selection: selection, confirmed: confirmed)
       reply.undoDays = try await plan.prepare()
+      confirmed = plan.confirmed
       // A later attempt finds a part of its work done.
       if reply.plan.isEmpty {
         reply.plan = sha256(plan.report.entries.filter { !$0.isKept }.flatMap { $0.encoded() })
@@ -64,22 +66,25 @@ struct UndoPlan {
     let (histories, undoDays) = try await RowHistory.read(selection, into: draft)
     let now = Runtime.clock.wallMilliseconds()
     let oldest = now - min(now, UInt64(undoDays) * 86_400_000)
+    let versions =
+      confirmed ?? Dictionary(histories.map { ($0.present.name, $0.present.version) }) { $1 }
+    confirmed = versions
     func selected(_ history: RowHistory) -> [Step] {
       history.steps.filter {
-        selection.includes($0) && ($0.isDamaged || $0.after.content.writtenAtMilliseconds >= oldest)
+        selection.includes($0) && $0.after.version <= versions[$0.after.name] ?? 0
+          && ($0.isDamaged || $0.after.content.writtenAtMilliseconds >= oldest)
       }
     }
     for step in histories.flatMap(selected) where !step.isDamaged {
       let name = step.after.name
-      if step.after.facts.removed.count > step.before?.facts.removed.count ?? .max {
-        removers.insert(step.after.command)
-      }
       guard step.after.version == 1 else { continue }
       if name.kind == .object { uploads[name] = step }
       if name.kind == .series, selection.commandDigits.isEmpty { newSeries.insert(name.id) }
     }
     let others = histories.map(\.present).filter { ![.object, .list].contains($0.kind) }
     try await draft.load(others.map(\.id), .samples)
+    let replaced = others.flatMap { draft.found.copies($0.id) }.filter { !draft.wasVisible($0) }
+    try await draft.load(replaced.map(\.file.instanceToken), .samples)
     // Consent comes first, because it decides whether a series may be shared again.
     for history in histories.sorted(by: { $0.present.kind.rawValue < $1.present.kind.rawValue }) {
       try await revert(selected(history), of: history)
@@ -111,6 +116,14 @@ struct UndoPlan {
       guard let before = step.before else {
         if step.after.content.action != .rewrap { report.add(forgotten: step) }
         continue
+      }
+      let added = step.after.facts.consents.filter { !before.facts.consents.contains($0) }
+      if before.version > 0, [.label, .store].contains(step.after.content.action),
+        added.contains(where: {
+          draft[name].facts.consents.contains($0) && draft[.consent($0)].facts.withheld
+        })
+      {
+        report.add(objectionBy: step)
       }
       for field in RowField.changed(from: before, to: step.after)
       where !field.isEqual(draft[name], before) {
@@ -153,6 +166,15 @@ struct UndoPlan {
     }
     draft[row.name] = row
     report.add(field, of: step)
+    // A correction has passed the label on to the copy that is visible now.
+    guard step.after.content.action != .store, let copy = draft.found.copies(row.name.id).first,
+      let heir = draft.found.copies(copy.file.instanceToken).first(where: draft.wasVisible)
+    else { return }
+    let name = RowName(.labels, heir.file.fileID)
+    if field.isEqual(draft[name], step.after) {
+      field.copy(from: before, to: &draft[name])
+      draft[name].facts.parent = heir.object.lineage.series.bytes
+    }
   }
 
   /// Why a row must not get its former value.
@@ -161,6 +183,7 @@ struct UndoPlan {
       return "an undo never ends an objection; release the patient instead"
     }
     guard field == .collection, !row.facts.collection.isEmpty else { return nil }
+    if newSeries.contains(row.name.id) { return "a new series stays, but is not shared again" }
     let wasWithheld = [.withhold, .release].contains(step.after.content.action)
     guard wasWithheld || StudyID(row.facts.parent).map(draft.isWithheld) != false else {
       return nil
@@ -182,7 +205,7 @@ struct UndoPlan {
           for number in numbers.intersection(removed) where back[number] == nil {
             back[number] = step
           }
-        } else if change == .stored, stays(object, storedBy: step) {
+        } else if change == .stored, stays(object) {
           let rule = Obstacle(
             text: "only the undo of its command removes a new series", isKept: true)
           report.add(change, files: numbers.count, of: step, rule)
@@ -198,9 +221,8 @@ struct UndoPlan {
   }
 
   /// A rejection note is a new series too, but it would keep its instances out.
-  private func stays(_ object: FoundObject, storedBy step: Step) -> Bool {
-    let isNote = object.common.dicom?.modality == "KO" && removers.contains(step.after.command)
-    return newSeries.contains(object.lineage.series.bytes) && !isNote
+  private func stays(_ object: FoundObject) -> Bool {
+    newSeries.contains(object.lineage.series.bytes) && !object.common.isRejectionNote
   }
 
   /// If an instance was replaced several times, the copy from before the first time returns.
@@ -216,6 +238,13 @@ struct UndoPlan {
     for (copy, step) in files {
       let instance = copy.file.instanceToken.isEmpty ? copy.file.fileID : copy.file.instanceToken
       guard taken.insert(instance).inserted else { continue }
+      let present = draft.found.copies(instance).first(where: draft.wasVisible)
+      if let present, present.file.fileID == copy.file.fileID {
+        // The former copy of the same bytes may be lost.
+        restored.append(present)
+        if !draft.isVisible(present) { report.add(.removed, files: 1, of: step) }
+        continue
+      }
       if let rival = draft.rival(of: copy) {
         if rival.file.fileID == copy.file.fileID { continue }
         guard let upload = uploads[rival.object.row] else {
@@ -224,6 +253,10 @@ struct UndoPlan {
         }
         displaced.append(rival)
         report.add(.stored, files: 1, of: upload)
+      }
+      // Labels that were set after the correction must stay visible.
+      if let present, draft.before(RowName(.labels, present.file.fileID)).content.action != .store {
+        try draft.passLabels(from: present, to: copy)
       }
       restored.append(copy)
       report.add(.removed, files: 1, of: step)

@@ -31,15 +31,16 @@ struct ObjectUpload {
 
   /// - Parameter refusal: the answer for files that would replace others.
   private func store(distinct files: [Arrival], refusal: RPCError? = nil) async -> [StoreReply] {
+    var rejected: [[UInt8]] = []
     do {
       // An uploader does not send a stored note again. So its effects must come before its commit.
-      var rejected = try await removeInstances(rejectedBy: files[0].file)
+      rejected = try await removeInstances(rejectedBy: files[0])
       var sealed: SealedObject?
       var replies = try await committer.attempting {
         try await attempt(files, $0, refusal: refusal, sealed: &sealed)
       }
       // Other uploads may have committed meanwhile.
-      rejected += try await removeInstances(rejectedBy: files[0].file)
+      rejected += try await removeInstances(rejectedBy: files[0])
       replies[0].removedIDs += rejected
       return replies
     } catch is TooManyRows {
@@ -48,7 +49,9 @@ struct ObjectUpload {
     } catch let spent as RPCError where spent.reason == .tooManyRemovals && refusal == nil {
       return await store(distinct: files, refusal: spent)
     } catch {
-      return files.map { $0.slot.reply(error) }
+      var replies = files.map { $0.slot.reply(error) }
+      replies[0].removedIDs = rejected
+      return replies
     }
   }
 
@@ -137,8 +140,16 @@ struct ObjectUpload {
   }
 
   /// Removes the instances of its own study that a note rejects. Returns their ids.
-  private func removeInstances(rejectedBy note: PreparedFile) async throws -> [[UInt8]] {
+  private func removeInstances(rejectedBy arrival: Arrival) async throws -> [[UInt8]] {
+    let note = arrival.file
     guard !note.rejectedInstances.isEmpty else { return [] }
+    // A note that will be refused must have no effect.
+    let trial = try Draft(at: owner, committer.context)
+    let placement = SeriesPlacement(of: arrival, in: trial)
+    try await placement.load([note])
+    if case .store(nil) = try CopyRule(draft: trial).verdict(on: note) {
+      try await placement.placeSeries()
+    }
     return try await committer.attempting { draft in
       let study = draft.naming.lineage(of: note.metadata).study
       try await draft.load(note.rejectedInstances, .samples)

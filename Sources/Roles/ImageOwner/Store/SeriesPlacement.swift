@@ -98,7 +98,7 @@ struct SeriesPlacement {
     let counts = draft.found.counts(study.bytes)
     let sample = draft.found.objects(of: .study(study)).first
     return study == named.study
-      && (counts.files == 0 || counts.series == 1 && sample?.common.dicom?.modality == "KO")
+      && (counts.files == 0 || counts.series == 1 && sample?.common.isRejectionNote == true)
   }
 
   private func collection(of series: PlainRow, in study: StudyID) async throws -> String {
