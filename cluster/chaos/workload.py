@@ -12,8 +12,10 @@ from cluster.lab.harness import Failure, join
 # Percentages of the operations. Removals are rare, so that most files exist most of the time.
 MIX = {"upload": 36, "remove": 18, "get": 22, "list": 8, "query": 8, "series": 8}
 CALL_SECONDS = 4
-# An upload retries after temporary errors. A call that takes longer than this hangs.
-PATIENCE_SECONDS = 25
+# One call stores all files before the first fault.
+FIRST_UPLOAD_SECONDS = 60
+# An upload retries after temporary errors. A call hangs if it exceeds its timeout by this time.
+PATIENCE_SECONDS = 21
 OWN, SHARED = 2, 4
 # No client writes these again, so no later call can hide their loss.
 UNTOUCHED = 1
@@ -123,9 +125,9 @@ class Caller:
         self.history = workload.history
         self._steps = self._life_of_series()
 
-    def _call(self, *words):
+    def _call(self, *words, seconds=CALL_SECONDS):
         """Returns exit status (None if the call hung), JSON lines, error text, start and end."""
-        command = self.workload.cluster.client(*words, "--json", "--timeout", CALL_SECONDS)
+        command = self.workload.cluster.client(*words, "--json", "--timeout", seconds)
         invoked = time.monotonic_ns()
         try:
             done = subprocess.run(
@@ -134,10 +136,10 @@ class Caller:
                 check=False,
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
-                timeout=PATIENCE_SECONDS,
+                timeout=seconds + PATIENCE_SECONDS,
             )
         except subprocess.TimeoutExpired as hung:
-            text = f"no result after {PATIENCE_SECONDS} s: {hung.stderr or b''!r}"
+            text = f"no result after {hung.timeout:.0f} s: {hung.stderr or b''!r}"
             return None, [], text, invoked, time.monotonic_ns()
         completed = time.monotonic_ns()
         lines = []
@@ -171,9 +173,10 @@ class Caller:
     def upload_all(self):
         """Uploads all files before the first fault, so that their ids are known."""
         files = {str(file.path): file for file in self.workload.files}
-        call = self._call("upload", self.workload.folder / "images")
+        call = self._call("upload", self.workload.folder / "images", seconds=FIRST_UPLOAD_SECONDS)
         for line in call[1]:
-            if line.get("status") == "stored":
+            # The repetition of a call finds what its first attempt has stored.
+            if line.get("status") in ("stored", "already_stored"):
                 files[line["path"]].id = line["image_id"]
                 files[line["path"]].is_stored = True
         missing = [file.name for file in self.workload.files if file.id is None]

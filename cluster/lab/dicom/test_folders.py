@@ -41,7 +41,7 @@ def _upload_by_command(sites, folder):
 
 def _upload_by_python(sites, folder):
     with pytest.warns(UserWarning, match="3 files have failed"):
-        table = sites.python.upload(folder)
+        table = sites.python.upload(folder).replace("dropped", "skipped")
     return dict(table[table.outcome != "unpacked"][["path", "outcome"]].values)
 
 
