@@ -31,7 +31,7 @@ public struct MasterReads: Sendable {
     do {
       return try await context.retrying(attempts: 2) { try await body(any) }
     } catch let old as RPCError where Self.mayBeOtherwiseNow(old) {
-      // The other master's state may be too old, or an image may have been added or deleted since.
+      // The other master's state may be too old, or a file may have been added or deleted since.
       // Ask the leader.
       do { return try await body(leader) } catch let error as RPCError
         where error.code == .unavailable

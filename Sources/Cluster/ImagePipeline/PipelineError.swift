@@ -5,7 +5,7 @@ import PictureReading
 import RPC
 import Similarity
 
-/// Why a file cannot be stored, or a stored image cannot be opened.
+/// Why a file cannot be stored, or a stored file cannot be opened.
 public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The file cannot be decoded. Nothing was stored.
   case undecodable(Unreadable)
@@ -16,13 +16,13 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   /// This node lacks the version of a key, or every version if that is 0.
   case keyMissing(KeyName, version: UInt32)
   /// Authentication failed: the bytes were changed, or this node's K_QIE did not wrap the key.
-  /// AES-GCM cannot distinguish these cases. In both, this copy of the image is lost.
+  /// AES-GCM cannot distinguish these cases. In both, this copy of the file is lost.
   case sealBroken(String)
-  /// The masters' record of the image is invalid.
+  /// The masters' record of the object is invalid.
   case malformedRecord(String)
   /// The masters could not read a file's description from the shadows of its object.
   case objectUnreadable
-  /// The record or image belongs to another owner or identifier than the masters claim.
+  /// The record or file belongs to another owner or identifier than the masters claim.
   case foreignRecord(String)
   /// The decrypted file does not have the digest that its owner sealed.
   case digestMismatch

@@ -84,7 +84,7 @@ extension ImageOwnerLimits {
 
 extension CollectionRule {
   fileprivate init(_ table: ConfigurationTable) throws(ConfigurationError) {
-    // A forgotten condition would share every image.
+    // A forgotten condition would share every file.
     guard ["label", "modality", "body_part"].contains(where: table.has) else {
       throw table.invalid("label", "a rule needs label, modality or body_part")
     }

@@ -54,7 +54,7 @@ extension ReaderPool {
   }
 }
 
-/// Returns a part of an encrypted image, which is not empty.
+/// Returns a part of an encrypted file, which is not empty.
 public typealias SealedSource = @Sendable (Range<Int>) -> BulkReader
 
 /// A file that is too large for memory. Its stripes are read and decrypted when they are needed.
@@ -177,6 +177,6 @@ public struct LargeFile: Sendable {
 
 extension PipelineError {
   init(_ error: ImageCipherError) {
-    self = error == .sealBroken ? .sealBroken("the encrypted image") : .malformedRecord("\(error)")
+    self = error == .sealBroken ? .sealBroken("the encrypted file") : .malformedRecord("\(error)")
   }
 }

@@ -19,7 +19,7 @@ public struct CodeMasker: Sendable {
     return try masked(code, version: current.version)
   }
 
-  /// The code masked with every version of K_IDX. A search then also finds images that were stored
+  /// The code masked with every version of K_IDX. A search then also finds files that were stored
   /// before a key rotation.
   public func all(_ code: HashCode) throws(PipelineError) -> [MaskedCode] {
     let versions = keys.versions(.index)

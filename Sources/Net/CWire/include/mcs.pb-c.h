@@ -293,7 +293,7 @@ struct  Sfmedir__V1__CheckExcludedRequest
 {
   ProtobufCMessage base;
   /*
-   * Patient tokens, instance tokens and image ids; at most 10000.
+   * Consent tokens, instance tokens and file ids; at most 10000.
    */
   size_t n_names;
   ProtobufCBinaryData *names;
@@ -307,7 +307,7 @@ struct  Sfmedir__V1__CheckExcludedReply
 {
   ProtobufCMessage base;
   /*
-   * For each name: whether the patient is withheld, or officers have erased the image.
+   * For each name: whether the patient is withheld, or officers have erased the file.
    */
   size_t n_excluded;
   protobuf_c_boolean *excluded;
@@ -415,7 +415,7 @@ struct  Sfmedir__V1__ChangePosition
    */
   ProtobufCBinaryData history;
   /*
-   * Not empty: the reader is receiving all images in order of their ids, and has those up to this
+   * Not empty: the reader is receiving all objects in order of their ids, and has those up to this
    * one.
    */
   ProtobufCBinaryData listed_through;
@@ -600,7 +600,7 @@ struct  Sfmedir__V1__SetCodesReply
 {
   ProtobufCMessage base;
   /*
-   * Images that are removed or erased, have another revision, or need a closed key.
+   * Objects that are removed or erased, have another revision, or need a closed key.
    */
   uint32_t skipped;
 };
@@ -709,7 +709,7 @@ struct  Sfmedir__V1__SlaveHealth
   char *rack;
   char *zone;
   /*
-   * With fewer free bytes, the slave gets no shadows of new images.
+   * With fewer free bytes, the slave gets no shadows of new objects.
    */
   uint64_t reserve_bytes;
   /*
@@ -723,7 +723,7 @@ struct  Sfmedir__V1__SlaveHealth
    */
   uint64_t bad_shadows;
   /*
-   * The shadows of images on this slave, according to the master. Only counted for draining and
+   * The shadows of objects on this slave, according to the master. Only counted for draining and
    * lost slaves.
    */
   uint64_t placed_shadows;
@@ -1014,7 +1014,7 @@ struct  Sfmedir__V1__ListEndangeredRequest
   ProtobufCBinaryData after;
   uint32_t limit;
   /*
-   * Return only images with too few good shadows to restore them.
+   * Return only objects with too few good shadows to restore them.
    */
   protobuf_c_boolean lost_only;
 };

@@ -181,7 +181,7 @@ struct  Sfmedir__V1__FileMetadata
    */
   Sfmedir__V1__DicomAttributes *dicom;
   /*
-   * These tags, and the file that comes with them, are those for other sites.
+   * These metadata, and the file that comes with them, are those for other sites.
    */
   protobuf_c_boolean pseudonymised;
   /*

@@ -530,7 +530,7 @@ struct  Sfmedir__V1__GetFileRequest
   size_t n_further_ids;
   ProtobufCBinaryData *further_ids;
   /*
-   * Convert DICOM files to Explicit VR Little Endian. The tags then have their new size and digest.
+   * Convert DICOM files to Explicit VR Little Endian. The metadata then have their new size and digest.
    */
   protobuf_c_boolean uncompressed;
 };
@@ -718,7 +718,7 @@ struct  Sfmedir__V1__FrameReply
 
 
 /*
- * A saved case. A list has each image once.
+ * A saved case. A list has each file once.
  */
 struct  Sfmedir__V1__CaseListEntry
 {
@@ -753,7 +753,7 @@ struct  Sfmedir__V1__CaseList
   char *author;
   uint64_t changed_at_milliseconds;
   /*
-   * Without withheld patients, and without images that this site cannot open now.
+   * Without withheld patients, and without files that this site cannot open now.
    */
   size_t n_entries;
   Sfmedir__V1__CaseListEntry **entries;
@@ -794,7 +794,7 @@ struct  Sfmedir__V1__ChangeListRequest
    */
   char *name;
   /*
-   * Each replaces the entry of its image, or is appended.
+   * Each replaces the entry of its file, or is appended.
    */
   size_t n_put;
   Sfmedir__V1__CaseListEntry **put;

@@ -92,7 +92,7 @@ struct  Sfmedir__V1__GatewayStatusReply
   size_t n_waiting;
   Sfmedir__V1__SpooledObject **waiting;
   /*
-   * Since the start: objects that are never stored, such as copies of erased images.
+   * Since the start: objects that are never stored, such as copies of erased files.
    */
   uint64_t dropped_objects;
 };

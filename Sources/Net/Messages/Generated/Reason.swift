@@ -53,7 +53,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case noReader = "NoReader"
   /// two readers were killed or stalled with this file
   case readerLost = "ReaderLost"
-  /// the image is larger than this daemon accepts
+  /// the file is larger than this daemon accepts
   case fileTooLarge = "FileTooLarge"
   /// the owner's disk has no room for the encrypted copy of a large file
   case noRoomForUpload = "NoRoomForUpload"
@@ -61,15 +61,15 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case unreadableArchive = "UnreadableArchive"
   /// unpacking needs too many bytes, files or seconds
   case archiveTooLarge = "ArchiveTooLarge"
-  /// the file's image cannot be decoded
+  /// the file's picture cannot be decoded
   case undecodableImage = "UndecodableImage"
-  /// the file contains no image
+  /// the file contains no picture
   case notAnImage = "NotAnImage"
   /// labels or a file name exceed their limits
   case unusableLabels = "UnusableLabels"
   /// a filter is too long, has an empty range, or has a text without words
   case unusableFilter = "UnusableFilter"
-  /// the UID or accession number to label belongs to several patients
+  /// a UID or an accession number belongs to several patients
   case severalPatients = "SeveralPatients"
   /// no stored series has the UID of the query
   case noSuchSeries = "NoSuchSeries"
@@ -89,27 +89,25 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case catalogueBehind = "CatalogueBehind"
   /// the bytes that were sent or rebuilt differ from those announced
   case digestMismatch = "DigestMismatch"
-  /// the sealed image does not end with the announced tag
+  /// the sealed object does not end with the announced MAC
   case sealMismatch = "SealMismatch"
-  /// the image is not stored, or the caller may not see it
+  /// nothing is stored under this name, or the caller may not see it
   case notStored = "NotStored"
-  /// the image is removed and can be restored
-  case imageRemoved = "ImageRemoved"
   /// another change of the row came first
   case rowChanged = "RowChanged"
-  /// the patient's images must not be shared
+  /// the patient's files must not be shared
   case patientWithheld = "PatientWithheld"
-  /// the image belongs to another owner
+  /// the object belongs to another site
   case notOwner = "NotOwner"
-  /// another owner has an image with this id
+  /// another site has an object with this id
   case idTaken = "IDTaken"
-  /// the owner has as many images or bytes as allowed
+  /// the site has as many files or bytes as allowed
   case quotaExceeded = "QuotaExceeded"
   /// the hash model or a pooled head cannot be used
   case noModel = "NoModel"
   /// the query names a label that has no usable head
   case noSuchHead = "NoSuchHead"
-  /// the marked region is not inside the query image
+  /// the marked region is not inside the query picture
   case noSuchRegion = "NoSuchRegion"
   /// the cluster does not have the code space of a record or search
   case unknownCodeSpace = "UnknownCodeSpace"
@@ -123,23 +121,21 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case malformedRecord = "MalformedRecord"
   /// the record belongs to another [file](../docs/formats/ids.md)
   case foreignRecord = "ForeignRecord"
-  /// this master has not read all images since its start; try another one
+  /// this master has not read all objects since its start; try another one
   case indexIncomplete = "IndexIncomplete"
   /// this master has not reached the reader's position; try another one
   case behind = "Behind"
   /// a reader of changes was too slow; the next call begins from the start
   case changesForgotten = "ChangesForgotten"
-  /// the owner has no such image to remove or restore
-  case notRemovable = "NotRemovable"
-  /// the file is in a pack with other files of its series, and a pack is in one collection
+  /// a series is in one collection with all its files
   case storedWithSeries = "StoredWithSeries"
-  /// the image cannot be pseudonymised, or no rule allows its text or face to be shared
+  /// the file cannot be pseudonymised, or no rule allows its text or face to be shared
   case staysAtSite = "StaysAtSite"
   /// the file is an answer that SFMedIR has sent to the PACS
   case ownAnswer = "OwnAnswer"
   /// another copy of this DICOM instance is stored
   case instanceExists = "InstanceExists"
-  /// a stored image has this instance UID, but other content
+  /// a stored file has this instance UID, but other content
   case instanceConflict = "InstanceConflict"
   /// a rejection note names this instance
   case instanceRejected = "InstanceRejected"
@@ -151,9 +147,9 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case cannotConvert = "CannotConvert"
   /// this text is a placeholder, and names no patient
   case placeholderId = "PlaceholderId"
-  /// a lossy or damaged copy would change the description of a stored image
+  /// a lossy or damaged copy would change the description of a stored file
   case lossyCorrection = "LossyCorrection"
-  /// the gateway removes more images than its limit allows
+  /// a gateway, or a person through the web server, removes or replaces more files than removals_per_day allows
   case tooManyRemovals = "TooManyRemovals"
   /// the PACS has refused or failed a request
   case pacsFailed = "PacsFailed"
@@ -171,7 +167,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case slowSlave = "SlowSlave"
   /// fewer than r valid shadows; DATA_LOSS if too many are damaged for repair
   case notEnoughShadows = "NotEnoughShadows"
-  /// the shadows do not give one image
+  /// the shadows do not give one object
   case contradictoryShadows = "ContradictoryShadows"
   /// the record's threshold cannot be decrypted
   case thresholdUnreadable = "ThresholdUnreadable"
@@ -185,11 +181,11 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case shadowMoved = "ShadowMoved"
   /// the slave accepts no shadows
   case slaveNotActive = "SlaveNotActive"
-  /// the slave has another shadow of this image
+  /// the slave has another shadow of this object
   case slaveTaken = "SlaveTaken"
   /// the cluster has no such slave
   case noSuchSlave = "NoSuchSlave"
-  /// images still have shadows on the slave
+  /// objects still have shadows on the slave
   case slaveInUse = "SlaveInUse"
   /// the slave is still deleting its shadows
   case slaveAnswers = "SlaveAnswers"
@@ -307,7 +303,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case successionPending = "SuccessionPending"
   /// the site has no such key, or it is retired
   case noSuchKey = "NoSuchKey"
-  /// the owner has no such collection
+  /// the site has no such collection
   case noSuchCollection = "NoSuchCollection"
   /// this collection cannot be granted
   case defaultCollection = "DefaultCollection"
@@ -468,7 +464,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .digestMismatch: .dataLoss
     case .sealMismatch: .invalidArgument
     case .notStored: .notFound
-    case .imageRemoved: .failedPrecondition
     case .rowChanged: .failedPrecondition
     case .patientWithheld: .permissionDenied
     case .notOwner: .permissionDenied
@@ -486,7 +481,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .indexIncomplete: .unavailable
     case .behind: .unavailable
     case .changesForgotten: .unavailable
-    case .notRemovable: .notFound
     case .storedWithSeries: .invalidArgument
     case .staysAtSite: .invalidArgument
     case .ownAnswer: .invalidArgument
@@ -659,7 +653,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .unreadableArchive: "copy it again, or unpack it yourself and upload its files"
     case .archiveTooLarge: "if you trust the archive, unpack it yourself and upload its files"
     case .unusableFilter: "--text finds plain words; 'sfmedir help ls' describes the filters"
-    case .severalPatients: "name the study by its UID instead; 'sfmedir ls --uids' shows it"
+    case .severalPatients: "'sfmedir ls --uids' shows the stored series with their ids and patients"
     case .noSuchSeries: "'sfmedir ls --uids' shows the UIDs of series"
     case .noSuchQuery: "search with the file again"
     case .noSuchList: "'sfmedir lists' shows your lists"
@@ -668,10 +662,9 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .indexDatabaseFailed: "'sfmedir status' shows why"
     case .catalogueBehind: "wait until 'sfmedir status' shows a complete index, and try again"
     case .patientWithheld: "'sfmedir admin study release' ends this, if the patient agrees"
-    case .quotaExceeded: "removed images count until they are erased; 'sfmedir admin quota set' raises the quota"
+    case .quotaExceeded: "removed files count until they are erased; 'sfmedir admin quota set' raises the quota"
     case .noSuchHead: "'sfmedir status' lists what the search has learned from labels"
-    case .notRemovable: "'sfmedir ls' and 'sfmedir ls --removed' list this owner's images"
-    case .storedWithSeries: "name all files of the series; 'sfmedir ls --files' and 'ls --removed' list them"
+    case .storedWithSeries: "move the whole series: 'sfmedir admin collection move' takes its id"
     case .placeholderId: "name the study instead, or give it the label 'patient'"
     case .pacsFailed: "see the log of the PACS, and its [[pacs]] in the gateway's pacs.toml"
     case .pacsDiffers: "compare both copies; the original here is unchanged. Many archives keep their first copy of an instance"
