@@ -42,9 +42,10 @@ import Testing
     #expect(labelled == [.id([1]), .id(series)])
   }
 
-  @Test func twoNamesOfOneSeriesMustAgree() async throws {
+  @Test(arguments: ["uid,level,k\n1.1,series,a\n1.2,series,b", "uid,accession,k\n1.1,,a\n,A,b"])
+  func twoNamesOfOneSeriesMustAgree(table: String) async throws {
     let rows = try LabelFile.rows(
-      of: Array("uid,level,k\n1.1,series,a\n1.2,series,b".utf8), path: "t")
+      of: Array(table.utf8), path: "t")
     let failure = await #expect(throws: CommandFailure.self) { try await labeller.apply(rows) }
     #expect(failure?.message == "t line 3: t line 2 gives the same series another value of 'k'")
     #expect(labelled.isEmpty)

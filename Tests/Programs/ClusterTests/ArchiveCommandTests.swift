@@ -58,7 +58,9 @@ import Testing
         "undo \(command) --yes", "changed again", "1 change taken back", status: 1)
       try await cluster.expect("ls", "diagnosis=glioma", "diagnosis=cyst")
 
+      try await cluster.expect("export out --label diagnosis")
       try await cluster.expect("admin study withhold --patient ID-2")
+      try await cluster.expect("export out --label diagnosis", "earlier export", status: 1)
       try await cluster.expect("rm --patient ID-1")
       try await cluster.expect("undo --since 1h --yes", "never ends an objection")
       try await cluster.expect("ls --label diagnosis=glioma", "8 files", "(withheld)")

@@ -7,6 +7,8 @@ import Terminal
 /// The folder that `export --all` has written, read and checked for an import.
 package struct SiteExport {
   package private(set) var items: [UploadItem] = []
+  /// Key object selections. They must follow the items, because a rejection note keeps files out.
+  package private(set) var notes: [UploadItem] = []
   /// Files that the manifest names, but the folder lacks.
   package private(set) var missing: [CommandFailure] = []
   package private(set) var labels: [LabelRow] = []
@@ -73,7 +75,7 @@ package struct SiteExport {
       item.name = row["file_name"]
       item.expectedDigest = try row.hex("sha256", bytes: 32)
       item.labels = try Self.placingLabels(in: row)
-      items.append(item)
+      if row["modality"] == "KO" { notes.append(item) } else { items.append(item) }
     } catch let error as DiskError {
       missing.append(CommandFailure(error, during: row.origin))
     }

@@ -114,10 +114,21 @@ package struct Labeller: Sendable {
     return steps
   }
 
-  /// Replaces the names that stand for a wider subject by its id.
+  /// Replaces the names that stand for a wider subject by its id. Names of different kinds
+  /// may mean the same subject, so then all are replaced.
   private func resolved(_ steps: [Step], of rows: [LabelRow]) async throws -> [Step] {
+    let kinds = steps.map { step -> String in
+      switch step.target.name {
+      case .uid: "uid"
+      case .accession: "accession"
+      case .fileDigest: "digest"
+      default: "id"
+      }
+    }
+    let isMixed = Set(kinds).count > 1
     let asked = steps.indices.filter {
-      steps[$0].prefersSeries || ![.unspecified, .file].contains(steps[$0].target.widenedTo)
+      isMixed || steps[$0].prefersSeries
+        || ![.unspecified, .file].contains(steps[$0].target.widenedTo)
     }
     let questions = asked.map { index in
       var step = steps[index]
@@ -147,19 +158,21 @@ package struct Labeller: Sendable {
   private static func refuseContradictions(_ steps: [Step], of rows: [LabelRow]) throws {
     var earlier: [[String]: Int] = [:]
     for step in steps {
-      guard case .id(let id) = step.target.name, let subject = Subject(id) else { continue }
+      var level = SubjectLevel.file
+      if case .id(let id) = step.target.name, let subject = Subject(id) { level = subject.level }
+      let name = step.target.encoded().hex
       let row = rows[step.row]
       let origin = [Label.date, Label.source].map { row.labels[$0] ?? "" }
       for key in Set(row.labels.map(\.key)).sorted() {
         guard
-          let other = earlier.updateValue(step.row, forKey: [id.hex, key] + origin).map({ rows[$0] }
+          let other = earlier.updateValue(step.row, forKey: [name, key] + origin).map({ rows[$0] }
           ),
           other.target != row.target,
           Set(other.labels.values(of: key)) != Set(row.labels.values(of: key))
         else { continue }
         throw CommandFailure(
           .badInput,
-          "\(row.origin): \(other.origin) gives the same \(subject.level.name) "
+          "\(row.origin): \(other.origin) gives the same \(level.name) "
             + "another value of '\(key)'",
           advice: "nothing was changed; correct one, or name the same target in both for two values"
         )

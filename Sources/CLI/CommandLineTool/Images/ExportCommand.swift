@@ -115,11 +115,13 @@ struct ExportCommand: ClusterCommand {
     var plan = Plan()
     var request = ListSeriesRequest(filter: try filters.filter(), withFiles: true)
     for id in ids { request.ids.append(try await IDCompletion(user)(id)) }
-    var unknown = Set(request.ids)
     if let list {
       plan.listEntries = try await CaseLists(at: user, for: list).only().entries
       request.ids = plan.listEntries.map(\.fileID)
     }
+    var unknown = Set(request.ids)
+    var layout = ExportManifest()
+    var withheldPaths: [String] = []
     var row = CaseSummary(SeriesEntry())
     var seen: Set<[UInt8]> = []
     if list == nil || !request.ids.isEmpty {
@@ -127,10 +129,20 @@ struct ExportCommand: ClusterCommand {
         if case .series(let series) = item { row = CaseSummary(series) }
         guard case .file(let file) = item, seen.insert(file.fileID).inserted else { return }
         unknown.subtract(file.subjectIDs)
-        if file.withheld { plan.withheld += 1 } else { plan.files.append((row, file)) }
+        if file.withheld {
+          withheldPaths.append("\(folder)/\(layout.path(of: file, in: row))")
+        } else {
+          plan.files.append((row, file))
+        }
       }
     }
     if let id = unknown.first { throw CommandFailure.unknown(id.hex) }
+    if let path = withheldPaths.first(where: { Runtime.disk.exists($0) }) {
+      throw CommandFailure(
+        .someFailed, "\(printable(path)) from an earlier export belongs to a withheld patient",
+        advice: "delete the folder of this patient, then run the command again")
+    }
+    plan.withheld = withheldPaths.count
     if plan.withheld > 0 {
       output.remark("left out: \(Units.count(plan.withheld, "file")) of withheld patients")
     }

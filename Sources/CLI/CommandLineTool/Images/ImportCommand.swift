@@ -49,12 +49,20 @@ struct ImportCommand: ClusterCommand {
       target: ImageOwnerTarget(owner, collection: "default"),
       concurrency: UploadCommand.defaultStreams,
       verdict: { _ in .store }, progress: { progress.update($0) })
-    let outcomes = await uploader.run(export.items) { output.emit(UploadReport.line(of: $0)) }
+    var outcomes = await uploader.run(export.items) { output.emit(UploadReport.line(of: $0)) }
     await progress.finish()
+    var problems = export.missing
+    // A note would keep a missing file out of the repeated import.
+    if UploadReport(outcomes: outcomes, unreadable: [], seconds: 0).failures.isEmpty {
+      outcomes += await uploader.run(export.notes) { output.emit(UploadReport.line(of: $0)) }
+      problems += try await restoreRejected(among: outcomes.compactMap(\.stored), at: owner)
+    } else if !export.notes.isEmpty {
+      problems.append(
+        CommandFailure(.someFailed, "files of the modality KO wait until all others are stored"))
+    }
     let report = UploadReport(
       outcomes: outcomes, unreadable: [], seconds: progress.current.elapsedSeconds)
     report.print(as: cluster.command, to: output)
-    var problems = export.missing
     problems += try await withhold(export.withheldDigests.map { .fileDigest($0) }, at: owner)
     guard report.notTried == 0 else { return .someFailed }
     // A study must have joined its patient before that patient gets labels.
@@ -66,6 +74,21 @@ struct ImportCommand: ClusterCommand {
     self.report(export, problems, as: cluster.command, output)
     if report.stored > 0 { output.printUndo(of: cluster.command) }
     return report.allStored && report.dropped == 0 && problems.isEmpty ? .success : .someFailed
+  }
+
+  /// An exported file was visible in spite of a rejection note, so it must stay visible.
+  private func restoreRejected(among stored: [StoreReply], at owner: Remote) async throws
+    -> [CommandFailure]
+  {
+    let ids = Set(stored.flatMap(\.removedIDs)).intersection(stored.map(\.fileID))
+    var failures: [ItemFailure] = []
+    for targets in ids.map({ SubjectTarget(name: .id($0)) }).calls() {
+      let request = RemoveRequest(
+        command: owner.cluster.command.bytes, targets: targets, restores: true)
+      failures += try await owner.change(ImageOwnerMethods.remove, request, count: targets.count)
+        .compactMap(\.failure)
+    }
+    return failures.map { CommandFailure($0.error, during: "restoring a rejected file") }
   }
 
   private func withhold(_ names: [SubjectTarget.Name], at owner: Remote) async throws
