@@ -105,12 +105,12 @@ extension TestCluster {
     try await person.lines("federation", "accept", "t", "--code", offer["code"]?.text ?? "")
   }
 
-  /// Returns when the owner has re-coded all pictures, and the user has their new codes.
+  /// Returns when the owners have re-coded all pictures, and the user has their new codes.
   fileprivate func switchModel(to path: String, pictures: Int) async throws {
     try await restart("mu-1", setting: "model", to: "'\(path)'")
-    try await eventually { try await backlogs("images_to_recode") == [0, pictures] }
-    try await restart("mo-1", setting: "model", to: "'\(path)'")
-    try await eventually { try await backlogs("images_to_recode") == [0, 0] }
+    try await eventually { try await backlogs("images_to_recode") == [0, 0, 0, 0, pictures] }
+    for number in 1...4 { try await restart("mo-\(number)", setting: "model", to: "'\(path)'") }
+    try await eventually { try await backlogs("images_to_recode") == [0, 0, 0, 0, 0] }
   }
 
   /// Both kinds of search find all pictures, and the query's own has the query's code.

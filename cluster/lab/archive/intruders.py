@@ -143,6 +143,6 @@ class InfectedPacs(Intruder):
         self._pacs = Archive(lab, self._gateway)
 
     def _store(self, objects):
-        before = self._gateway.status()["refused"]
+        self._sites.run("admin", "pacs", "discard", "--all")
         accepted = self._pacs.send(objects).count(0)
-        return accepted - (self._gateway.drain(seconds=600)["refused"] - before)
+        return accepted - self._gateway.drain(seconds=600)["refused"]
