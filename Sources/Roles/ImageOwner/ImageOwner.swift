@@ -40,6 +40,8 @@ public final class ImageOwner: Sendable {
   let newObjects = Wakeup()
   /// According to the masters' last count.
   let backlog = Locked(Backlog())
+  /// How often this process has sent new pictures for each object.
+  let recodings = Locked<[ObjectID?: UInt8]>([:])
   /// The objects that re-coding does not try again.
   let unreadable = Locked<Set<[UInt8]>>([])
   private let knownNaming = Locked<SiteNaming?>(nil)

@@ -61,6 +61,11 @@ extension EndToEndTests {
           try await person.lines(
             "upload", folder.path(owner + label), "-r", "--label", "stain=\(label)", "--wait")
         }
+      }
+      // The owners of a development cluster have one site, so each contributes all pictures.
+      examples = campaignParticipants.flatMap { _ in examples }
+      for site in campaignParticipants.indices {
+        let person = cluster.administrator(of: site + 1)
         let check = try await person.run(["federation", "check", "h"]).lines[0]
         let code = try #require(check["obstacle"]?.text?.split(separator: "\"").dropFirst().first)
         try await cluster.restart("mo-\(site + 1)", setting: "approved_head", to: "'\(code)'")

@@ -43,7 +43,7 @@ struct EmbeddingPass: Sendable {
           return frames < limit
         }
         queue.removeFirst(step.count)
-        done += try await owner.setCodes(try await perform(step))
+        done += try await owner.setNewCodes(try await perform(step))
       }
     }
     return done

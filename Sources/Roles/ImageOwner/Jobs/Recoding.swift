@@ -22,6 +22,8 @@ extension ImageOwner {
   }
 
   private static let recordsInPage: UInt32 = 100
+  /// Two owners with different models would otherwise replace each other's work for ever.
+  private static let maximumRecodings: UInt8 = 4
   /// Below the masters' limit.
   private static let batchBytes = 192 << 10
 
@@ -60,7 +62,13 @@ extension ImageOwner {
     for coding in try await countCodes() where needsCodes(coding) || needsEmbeddings(coding) {
       let request = ListRecordsRequest(selection: .coding(coding), limit: Self.recordsInPage)
       try await yieldToUploads()
-      try await forEachPage(request) { records in
+      try await forEachPage(request) { page in
+        let records = recodings.withLock { counts in
+          page.filter { counts[ObjectID($0.objectID)] != Self.maximumRecodings }
+        }
+        if records.count < page.count {
+          logger.warning("codes keep changing back; give all owners of the site the same models")
+        }
         if needsCodes(coding) {
           done += try await recode(records)
         } else if let encoder = models.encoder {
@@ -120,7 +128,18 @@ extension ImageOwner {
       }
     }
     if let failure { logger.warning("an object cannot be re-coded", metadata: failure) }
-    return try await setCodes(objects)
+    return try await setNewCodes(objects)
+  }
+
+  /// Like ``setCodes(_:)``, for pictures that a network has computed.
+  func setNewCodes(_ objects: [RecodedObject]) async throws -> Int {
+    let done = try await setCodes(objects)
+    recodings.withLock { counts in
+      for id in objects.map({ ObjectID($0.objectID) }) where done > 0 {
+        counts[id] = min(Self.maximumRecodings, counts[id, default: 0] + 1)
+      }
+    }
+    return done
   }
 
   /// Returns how many the masters have taken.
