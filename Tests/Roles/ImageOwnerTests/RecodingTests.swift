@@ -42,6 +42,13 @@ import Testing
     ids.map { fixture.network.audit.callers(of: MasterCloudMethods.fetchFiles, file: $0).count }
   }
 
+  @Test func twoOwnersWithDifferentModelsGiveUp() async throws {
+    let owners = try [8, 9].map { fixture.restarted(with: try TestImages.model(seed: $0)) }
+    var done: [Int] = []
+    for turn in 0..<10 { done.append(try await owners[turn % 2].recode().done) }
+    #expect(done == [2, 2, 2, 2, 2, 2, 2, 2, 0, 0])
+  }
+
   @Test func eachModelFetchesAFileOnceEvenIfItIsWithheld() async throws {
     try await fixture.withhold("7")
     // The second model is the original one.

@@ -49,7 +49,7 @@ struct WhyCommand: ClusterCommand {
     let record = reply.record ?? ObjectRecord()
     let object =
       "object \(record.objectID.hex) of \(printable(record.site))"
-      + " with \(Units.count(record.fileCount, "file"))"
+      + " with \(Units.count(record.keptFiles, "file"))"
     guard let subject = Subject(id) else { return object }
     let place = reply.objects > 1 ? "\(reply.objects) objects; most at risk is " : ""
     return "\(subject.level.name) \(id.hex) is in \(place)\(object)"
@@ -109,7 +109,7 @@ struct WhyCommand: ClusterCommand {
     line["id"] = .string(id.hex)
     line["object_id"] = .string(record.objectID.hex)
     line["site"] = .string(record.site)
-    line["files"] = JSONValue(record.fileCount)
+    line["files"] = JSONValue(record.keptFiles)
     line["sealed_bytes"] = JSONValue(record.sealedBytes)
     line["stored_at_milliseconds"] = JSONValue(record.storedAtMilliseconds)
     return line
@@ -184,4 +184,9 @@ struct EndangeredCommand: ClusterCommand {
     output.remark("'sfmedir ls SERIES' shows the patient of a row")
     return .someFailed
   }
+}
+
+extension ObjectRecord {
+  /// The number of files that have neither expired nor been erased.
+  fileprivate var keptFiles: Int { max(0, Int(fileCount) - files.count(where: \.isGone)) }
 }
