@@ -358,7 +358,7 @@ package.targets += layer(
   .target(name: "ModelStudies", dependencies: ["Base", "DeepHash", "HashTraining", "Imaging",
     "ModelCommands", "Similarity", "Terminal", "TrainingSteps", argumentParser],
     swiftSettings: cold),
-  .target(name: "Simulator", dependencies: ["Base", "Consensus", "Federation", "Raft",
+  .target(name: "Simulator", dependencies: ["Base", "Consensus", "Federation", "Messages", "Raft",
     "SegmentStore"], swiftSettings: fast),
   .executableTarget(name: "sfmedir-lab", dependencies: ["Base", "Benchmarks", "ModelStudies",
     "Simulator", argumentParser]),

@@ -173,6 +173,19 @@ import Testing
     #expect(try await fixture.listed(.accession("OLD")) == [])
   }
 
+  @Test func patientsWithOneIDAreNotRemovedOrReleasedByMistake() async throws {
+    let one = try await fixture.store(slice(1, [.birthDate: "19500101"]))
+    try await fixture.store(slice(2, [.birthDate: "19800101", .studyUID: "1.9"]))
+    let removal = RemoveRequest(targets: [SubjectTarget(name: .patient("P-4711"))])
+    let removed = try await fixture.ask(ImageOwnerMethods.remove, removal)
+    #expect(removed.outcomes[0].failure?.error.reason == .severalPatients)
+    try await fixture.withhold("P-4711")
+    let release = WithholdRequest(targets: [SubjectTarget(name: .id(one.patientID))])
+    let released = try await fixture.ask(ImageOwnerMethods.withhold, release)
+    #expect(released.outcomes[0].failure?.error.reason == .severalPatients)
+    #expect(try await fixture.listed().map(\.withheld) == [true, true])
+  }
+
   @Test func aRefusedNoteRemovesNothing() async throws {
     _ = try await fixture.store(all: (1...5).map { slice($0, [.patientID: "other"]).file() })
     #expect(await fixture.refusal(note.file())?.reason == .severalPatients)

@@ -40,7 +40,8 @@ struct ChangeTable {
         isWhole || entries.count <= Self.shownChanges + 1 ? entries.count : Self.shownChanges
       for entry in entries.prefix(count) {
         let subject = Subject(entry.subject).map { "\($0.level.name) \($0.bytes.shortID)" }
-        let change = cutAtEnd(entry.change, to: isWhole ? .max : 100)
+        let text = entry.action == .undo ? "\(entry.change) (undo)" : entry.change
+        let change = cutAtEnd(text, to: isWhole ? .max : 100)
         table.add(
           start + [
             subject ?? "", entry.obstacle.isEmpty ? change : "\(change) (\(entry.obstacle))",

@@ -63,6 +63,9 @@ struct UndoCommand: ClusterCommand {
     }
     let possible = plan.entries.filter(\.obstacle.isEmpty)
     show(possible, as: "To take back", output)
+    if possible.contains(where: { $0.action == .store }) {
+      output.print("Taking back an upload removes the files that it has stored.\n")
+    }
     show(plan.entries.filter { !$0.obstacle.isEmpty && $0.isKept }, as: "Kept", output)
     show(plan.entries.filter(\.isBlocked), as: "Cannot be taken back", output)
     if possible.isEmpty {

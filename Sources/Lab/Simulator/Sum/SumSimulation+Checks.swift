@@ -1,5 +1,6 @@
 import Base
 import Federation
+import Messages
 
 /// The checks see only what leaves a process or reaches its disk, and compute their own limits.
 extension SumSimulation {

@@ -31,6 +31,7 @@ struct Removal {
     }
     return resolutions.map { resolution in
       TargetOutcome(resolution) { subjects, outcome in
+        if !request.restores { try refuseNamesakes(among: subjects) }
         let files = try request.restores ? restore(subjects, &outcome) : remove(subjects)
         reached += files.map(\.file.fileID)
         outcome.counts = SubjectCounts(of: files)
@@ -38,6 +39,20 @@ struct Removal {
         outcome.changed = !files.isEmpty || subjects.contains(where: isDone)
       }
     }
+  }
+
+  /// DICOM files with one Patient ID and different birth dates may be of different people.
+  private func refuseNamesakes(among subjects: [Subject]) throws(RPCError) {
+    let patients = subjects.filter { subject in
+      subject.level == .patient
+        && draft.visibleFiles(of: subject).contains { $0.object.common.dicom != nil }
+    }
+    guard patients.count > 1 else { return }
+    let ids = patients.prefix(8).map { $0.bytes.hex.prefix(IDPrefix.shownDigits) }.sorted()
+    throw RPCError(
+      .severalPatients,
+      "patients with different birth dates have this Patient ID; name them by their ids: "
+        + ids.joined(separator: " "))
   }
 
   private func isDone(_ subject: Subject) -> Bool {

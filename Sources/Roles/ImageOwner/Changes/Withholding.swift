@@ -29,8 +29,11 @@ struct Withholding {
   func answer() async throws -> ChangeReply {
     if !request.withheld { try await unshare() }
     let reply = try await committer.run { draft in
-      try await consents(draft).map { found in
-        do { return try apply(found.get(), draft) } catch {
+      zip(request.targets, try await consents(draft)).map { target, found in
+        do {
+          try refuseRelease(of: found.get(), by: target, draft)
+          return try apply(found.get(), draft)
+        } catch {
           return TargetOutcome(failure: ItemFailure(error))
         }
       }
@@ -78,6 +81,22 @@ struct Withholding {
     if let study = consent.study { return draft.found.objects(of: .study(study)) }
     return draft.found.objects(named: consent.token).filter {
       draft.before(.study($0.lineage.study)).facts.consents.contains(consent.token)
+    }
+  }
+
+  /// An objection holds for all who have a Patient ID. Naming one of them must not release another.
+  private func refuseRelease(of consents: Set<Consent>, by target: SubjectTarget, _ draft: Draft)
+    throws(RPCError)
+  {
+    if case .patient = target.name { return }
+    for consent in consents where !request.withheld && draft[.consent(consent.token)].facts.withheld
+    {
+      let named = objects(of: consent, draft).filter {
+        draft[.study($0.lineage.study)].content.patient == consent.patient
+      }
+      guard Set(named.map(\.lineage.patient)).count > 1 else { continue }
+      throw RPCError(
+        .severalPatients, "several patients have this Patient ID; --patient releases all of them")
     }
   }
 
