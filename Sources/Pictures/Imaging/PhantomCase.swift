@@ -57,7 +57,8 @@ public struct PhantomCase: Sendable {
   /// - Parameter slice: from 0.
   public func file(slice: Int, side: Int = Phantom.defaultSide) -> [UInt8] {
     var set = DataSet([.instanceNumber: "\(slice + 1)"])
-    PhantomHeader.complete(&set, side: side, seed: seed)
+    // The single phantom with this seed has another patient, so it must have another study.
+    PhantomHeader.complete(&set, side: side, seed: ~seed)
     for (tag, text) in attributes { set.set(tag, text) }
     set.set(.instanceUID, DicomUID.derived(from: sha256(Array("\(seed) \(slice)".utf8))))
     let place = slice * Self.sliceMillimetres
