@@ -1,10 +1,12 @@
 """The ways into an archive, and the ways out, which return the bytes of all files."""
 
+import io
 import json
 import shutil
 from unittest import mock
 
 import httpx
+import pydicom
 import pynetdicom
 import sfmedir
 
@@ -35,13 +37,25 @@ def by_stow(_, sites, export):
         assert stow(sites.home, files) == len(files)
 
 
+def _with_true_uids(file):
+    """pynetdicom takes the UIDs of its request from the meta header, which may have others."""
+    data = pydicom.dcmread(io.BytesIO(file), stop_before_pixels=True)
+    start = 144 + data.file_meta.FileMetaInformationGroupLength
+    data.file_meta.MediaStorageSOPClassUID = data.SOPClassUID
+    data.file_meta.MediaStorageSOPInstanceUID = data.SOPInstanceUID
+    meta = pydicom.filebase.DicomBytesIO()
+    pydicom.filewriter.write_file_meta_info(meta, data.file_meta)
+    return file[:132] + meta.getvalue() + file[start:]
+
+
 def by_gateway(lab, sites, export):
     sites.gateway.start(lab)
     association = associate(sites.gateway.port, {
         (one.SOPClassUID, one.file_meta.TransferSyntaxUID) for one in export.instances.values()})
+    paths = sites.write([_with_true_uids(file) for file in export.files])
     # Otherwise pynetdicom encodes each data set anew.
     with mock.patch.object(pynetdicom._config, "STORE_SEND_CHUNKED_DATASET", True):
-        statuses = {association.send_c_store(path).Status for path in sites.write(export.files)}
+        statuses = {association.send_c_store(path).Status for path in paths}
     association.release()
     assert statuses == {0}
     assert not sites.gateway.drain(seconds=LONG_SECONDS)["problems"]

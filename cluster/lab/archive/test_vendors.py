@@ -123,13 +123,18 @@ def test_vendors_leave_unchanged_at_home_and_with_their_pixels_elsewhere(export,
           f" the other site gets {len(files)} with equal pixels")
 
 
+def _values(data):
+    """All attributes except group lengths, which Orthanc changes also inside sequences."""
+    return [(one.tag, len(one.value) if one.VR == "SQ" else one.value)
+            for one in data.iterall() if one.tag.element]
+
+
 def test_vendors_reach_a_pacs(lab, export, first):
     summary, files = doors.send_to_pacs(lab, first.sites)
     received = {one.SOPInstanceUID: one for one in map(decoded, files)}
     assert received.keys() == export.instances.keys()
     for instance, one in received.items():
-        # Orthanc changes group lengths, and pydicom writes none.
-        assert decoded(encoded(one)) == decoded(encoded(export.instances[instance])), instance
+        assert _values(one) == _values(export.instances[instance]), instance
     print(f"  Orthanc has {len(files)} files with equal values; the gateway has read back"
           f" {summary['same_bytes']} with equal bytes, {summary['same_values']} with equal values")
 
