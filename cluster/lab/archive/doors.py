@@ -49,10 +49,10 @@ def _with_true_uids(file):
 
 
 def by_gateway(lab, sites, export):
+    paths = sites.write([_with_true_uids(file) for file in export.files])
     sites.gateway.start(lab)
     association = associate(sites.gateway.port, {
         (one.SOPClassUID, one.file_meta.TransferSyntaxUID) for one in export.instances.values()})
-    paths = sites.write([_with_true_uids(file) for file in export.files])
     # Otherwise pynetdicom encodes each data set anew.
     with mock.patch.object(pynetdicom._config, "STORE_SEND_CHUNKED_DATASET", True):
         statuses = {association.send_c_store(path).Status for path in paths}
