@@ -68,7 +68,8 @@ public struct ChainVerifier: Sendable {
 
   private mutating func add(_ record: AuditSegment.Record) {
     place.offset = record.range.lowerBound
-    let (sequence, entry) = (record.tip.sequence, record.entry)
+    let sequence = record.tip.sequence
+    let entry = record.entry
     if entry?.sequence != sequence {
       found.append(finding(.changed))
     } else if followsDamage {

@@ -104,7 +104,9 @@ struct BenchVectorsCommand: ToolCommand {
   private func search(_ index: ImageIndex, _ condition: Condition) async throws -> (
     [Set<ObjectID>], Double
   ) {
-    var (cloud, found, times) = (ClusteredPictures(seed: 2), [Set<ObjectID>](), [Duration]())
+    var cloud = ClusteredPictures(seed: 2)
+    var found: [Set<ObjectID>] = []
+    var times: [Duration] = []
     for _ in 0..<queries {
       cloud.nextPatient()
       let (picture, start) = (cloud.nextPicture(), ContinuousClock.now)

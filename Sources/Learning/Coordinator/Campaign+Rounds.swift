@@ -138,7 +138,8 @@ extension Campaign {
       if summary.stage == terms.stages.count { end(as: .finished) }
       return actions
     }
-    let (stage, statistics) = (stage, aggregate.statistics)
+    let stage = stage
+    let statistics = aggregate.statistics
     previous = model
     model.values.apply(
       mean: aggregate.mean, steps: statistics.steps, momentum: stage.serverMomentum,
@@ -215,8 +216,10 @@ extension RoundRecord {
     }
     let statistics = aggregate.statistics
     (counted, clipped) = (aggregate.counted, UInt32(aggregate.clipped))
-    (weight, steps) = (UInt64(statistics.weight), UInt64(statistics.steps))
-    (norm, loss) = (aggregate.meanNorm.bitPattern, statistics.loss.bitPattern)
+    weight = UInt64(statistics.weight)
+    steps = UInt64(statistics.steps)
+    norm = aggregate.meanNorm.bitPattern
+    loss = statistics.loss.bitPattern
     (clean, attacked) = (figure(statistics.clean), figure(statistics.attacked))
   }
 }

@@ -199,7 +199,7 @@ import Testing
     }
   }
 
-  /// Nobody could open the row.
+  /// The cluster's keys would not open the row.
   @Test func aRowUnderAnotherKeyOfTheSameVersionIsRefused() async throws {
     let id = KeyID(.image(CollectionName(site: "main")), 1)
     let keys = KeySource.unchanging(KeyRing(keys: [:], known: [KnownKey(id, fingerprint: [1])]))

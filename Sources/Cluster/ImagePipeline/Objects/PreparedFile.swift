@@ -112,9 +112,9 @@ public struct PreparedFile: Sendable {
       isCase ? "" : (reading.exclusion ?? reading.pictures.first?.exclusion)?.description
     // A decoder's message may quote the file, so other sites do not get it.
     let noCase = exclusion ?? "it has no usable picture"
-    (description.shared.width, description.shared.height, description.shared.noCase) = (
-      size.0, size.1, noCase
-    )
+    description.shared.width = size.0
+    description.shared.height = size.1
+    description.shared.noCase = noCase
     description.identity?.metadata?.width = size.0
     description.identity?.metadata?.height = size.1
     description.identity?.metadata?.noCase = exclusion ?? reading.failure?.description ?? noCase
@@ -189,7 +189,8 @@ public struct PreparedFile: Sendable {
   private mutating func share(_ form: SharedForm, named name: String)
     throws(StaysAtSite)
   {
-    let (original, isSame) = (description.shared, form.file == bytes)
+    let original = description.shared
+    let isSame = form.file == bytes
     guard isSame || Remainder.apply(form.remainder, to: form.file) == bytes else {
       throw .cannotBeRebuilt
     }
@@ -206,9 +207,8 @@ public struct PreparedFile: Sendable {
     guard form.remainder.count > PlainDescription.maximumRemainderBytes else { return }
     let attached = AttachedRemainder.seal(form.remainder, entropy: Runtime.entropy)
     bytes += attached.sealed
-    (description.remainder, description.shared.attachedBytes) = (
-      attached.key, UInt32(attached.sealed.count)
-    )
+    description.remainder = attached.key
+    description.shared.attachedBytes = UInt32(attached.sealed.count)
   }
 
   private mutating func keepAtSite(_ reason: String) {

@@ -144,7 +144,7 @@ struct  Sfmedir__V1__HasFilesReply
 {
   ProtobufCMessage base;
   /*
-   * For each name: whether the caller's site has such a file that is not removed.
+   * For each name: whether the caller's site has such a file that is neither removed nor lost.
    */
   size_t n_stored;
   protobuf_c_boolean *stored;
@@ -600,7 +600,7 @@ struct  Sfmedir__V1__SetCodesReply
 {
   ProtobufCMessage base;
   /*
-   * Objects that are removed or erased, have another revision, or need a closed key.
+   * Objects that are gone, have another revision, or need a closed key.
    */
   uint32_t skipped;
 };

@@ -79,7 +79,7 @@ struct Labelling {
       throw RPCError(.noSuchFrame, "the file has \(object.common.frames) frames")
     }
     let series = object.lineage.series
-    // If a correction replaces the file meanwhile, nobody would see the label.
+    // A concurrent correction would leave the label on a removed copy.
     if subject.level == .file { draft.depend(on: object.row) }
     let names = [RowName.labels(subject), .labels(.series(series))]
     let before = names.map { draft[$0].content.labels }

@@ -14,7 +14,7 @@ struct UndoPlan {
 
   private let draft: Draft
   private let selection: ChangeSelection
-  /// The versions that the first attempt has seen. Nobody has confirmed the undo of later ones.
+  /// The row versions of the confirmed plan. A retry must not undo later ones.
   private var confirmed: [RowName: UInt32]?
   private var report = HistoryReport()
   /// Series that selected uploads have begun. They have changed nothing, so they stay.

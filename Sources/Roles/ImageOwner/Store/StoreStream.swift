@@ -214,7 +214,7 @@ struct StoreStream: Sendable {
   }
 }
 
-/// The bytes of one file in a stream. After a failure nobody knows where the next file begins.
+/// The bytes of one file in a stream. A failure loses the start of the next file.
 private struct AnnouncedBytes {
   let reader: BulkReader
   private let left: Locked<Result<Int, RPCError>>

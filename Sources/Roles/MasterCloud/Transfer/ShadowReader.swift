@@ -62,7 +62,7 @@ struct ShadowReader: Sendable {
     await withTaskGroup(of: [(object: Int, position: Int, arrival: Arrival)].self) { group in
       var isWatching = false
       while true {
-        // Nobody waits for the objects behind one that has failed.
+        // The objects after a failed one are no longer awaited.
         let end = objects.firstIndex(where: \.hasFailed) ?? objects.count
         if objects[..<end].allSatisfy(\.isComplete) { break }
         let asked = (0..<end).flatMap { object in

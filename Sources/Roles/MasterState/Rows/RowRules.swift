@@ -81,7 +81,7 @@ package enum RowRules {
     return row.shared.isEmpty || [.study, .series, .labels].contains(row.kind)
   }
 
-  /// Refuses rows that were sealed with other keys than the cluster has. Nobody could open them.
+  /// Refuses rows that were sealed with other keys than the cluster has. They would not open.
   package static func checkKeys(of commit: RowCommit, at site: String, against keys: KeySource)
     async throws(RPCError)
   {
