@@ -96,7 +96,7 @@ final class SyslogExport: Sendable {
     try Runtime.disk.write(bytes, to: cursorPath)
   }
 
-  /// Syslog has no acknowledgements, but rsyslog closes a stream only after it has queued all its
+  /// Syslog has no acknowledgements, but rsyslog closes a stream only after it has sent all its
   /// messages. A crash closes it too, so an empty second stream shows that rsyslog still runs.
   /// The idle connection shows that it has not restarted.
   private func confirm(_ delivery: Delivery) throws {

@@ -26,9 +26,17 @@ import Testing
         \(configuration)
         action(type="omfile" file="\(directory.path("\(name).log"))")
         """)
-    let daemon = Task {
-      try await runProgram("/usr/sbin/rsyslogd", ["-n", "-f", file, "-i", directory.path(name)])
-    }
+    let stop = start(name, "/usr/sbin/rsyslogd", ["-n", "-f", file, "-i", directory.path(name)])
+    await eventually { number(in: name) != nil && hasLogged("] start", by: name) }
+    return stop
+  }
+
+  /// Starts a program that writes its process id to the file `name`.
+  @discardableResult
+  private func start(_ name: String, _ program: String, _ arguments: [String])
+    -> @Sendable () async -> Void
+  {
+    let daemon = Task { try await runProgram(program, arguments) }
     let stop: @Sendable () async -> Void = {
       guard let process = number(in: name) else { return }
       unlink(directory.path(name))
@@ -36,11 +44,36 @@ import Testing
       _ = await daemon.result
     }
     _ = Teardown { await stop() }
-    await eventually { number(in: name) != nil && hasLogged("] start", by: name) }
     return stop
   }
 
-  /// Starts a log server that requires a client certificate. Returns its port.
+  /// Requires a client certificate, and writes the event of each message of RFC 5425 to a file.
+  private static let logServer = """
+    import os, socket, ssl, sys, xml.etree.ElementTree as xml
+    os.chdir(sys.argv[1])
+    socket.setdefaulttimeout(300)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_verify_locations("syslog-authority.pem")
+    tls.load_cert_chain("syslog-certificate.pem", "syslog-key.pem")
+    tls.verify_mode = ssl.CERT_REQUIRED
+    server = socket.create_server(("127.0.0.1", 0))
+    def write(name, text):
+        with open(name, "a") as file: print(text, file=file)
+    write("server", os.getpid())
+    write("port", server.getsockname()[1])
+    while True:
+        connection = server.accept()[0]
+        try:
+            with tls.wrap_socket(connection, server_side=True) as peer, peer.makefile("rb") as data:
+                while length := b"".join(iter(lambda: data.read(1).strip(), b"")):
+                    *header, text = data.read(int(length)).split(b" ", 7)
+                    event = xml.fromstring(text).find("EventIdentification/EventID")
+                    if header[5] == b"DICOM+RFC3881": write("events", event.get("csd-code"))
+        except OSError:
+            pass
+    """
+
+  /// Returns the port.
   private func startLogServer() async throws -> Int32 {
     let certificate = directory.path("syslog-certificate.pem")
     let key = directory.path("syslog-key.pem")
@@ -50,19 +83,7 @@ import Testing
       certificate,
     ])
     try directory.write("syslog-authority.pem", directory.read("syslog-certificate.pem"))
-    try await startRsyslog(
-      "server",
-      """
-      global(defaultNetstreamDriverCAFile="\(certificate)"
-        defaultNetstreamDriverCertFile="\(certificate)" defaultNetstreamDriverKeyFile="\(key)")
-      module(load="imtcp" streamDriver.name="ossl" streamDriver.mode="1"
-        streamDriver.authMode="x509/certvalid")
-      input(type="imtcp" address="127.0.0.1" port="0"
-        listenPortFileName="\(directory.path("port"))")
-      template(name="xml" type="string" string="%msg%\\n")
-      if $msgid == "DICOM+RFC3881" then
-        action(type="omfile" file="\(directory.path("messages"))" template="xml")
-      """)
+    start("server", "/usr/bin/python3", ["-c", Self.logServer, directory.path])
     await eventually { number(in: "port") != nil }
     return try #require(number(in: "port"))
   }
@@ -156,8 +177,9 @@ import Testing
       await journal.append(entry, .flushed)
     }
     // Each export is new, as after a restart.
-    func export() async -> Bool {
-      let export = SyslogExport(journal, to: directory.path("socket"), logger: log.logger)
+    func export(seconds: Int = 1) async -> Bool {
+      let export = SyslogExport(
+        journal, to: directory.path("socket"), timeoutSeconds: seconds, logger: log.logger)
       await export.catchUp()
       return !export.isFailing
     }
@@ -166,29 +188,22 @@ import Testing
     #expect(await !export(), "no rsyslog runs yet")
 
     let killOffline = try await startRsyslog("offline", forwarding(to: 1))
-    try #require(await export(), "\(log.text)")
+    #expect(await !export(), "the log server is unreachable")
     await killOffline()
     await append(ImageOwnerMethods.remove.name)
     #expect(await !export(), "rsyslog was killed")
 
     let killMisled = try await startRsyslog(
       "misled", forwarding(to: port).replacing("audit.example", with: "other.example"))
-    try #require(await export(), "\(log.text)")
+    #expect(await !export(), "the log server has another name")
     await eventually { hasLogged("not permitted to talk", by: "misled") }
     await killMisled()
-    #expect(!Runtime.disk.exists(directory.path("messages")))
+    #expect(!Runtime.disk.exists(directory.path("events")))
 
     try await startRsyslog("online", forwarding(to: port))
     await append("<\"&é\n")
-    try #require(await export(), "\(log.text)")
-    await eventually { ((try? directory.read("messages")) ?? []).count { $0 == 10 } >= 5 }
-    let script = """
-      import sys, xml.etree.ElementTree as xml
-      events = map(xml.fromstring, open(sys.argv[1]))
-      print(*sorted(e.find("EventIdentification/EventID").get("csd-code") for e in events), end="")
-      """
-    let parsed = try await runProgram(
-      "/usr/bin/python3", ["-c", script, directory.path("messages")])
-    #expect(String(decoding: parsed.output, as: UTF8.self) == "110103 110104 110112 110112 110113")
+    try #require(await export(seconds: 120), "\(log.text)")
+    await eventually { (try? directory.text("events"))?.hasSuffix("110113\n") == true }
+    #expect(try directory.text("events") == "110112\n110112\n110104\n110103\n110113\n")
   }
 }
