@@ -27,6 +27,20 @@ import Testing
     #expect((queue.earliest ?? 601) > 600)
   }
 
+  @Test func aNewThreadDoesNotBelongToAStoppedLoop() async {
+    // The C library gives the id of an ended thread to one of the next threads.
+    var stopped: [EventLoop] = []
+    for _ in 0..<20 {
+      let loop = EventLoop(name: "brief")
+      let isConfused = Locked<Bool?>(nil)
+      loop.execute { [stopped] in isConfused.withLock { $0 = stopped.contains(where: \.inLoop) } }
+      await eventually { isConfused.withLock { $0 } != nil }
+      #expect(isConfused.withLock { $0 } == false)
+      loop.stop()
+      stopped.append(loop)
+    }
+  }
+
   @Test func newTimersWaitForTheNextRound() {
     var queue = TimerQueue()
     let fired = Locked<[Int]>([])

@@ -32,7 +32,8 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
   private let epoll: Int32
   private let wakeup: Int32
   private let simulation: SimulatedTime?
-  private var threadID: pthread_t = 0
+  /// 0 after the thread has ended, because a new thread can get the same id.
+  private let threadID = Atomic<pthread_t>(0)
   private let remote = Locked(Remote())
   /// Set under the lock and read without it, so that a round without new work takes no lock.
   private let remoteIsWaiting = Atomic(false)
@@ -73,7 +74,7 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     wakeup = -1
     self.simulation = simulation
     waiting = WaitPolicy(busyPollNanoseconds: 0)
-    threadID = pthread_self()
+    threadID.store(pthread_self(), ordering: .relaxed)
     simulation.adopt(self)
   }
 
@@ -87,9 +88,10 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     // The thread keeps the loop alive until stop().
     let failure = startDetachedThread { [self] in
       sfm_thread_name(name)
-      threadID = pthread_self()
+      threadID.store(pthread_self(), ordering: .relaxed)
       hasStarted.withLockSignalling { $0 = true }
       runtime.run { run() }
+      threadID.store(0, ordering: .relaxed)
     }
     precondition(failure == 0, "no thread for an event loop: \(failure)")
     // The new thread answers at once.
@@ -97,7 +99,7 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
   }
 
   public var inLoop: Bool {
-    guard pthread_equal(pthread_self(), threadID) != 0 else { return false }
+    guard pthread_self() == threadID.load(ordering: .relaxed) else { return false }
     // All loops of a simulation share a thread.
     return simulation.map { ($0.current ?? $0.ambient) === self } ?? true
   }
