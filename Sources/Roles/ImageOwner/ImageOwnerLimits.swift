@@ -16,6 +16,9 @@ public struct ImageOwnerLimits: Sendable {
   /// Number of files that re-coding may fetch from the masters in a second.
   public var recodePerSecond = 50
 
+  /// Files wait this long for the next one of their series.
+  var seriesPause = Duration.seconds(2)
+
   public init() {}
 
   /// Number of uploads in progress. While some are encrypted, others are transferred.

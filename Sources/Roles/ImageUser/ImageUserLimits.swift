@@ -11,6 +11,8 @@ public struct ImageUserLimits: Sendable {
 
   /// Minimum memory for files. The actual limit also allows two files of the largest size.
   var leastMemoryBytes = 1 << 30
+  /// How long a query waits for the masters' latest changes.
+  var catchUpTimeout = Duration.seconds(5)
 
   public init() {}
 

@@ -19,7 +19,6 @@ struct Query: Sendable {
 
   /// Radiographs have one of these, depending on the detector.
   private static let radiography = ["CR", "DX"]
-  private static let catchUpTimeout = Duration.seconds(5)
 
   /// The modalities and planes that a search admits by default, unless the filter names its own.
   /// Files that state no plane are always admitted.
@@ -88,7 +87,7 @@ extension Query {
 
   private static func centralSlice(ofSeries uid: String, at user: ImageUser) async throws -> FileID
   {
-    let index = await user.index.current(timeout: catchUpTimeout).index
+    let index = await user.index.current(timeout: user.limits.catchUpTimeout).index
     let rows = try await index.series(meeting: Condition(SeriesFilter(names: [uid])), limit: 64)
     let series = rows.compactMap(\.entry.central).filter { $0.metadata?.dicom?.seriesUid == uid }
     // Another site can claim any UID.

@@ -58,9 +58,7 @@ extension Ranking.Candidate {
 }
 
 extension ImageUser {
-  /// How long a query waits for the masters' latest changes.
-  private static let catchUpTimeout = Duration.seconds(5)
-  /// The same for a search by codes, which waits only for the first counts of the index.
+  /// How long a search by codes waits for the first counts of the index.
   private static let countTimeout = Duration.milliseconds(500)
   /// Number of candidates beyond the requested results.
   private static let spares = 32
@@ -98,7 +96,7 @@ extension ImageUser {
     )
     var condition = try Condition(filter)
     if !header.anyKind, let dicom = query.metadata.dicom { condition.prefer(regionOf: dicom) }
-    let snapshot = await index.current(timeout: Self.catchUpTimeout)
+    let snapshot = await index.current(timeout: limits.catchUpTimeout)
     ranking.summary.ownKind = kind
     ranking.summary.storedFiles = max(snapshot.storedFiles, UInt64(snapshot.files))
     ranking.summary.rankedFiles = UInt64(snapshot.files)

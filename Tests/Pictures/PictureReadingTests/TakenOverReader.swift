@@ -30,7 +30,13 @@ struct TakenOverReader {
       ATTACK;
       return 0;
     }
-    void *archive_read_new(void) { return png_create_read_struct(); }
+    // The daemon must end this reader. A crash would hide that it does not.
+    void *archive_read_new(void) {
+      char byte;
+      png_create_read_struct();
+      while (read(0, &byte, 1) > 0);
+      _exit(0);
+    }
     """
 
   /// - Parameters:

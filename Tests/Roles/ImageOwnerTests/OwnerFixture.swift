@@ -35,6 +35,8 @@ struct OwnerFixture: Sendable {
     let node = other == nil ? "mo-1" : "mo-2"
     var limits = other?.owner.limits ?? ImageOwnerLimits()
     limits.wholeFileBytes = 4 << 20
+    // The objects of a test must not depend on the speed of the machine.
+    limits.seriesPause = .seconds(3600)
     change(&limits)
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, node),

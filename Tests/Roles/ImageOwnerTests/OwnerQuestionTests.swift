@@ -95,9 +95,12 @@ import Testing
 
   @Test func statusReportsAnUnreachableMaster() async throws {
     let fixture = try OwnerFixture(keys: TestImages.keys(imageVersions: 2))
-    // A status does not wait for the start of the master.
-    _ = try await fixture.network.status()
-    let reply = try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty())
+    // A status does not wait for a slow master.
+    var reply = NodeStatusReply()
+    try await eventually {
+      reply = try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty())
+      return !reply.master.isEmpty
+    }
     #expect((reply.node, reply.role) == ("mo-1", "mo"))
     #expect(reply.modelVersion == sha256(TestImages.modelFile).hex)
     #expect((reply.imageKeyVersion, reply.indexKeyVersion) == (2, 1))

@@ -73,7 +73,10 @@ import Testing
   @Test func theStatusCountsTheFilesOfAnotherModel() async throws {
     #expect(try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty()).filesToRecode == 0)
     #expect(try await recode(to: TestImages.model(seed: 8)) == 2)
-    #expect(try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty()).filesToRecode == 2)
+    // A status does not wait for a slow master.
+    try await eventually {
+      try await fixture.ask(ImageOwnerMethods.ownerStatus, Empty()).filesToRecode == 2
+    }
   }
 
   @Test func theBackgroundWaitsForUploadsAndPassesADamagedRecord() async throws {

@@ -159,7 +159,8 @@ import Testing
   }
 
   @Test func aSenderThatPausesGetsItsAnswer() async throws {
-    let call = try await fixture.open(slice().file())
+    let hasty = try OwnerFixture(beside: fixture) { $0.seriesPause = .milliseconds(20) }
+    let call = try await hasty.open(slice().file())
     let reply = try #require(await call.receiveMessage())
     #expect(try await fixture.fetch(reply.fileID).file == slice().file())
   }

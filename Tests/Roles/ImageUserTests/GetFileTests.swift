@@ -99,9 +99,12 @@ import Testing
     let master = try await fixture.client.unary(
       ImageUserMethods.masterStatus, Empty(), fixture.options)
     #expect((master.node, master.files) == ("mcs-1", 1))
-    let own = try await fixture.client.unary(
-      ImageUserMethods.userStatus, Empty(), fixture.options)
-    #expect((own.node, own.role, own.problem) == ("mu-1", "mu", ""))
+    // A status does not wait for a slow master.
+    try await eventually {
+      let own = try await fixture.client.unary(
+        ImageUserMethods.userStatus, Empty(), fixture.options)
+      return (own.node, own.role, own.problem) == ("mu-1", "mu", "")
+    }
     await fixture.stop()
   }
 }

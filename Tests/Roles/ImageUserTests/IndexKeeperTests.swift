@@ -182,7 +182,7 @@ import Testing
     #expect(results.count == 3)
     #expect(summary.problem.contains("asleep"))
     fixture.master.fail(MasterCloudMethods.streamChanges, with: [])
-    #expect(try await fixture.search(TestImages.png(0)).summary.problem == "")
+    try await eventually { try await fixture.search(TestImages.png(0)).summary.problem == "" }
     await fixture.stop()
   }
 

@@ -42,6 +42,8 @@ final class UserFixture: Sendable {
     self.network = try network ?? TestNetwork()
     var limits = ImageUserLimits()
     limits.wholeFileBytes = 4 << 20
+    // The results of a test must not depend on the speed of the machine.
+    limits.catchUpTimeout = Wait.standardLimit
     change(&limits)
     self.folder = try folder ?? TemporaryDirectory()
     let source = self.network.keySource(keys)

@@ -22,7 +22,6 @@ struct StoreStream: Sendable {
   private let turns = SeriesTurns()
 
   private static let tasksAtOnce = 6
-  private static let pause = Duration.seconds(2)
 
   static func answer(_ call: Call, at owner: ImageOwner) async throws {
     guard let first = try await nextHeader(of: call) else { return }
@@ -74,9 +73,9 @@ struct StoreStream: Sendable {
   /// A sender that pauses may wait for its answers, and others may wait for the memory.
   private func storeAfterPauses(until end: Wakeup) async throws {
     while !waiting.withLock({ $0.hasEnded }) {
-      await end.wait(atMost: Self.pause / 4, on: Runtime.clock)
+      await end.wait(atMost: owner.limits.seriesPause / 4, on: Runtime.clock)
       try Task.checkCancellation()
-      try await store(waiting.withLock { $0.take(idleFor: Self.pause) })
+      try await store(waiting.withLock { $0.take(idleFor: owner.limits.seriesPause) })
     }
   }
 

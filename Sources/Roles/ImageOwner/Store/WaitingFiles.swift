@@ -24,7 +24,7 @@ struct WaitingFiles {
   private static let maximumBytes = 96 << 20
   private static let maximumFiles = 2048
   /// Bounds how long a slow sender waits for an answer, and holds memory.
-  private static let longestWait = Duration.seconds(30)
+  private static let longestWaitInPauses = 15
 
   private var groups: [Kind: Group] = [:]
   private var arrivals = 0
@@ -57,7 +57,7 @@ struct WaitingFiles {
   mutating func take(idleFor pause: Duration) -> [[Arrival]] {
     let now = Instant.now
     let due = groups.filter {
-      now - lastArrival >= pause || now - $0.value.start >= Self.longestWait
+      now - lastArrival >= pause || now - $0.value.start >= pause * Self.longestWaitInPauses
     }
     return take(Array(due.keys))
   }
