@@ -4,14 +4,13 @@
 /// would reveal the index.
 enum ByteField {
   static func multiply(_ left: UInt8, _ right: UInt8) -> UInt8 {
-    var product: UInt16 = 0
-    for bit in 0..<8 as Range<UInt16> {
-      product ^= (UInt16(left) << bit) & (0 &- (UInt16(right) >> bit & 1))
+    var product: UInt8 = 0
+    var multiple = left
+    for bit in 0..<8 as Range<UInt8> {
+      product ^= multiple & (0 &- (right &>> bit & 1))
+      multiple = (multiple &<< 1) ^ (0x1D & (0 &- (multiple &>> 7)))
     }
-    for bit in (8...14 as ClosedRange<UInt16>).reversed() {
-      product ^= (0x11D << (bit - 8)) & (0 &- (product >> bit & 1))
-    }
-    return UInt8(truncatingIfNeeded: product)
+    return product
   }
 
   /// Returns x^254, which is 1 / x, or 0 for 0.

@@ -208,8 +208,8 @@ import Testing
       let open = try Runtime.disk.listDirectory("/proc/self/fd").map { "/proc/self/fd/\($0)" }
       let path = open.first { path in
         var target = [UInt8](repeating: 0, count: 4096)
-        _ = readlink(path, &target, target.count)
-        return target.firstRange(of: "/\(folder.path.lastPathPart)/".utf8) != nil
+        let count = readlink(path, &target, target.count)
+        return target.prefix(max(0, count)).contains("/\(folder.path.lastPathPart)/".utf8)
       }
       return try FileReader(#require(path)).next(1 << 20)
     }

@@ -1,5 +1,6 @@
 import Base
 import ClusterClient
+import Dicom
 import Enrollment
 import Foundation
 import LearningMessages
@@ -99,7 +100,8 @@ import Testing
           for daemon in Self.daemons {
             for fields in targets(record, campaign: campaign) {
               let (code, replies) = await thief.attempt(method, fields, at: daemon)
-              #expect(!secrets.contains { replies.contains($0) }, "\(method.name) at \(daemon)")
+              let leaks = secrets.contains { replies[...].firstOffset(of: $0) != nil }
+              #expect(!leaks, "\(method.name) at \(daemon)")
               if code != .unimplemented && code != .unavailable {
                 outcomes[method.name, default: []].insert("\(code)")
               }

@@ -103,9 +103,9 @@ public final class Server: @unchecked Sendable {
     group: EventLoopGroup, logger: Logger
   ) {
     // Every call of a method that the table does not name would be refused.
+    let named = configuration.permissions.methods
     for method in router.methods {
-      precondition(
-        configuration.permissions.methods.contains(method), "the permission table lacks \(method)")
+      precondition(named.contains(method), "the permission table lacks \(method)")
     }
     self.configuration = configuration
     callers = Callers(whole: load)
