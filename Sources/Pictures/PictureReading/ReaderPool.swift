@@ -23,6 +23,8 @@ public final class ReaderPool: Sendable {
     public var small = 10.0
     /// The wall time of a reader that gets no processor time.
     public var stalled = 30.0
+    /// The wall time for which a file waits for a running reader, before a further one starts.
+    public var reuse = 0.1
 
     public init() {}
   }
@@ -68,6 +70,8 @@ public final class ReaderPool: Sendable {
   private let limits: Limits
   private let quickPlaces: Int
   private let quickLane: AdmissionGate
+  /// As many readers as keep all processors busy.
+  private let usualReaders: AdmissionGate
   private let slowLane: AdmissionGate
   private let encoderLane: AdmissionGate
   private let logger: Logger
@@ -84,6 +88,8 @@ public final class ReaderPool: Sendable {
     quickPlaces = workers + 10
     quickLane = AdmissionGate(
       name: "files being decoded", places: quickPlaces, bytes: 1, queueLimit: 256 + 4 * workers)
+    usualReaders = AdmissionGate(
+      name: "usual readers", places: workers + 2, bytes: 1, queueLimit: quickPlaces)
     // One caller never gets all places of a gate.
     slowLane = AdmissionGate(
       name: "large files being decoded", places: min(workers, 4) + 1, bytes: 1,
@@ -186,6 +192,8 @@ public final class ReaderPool: Sendable {
     let duty: Duty = inBackground ? .background : job.encoder == nil ? .files : .encoder
     let place = try await [.files: quickLane, .encoder: encoderLane][duty]?.enter(for: caller)
     defer { place?.leave() }
+    let turn = duty == .files ? try await waitForUsualReader() : nil
+    defer { turn?.leave() }
     let waiting = idle.withLock { idle in
       idle.lastIndex { !isFresh && $0.duty == duty }.map { idle.remove(at: $0) }
     }
@@ -198,6 +206,7 @@ public final class ReaderPool: Sendable {
       defer { slowPlace?.leave() }
       if let place, duty == .files, try !process.waitForReply(seconds: limits.quick) {
         place.leave()
+        turn?.leave()
         slowPlace = try await process.paused { try await slowLane.enter(for: caller) }
       }
       return try process.receive(job)
@@ -208,6 +217,19 @@ public final class ReaderPool: Sendable {
       }
     }
     return reading
+  }
+
+  /// Returns nil if they all stay busy. The start of a reader costs as much as 20 small files.
+  private func waitForUsualReader() async throws -> AdmissionPass? {
+    try await withThrowingTaskGroup(of: AdmissionPass?.self) { [self] group in
+      defer { group.cancelAll() }
+      group.addTask { try await self.usualReaders.enter() }
+      group.addTask {
+        try await Runtime.clock.sleep(for: .seconds(self.limits.reuse))
+        return nil
+      }
+      return try await group.next() ?? nil
+    }
   }
 
   /// Runs `body` on the reader's queue. After an error, the reader has ended.

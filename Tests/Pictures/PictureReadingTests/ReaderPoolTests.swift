@@ -80,6 +80,31 @@ import Testing
     #expect(reader.states.count == 1)
   }
 
+  @Test func smallFilesShareAFewReaders() async throws {
+    let reader = try await TakenOverReader("", readers: 0)
+    let pool = reader.pool {
+      $0.quick = 100
+      $0.reuse = 100
+    }
+    let calls = (0..<10).map { _ in Task { try await pool.read(honest, job, for: nil) } }
+    for call in calls { #expect(try await call.value.failure == nil) }
+    #expect(reader.pids.count <= 3)
+  }
+
+  @Test func aFileGetsANewReaderIfAllOthersStayBusy() async throws {
+    let reader = try await TakenOverReader("read(0, bytes, 1)")
+    let pool = reader.pool {
+      $0.quick = 1000
+      $0.stalled = 1000
+      $0.small = 1000
+    }
+    let calls = (0..<3).map { _ in Task { try await pool.read(hostile, job, for: nil) } }
+    await eventually { reader.pids.count == 3 }
+    #expect(try await pool.read(honest, job, for: nil).failure == nil)
+    for call in calls { call.cancel() }
+    for call in calls { await #expect(throws: (any Error).self) { try await call.value } }
+  }
+
   @Test func aReaderAgreesWithTheModelOfEachJob() async throws {
     let log = CapturedLog()
     let pool = ReaderPool(program: readerProgram, workers: 1, logger: log.logger)
