@@ -158,6 +158,15 @@ import Testing
     #expect(error?.code == .invalidArgument)
   }
 
+  @Test func aLonePictureIsLookedUpOnlyIfItWasStoredBefore() async throws {
+    #expect(try await !fixture.store(TestImages.png()).existed)
+    #expect(fixture.master.calls(MasterCloudMethods.lookup) == 0)
+    let commit = fixture.master.requests(MasterCloudMethods.putObject).first?.commit
+    #expect(Set(commit?.conditions.map(\.kind) ?? []) == [.study, .series])
+    #expect(try await fixture.store(TestImages.png()).existed)
+    #expect(fixture.master.calls(MasterCloudMethods.lookup) == 1)
+  }
+
   @Test func aSenderThatPausesGetsItsAnswer() async throws {
     let hasty = try OwnerFixture(beside: fixture) { $0.seriesPause = .milliseconds(20) }
     let call = try await hasty.open(slice().file())

@@ -31,6 +31,7 @@ final class Draft {
   private(set) var lost: Set<[UInt8]> = []
   private var edited: [RowName: PlainRow] = [:]
   private var conditions: Set<RowName> = []
+  private var absent: [RowName] = []
 
   init(at owner: ImageOwner, _ context: CallContext) throws {
     self.owner = owner
@@ -61,6 +62,9 @@ final class Draft {
       try add(rows, keys: ring)
     }
   }
+
+  /// Saves a lookup. The commit fails if one of these rows exists.
+  func assumeAbsent(_ names: [RowName]) { absent += names }
 
   /// Asks which of these stored files have lost their shadows or their key for good.
   func findLost(among ids: [[UInt8]]) async throws {
@@ -210,9 +214,10 @@ final class Draft {
     }
   }
 
-  /// The versions that the changes depend on, without the rows that they write.
+  /// The versions that the changes depend on. A written row states its own version, but masters
+  /// would skip a first version that exists.
   func conditions(besides written: [PlainRow]) -> [RowVersion] {
-    conditions.subtracting(written.map(\.name)).map {
+    conditions.subtracting(written.map(\.name)).union(absent).map {
       RowVersion(kind: $0.kind, id: $0.id, version: before($0).version)
     }
   }

@@ -60,7 +60,7 @@ struct ObjectUpload {
     _ files: [Arrival], _ draft: Draft, refusal: RPCError?, sealed: inout SealedObject?
   ) async throws -> [StoreReply] {
     var placement = SeriesPlacement(of: files[0], in: draft)
-    try await placement.load(files.map(\.file))
+    try await placement.load(files.map(\.file), expectsNew: sealed == nil)
     var replies: [StoreReply] = []
     var present: [(arrival: Arrival, copy: FileCopy)] = []
     var new: [Arrival] = []

@@ -34,7 +34,12 @@ struct SeriesPlacement {
 
   private var hasStoredFiles: Bool { draft.found.counts(named.series.bytes).files > 0 }
 
-  func load(_ files: [PreparedFile]) async throws {
+  /// - Parameter expectsNew: lets the commit find out whether the file is stored, if no other file
+  ///   can belong to its series, study or patient.
+  func load(_ files: [PreparedFile], expectsNew: Bool = false) async throws {
+    if expectsNew, metadata.dicom == nil, consents.isEmpty, metadata.labels[Label.study] == nil {
+      return draft.assumeAbsent([.series(named.series), .study(named.study)])
+    }
     let names =
       files.flatMap { [$0.id.bytes, $0.instanceToken] } + [named.series.bytes, named.study.bytes]
     // Consent matters only for files that may be shared, and a patient may have many studies.
