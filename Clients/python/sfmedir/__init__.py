@@ -5,8 +5,8 @@
     hits = db.search(["case.dcm"], k=10)
 """
 
-from sfmedir._archive import Archive, connect
+from sfmedir._archive import Archive, IncompleteUpload, connect
 from sfmedir._http import Error
 from sfmedir._tables import Cases
 
-__all__ = ["Archive", "Cases", "Error", "connect"]
+__all__ = ["Archive", "Cases", "Error", "IncompleteUpload", "connect"]

@@ -40,6 +40,17 @@ def connect(url: str | None = None, token: str | None = None, *, authority: str 
     return Archive(Connection(url, token, authority))
 
 
+class IncompleteUpload(Error):
+    """Some files have failed or are damaged. `table` has the outcome of each file."""
+
+    def __init__(self, table: pd.DataFrame, failed: pd.DataFrame):
+        first = failed.iloc[0]
+        super().__init__(
+            f"Failed or damaged: {len(failed)} of {len(table)} files. {first.path}: {first.detail}",
+            400)
+        self.table = table
+
+
 class Archive:
     """Methods raise `sfmedir.Error`. They wait up to a minute for a server that restarts.
 
@@ -122,6 +133,9 @@ class Archive:
         `labels` is as for `label`. Returns path, outcome, detail and the ids of all levels for each
         file, also for those in archives. The outcome is stored, already_stored, unpacked, dropped,
         skipped (no picture), damaged or failed. `attrs["counts"]` counts what is stored.
+
+        If a file has failed or is damaged, the others are stored and labelled, and then
+        `IncompleteUpload` is raised. Its `table` is this result.
         """
         places = [Path(place) for place in _items(files)]
         paths = [path for place in places for path in _files(place)]
@@ -137,9 +151,10 @@ class Archive:
         table = pd.DataFrame(results, columns=COLUMNS)
         counts = table[table.id != ""][["patient_id", "study_id", "series_id", "id"]].nunique()
         table.attrs.update(command_id=command, counts=dict(zip(LEVELS, counts)))
-        failed = table[table.outcome.isin(["failed", "damaged"])]
-        _warn("files have failed", dict(zip(failed.path, failed.detail)))
         self._label(list(upload.labels.values()), command)
+        failed = table[table.outcome.isin(["failed", "damaged"])]
+        if len(failed):
+            raise IncompleteUpload(table, failed)
         return table
 
     def label(self, labels: pd.DataFrame | Place) -> pd.DataFrame:

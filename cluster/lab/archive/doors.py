@@ -27,8 +27,7 @@ def by_zip(lab, sites, export):
 
 
 def by_python(_, sites, export):
-    table = sites.python.upload(export.folder)
-    assert not {"failed", "damaged"} & set(table.outcome)
+    sites.python.upload(export.folder)
 
 
 def by_stow(_, sites, export):

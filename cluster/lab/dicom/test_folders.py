@@ -40,8 +40,9 @@ def _upload_by_command(sites, folder):
 
 
 def _upload_by_python(sites, folder):
-    with pytest.warns(UserWarning, match="3 files have failed"):
-        table = sites.python.upload(folder).replace("dropped", "skipped")
+    with pytest.raises(sfmedir.IncompleteUpload, match=": 3 of") as raised:
+        sites.python.upload(folder)
+    table = raised.value.table.replace("dropped", "skipped")
     return dict(table[table.outcome != "unpacked"][["path", "outcome"]].values)
 
 
@@ -86,10 +87,10 @@ def test_raw_data_without_pixels_are_intact(sites):
     assert stow(sites.home, files) == 2
 
 
-def test_python_warns_of_a_damaged_file(sites):
-    with pytest.warns(UserWarning, match="damaged"):
-        table = sites.python.upload(sites.write([encoded(scan())[:-100]]))
-    assert list(table.outcome) == ["damaged"]
+def test_python_fails_with_a_damaged_file(sites):
+    with pytest.raises(sfmedir.IncompleteUpload) as raised:
+        sites.python.upload(sites.write([encoded(scan())[:-100]]))
+    assert list(raised.value.table.outcome) == ["damaged"]
 
 
 def test_a_table_may_have_a_row_for_each_finding(sites):
