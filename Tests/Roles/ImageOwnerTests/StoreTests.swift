@@ -35,9 +35,13 @@ import Testing
     }
   }
 
-  @Test func uploadingTheSameFileAgainIsNoChange() async throws {
-    let first = try await fixture.store(TestImages.png())
-    let second = try await fixture.store(TestImages.png(), name: "copy.png")
+  @Test(arguments: [false, true]) func uploadingTheSameFileAgainIsNoChange(isDicom: Bool)
+    async throws
+  {
+    let file =
+      isDicom ? TestImages.dicom() : TestImages.png() + [UInt8](repeating: 0, count: 256 << 10)
+    let first = try await fixture.store(file)
+    let second = try await fixture.store(file, name: "copy")
     #expect(second.existed)
     #expect(second.fileID == first.fileID)
     #expect(fixture.master.uploads.count == 1, "the bytes are sent once")
@@ -165,6 +169,7 @@ import Testing
     #expect(Set(commit?.conditions.map(\.kind) ?? []) == [.study, .series])
     #expect(try await fixture.store(TestImages.png()).existed)
     #expect(fixture.master.calls(MasterCloudMethods.lookup) == 1)
+    #expect(try await fixture.network.status().files == 1)
   }
 
   @Test func aSenderThatPausesGetsItsAnswer() async throws {

@@ -20,6 +20,9 @@ struct SeriesPlacement {
   private let named: Lineage
   private let consents: [[UInt8]]
 
+  /// Bounds what is encrypted and sent in vain if a file is stored already.
+  private static let unaskedBytes: UInt64 = 256 << 10
+
   init(of arrival: Arrival, in draft: Draft) {
     self.draft = draft
     metadata = arrival.file.labelledMetadata
@@ -37,7 +40,8 @@ struct SeriesPlacement {
   /// - Parameter expectsNew: lets the commit find out whether the file is stored, if no other file
   ///   can belong to its series, study or patient.
   func load(_ files: [PreparedFile], expectsNew: Bool = false) async throws {
-    if expectsNew, metadata.dicom == nil, consents.isEmpty, metadata.labels[Label.study] == nil {
+    let isAlone = metadata.dicom == nil && consents.isEmpty && metadata.labels[Label.study] == nil
+    if expectsNew, isAlone, metadata.fileBytes <= Self.unaskedBytes {
       return draft.assumeAbsent([.series(named.series), .study(named.study)])
     }
     let names =
