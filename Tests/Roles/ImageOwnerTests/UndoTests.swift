@@ -125,6 +125,16 @@ import Testing
     #expect(try await Set(fixture.listed().map(\.fileID)) == Set(expected))
   }
 
+  @Test func theUndoOfAPersonSeesAllLaterVersionsOfARow() async throws {
+    // The versions fill more than one message.
+    try await fixture.called(by: .uploader, "bob").label(series, ["grade": "bob"])
+    for stage in 0..<100 { try await fixture.label(series, ["stage": "\(stage)"]) }
+    try await fixture.label(series, ["grade": "2"])
+    #expect(
+      try await fixture.undo(.init(person: "bob")).entries.map(\.obstacle)
+        == ["it was changed again"])
+  }
+
   @Test func onlyThePlanThatWasShownIsCarriedOut() async throws {
     let bob = try fixture.called(by: .uploader, "bob")
     try await bob.label(series, ["a": "1"])

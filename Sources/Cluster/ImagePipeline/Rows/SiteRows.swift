@@ -19,10 +19,26 @@ public struct SiteRows: Sendable {
   }
 
   /// Returns the rows, and a cipher with the keys that they need.
-  public func read(_ request: ReadRowsRequest, _ context: CallContext) async throws
+  ///
+  /// - Parameter isWanted: gets all versions of a row. Most other rows are dropped while they
+  ///   arrive, which saves memory.
+  public func read(
+    _ request: ReadRowsRequest, _ context: CallContext,
+    wanting isWanted: (@Sendable ([SealedRow], RowCipher) -> Bool)? = nil
+  ) async throws
     -> (rows: [SealedRow], cipher: RowCipher, undoDays: UInt32)
   {
-    let replies = try await collect(MasterCloudMethods.readRows, request, context)
+    let replies = try await collect(MasterCloudMethods.readRows, request, context) { reply in
+      guard let isWanted else { return }
+      let rows = reply.rows
+      let cipher = RowCipher(site: site, keys: await keys.ring(opening: rows, at: site))
+      // These two rows may have further versions in other messages.
+      let ends = [rows.first?.name, rows.last?.name]
+      reply.rows = try await compute {
+        Dictionary(grouping: rows, by: \.name)
+          .filter { ends.contains($0.key) || isWanted($0.value, cipher) }.flatMap(\.value)
+      }
+    }
     let rows = replies.flatMap(\.rows)
     let cipher = RowCipher(site: site, keys: await keys.ring(opening: rows, at: site))
     return (rows, cipher, replies.last?.undoDays ?? 0)
@@ -30,14 +46,16 @@ public struct SiteRows: Sendable {
 
   /// Returns all messages of a call, which is repeated after a failure.
   public func collect<Request, Reply>(
-    _ method: Method<Request, Reply>, _ request: Request, _ context: CallContext
+    _ method: Method<Request, Reply>, _ request: Request, _ context: CallContext,
+    reducing reduce: @Sendable (inout Reply) async throws -> Void = { _ in }
   ) async throws -> [Reply] {
     try await context.retrying {
       let call = try await master.open(method, CallOptions(within: context))
       try await call.sendLast(request)
       var replies: [Reply] = []
       var bytes = 0
-      while let reply = try await call.receiveMessage() {
+      while var reply = try await call.receiveMessage() {
+        try await reduce(&reply)
         bytes += reply.encoded().count + MemoryLayout<Reply>.stride
         guard bytes <= Self.maximumBytes else {
           throw RPCError(.outOfRange, "this selects too much for one command; select a part")

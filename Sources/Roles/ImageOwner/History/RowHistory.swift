@@ -57,9 +57,14 @@ struct RowHistory: Sendable {
     if questions.isEmpty { questions = [.sinceMilliseconds(max(1, selection.sinceMilliseconds))] }
     var histories: [RowName: RowHistory] = [:]
     var undoDays: UInt32 = 0
+    // Masters do not know persons, so they send the rows of all.
+    let isSelected: @Sendable ([SealedRow], RowCipher) -> Bool = {
+      RowHistory($0, $1).steps.contains(where: selection.includes)
+    }
     for question in questions {
       let found = try await draft.owner.rows.read(
-        ReadRowsRequest(selection: question), draft.context)
+        ReadRowsRequest(selection: question), draft.context,
+        wanting: selection.person.isEmpty ? nil : isSelected)
       // An undo must not revive a token.
       let rows = Dictionary(grouping: found.rows.filter { $0.kind != .setting }, by: \.name)
       histories.merge(try await compute { rows.mapValues { RowHistory($0, found.cipher) } }) { $1 }
