@@ -83,6 +83,22 @@ public struct FileListing: Sendable {
     return files
   }
 
+  /// Returns nil if the file is removed, or if its description does not prove the id.
+  public func id(
+    ofFile number: UInt32, in object: ObjectID, maximumAgeMilliseconds: UInt64,
+    _ context: CallContext
+  ) async throws -> FileID? {
+    var request = ListFilesRequest(
+      limit: 1, maximumAgeMilliseconds: maximumAgeMilliseconds, names: [object.bytes])
+    if number > 0 {
+      request.after = ObjectRecord(objectID: object.bytes).listPosition(ofFile: number - 1)
+    }
+    guard let record = try await ask(request, context).records.first,
+      record.objectID == object.bytes, let file = record.files.first, file.number == number
+    else { return nil }
+    return try? await CaseView(record, keys: keys).open(file).id
+  }
+
   /// Asks the masters for the ids that begin with these digits.
   public func complete(_ request: CompletionRequest, _ context: CallContext) async throws
     -> CompletionReply

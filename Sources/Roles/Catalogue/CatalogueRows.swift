@@ -7,7 +7,9 @@ package struct SeriesRow: Sendable {
   package let number: UInt32
   /// Its place in the order of all series, above 0.
   package let position: Int64
-  package let entry: SeriesEntry
+  package var entry: SeriesEntry
+  /// The central file, if no record names it. `entry` then has the nearest named one.
+  package var unnamedCentral: CatalogueFile?
 }
 
 /// A file with its place in an object.

@@ -9,10 +9,11 @@ enum IndexSchema {
     -- name and study are hashes. facets, words and reports are what filters find.
     -- counted is the SeriesFilter of FilterTally. names is what fragments are compared with.
     -- ordering is the SeriesOrder. central is the row of the object with the central file.
+    -- If no record names that file, its place is in unnamed, and central is the nearest named one.
     CREATE TABLE series (
       number INTEGER PRIMARY KEY, name INTEGER NOT NULL UNIQUE, study INTEGER NOT NULL,
       position INTEGER, central INTEGER, central_file INTEGER, entry BLOB, facets TEXT, words TEXT,
-      reports TEXT, counted BLOB, names TEXT, ordering BLOB);
+      reports TEXT, counted BLOB, names TEXT, ordering BLOB, unnamed INTEGER, unnamed_file INTEGER);
     CREATE INDEX series_by_study ON series (study);
     -- See CatalogueObject. Objects of a series with the same variant have the same facets and
     -- labels. slices is the number for each file.

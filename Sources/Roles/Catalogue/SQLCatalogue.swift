@@ -219,7 +219,10 @@ final class SQLCatalogue {
     let rows = try rows(ofSeries: number)
     let files = rows.flatMap(\.files)
     let geometry = SeriesGeometry(files.map(\.place))
-    let named = geometry.middleFirst.map { files[$0] }.filter(\.isNamed)
+    let candidates = geometry.middleFirst.map { files[$0] }
+    let middle = candidates.first { $0.slices > 0 } ?? candidates.first
+    let unnamed = middle?.isNamed == false ? middle : nil
+    let named = candidates.filter(\.isNamed)
     guard let central = named.first(where: { $0.slices > 0 }) ?? named.first ?? files.first,
       let centralObject = try object(inRow: central.row)
     else {
@@ -248,7 +251,7 @@ final class SQLCatalogue {
     try engine.run(
       """
       UPDATE series SET position = ?, central = ?, entry = ?, facets = ?, words = ?, reports = ?,
-        counted = ?, names = ?, ordering = ?, central_file = ?
+        counted = ?, names = ?, ordering = ?, central_file = ?, unnamed = ?, unnamed_file = ?
       WHERE number = ?
       """,
       [
@@ -256,8 +259,8 @@ final class SQLCatalogue {
         .text(terms.facets.map(engine.token).joined(separator: " ")),
         .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")),
         .blob(FilterTally.values(of: first, labels: terms.applying).encoded()), .text(terms.names),
-        .blob(order.bytes), .integer(Int64(central.number)),
-        key,
+        .blob(order.bytes), .integer(Int64(central.number)), .integer(unnamed?.row ?? 0),
+        .integer(Int64(unnamed?.number ?? 0)), key,
       ])
     return position
   }
@@ -277,8 +280,10 @@ final class SQLCatalogue {
       let number = SeriesPosition.number(at: position)
       guard let row = try entry(of: number) else { return nil }
       var entry = row.entry
-      entry.central = try object(inRow: row.central)?.file(row.centralFile).entry
-      return SeriesRow(number: UInt32(number), position: position, entry: entry)
+      entry.central = try file(at: row.central)?.entry
+      return SeriesRow(
+        number: UInt32(number), position: position, entry: entry,
+        unnamedCentral: try file(at: row.unnamed))
     }
   }
 
@@ -349,18 +354,32 @@ final class SQLCatalogue {
     } ?? nil
   }
 
+  /// The row of an object, or 0 for none, and the number of its file.
+  private typealias FilePlace = (row: Int64, number: Int64)
+
+  private func file(at place: FilePlace) throws -> CatalogueFile? {
+    place.row == 0 ? nil : try object(inRow: place.row)?.file(UInt32(clamping: place.number))
+  }
+
   private func entry(of number: Int64) throws -> (
-    entry: SeriesEntry, central: Int64, centralFile: UInt32
+    entry: SeriesEntry, central: FilePlace, unnamed: FilePlace
   )? {
     let found = try engine.first(
-      "SELECT entry, central, central_file, reports FROM series WHERE number = ?",
-      [.integer(number)]
-    ) { (entry: $0.blob(0), central: $0.integer(1), file: $0.integer(2), reports: $0.text(3)) }
+      """
+      SELECT entry, reports, central, central_file, unnamed, unnamed_file FROM series
+      WHERE number = ?
+      """, [.integer(number)]
+    ) {
+      (
+        entry: $0.blob(0), reports: $0.text(1), central: FilePlace($0.integer(2), $0.integer(3)),
+        unnamed: FilePlace($0.integer(4), $0.integer(5))
+      )
+    }
     guard let found else { return nil }
     var entry = try SeriesEntry(decoding: found.entry)
     let text = try reports(found.reports).joined(separator: "\n\n")
     if !text.isEmpty { entry.labels.append(Label(key: Label.report, value: text, level: .study)) }
-    return (entry, found.central, UInt32(clamping: found.file))
+    return (entry, found.central, found.unnamed)
   }
 
   private func reports(_ hashes: String) throws -> [String] {

@@ -76,6 +76,14 @@ struct CatalogueView: Sendable {
 
   // MARK: Series
 
+  /// A page of the catalogue, with the true central files.
+  func series(meeting condition: Condition, after position: Int64 = 0, limit: Int) async throws
+    -> [SeriesRow]
+  {
+    let rows = try await index.series(meeting: condition, after: position, limit: limit)
+    return await access.user.centralFiles.completed(rows, access)
+  }
+
   func objects(ofSeries number: UInt32) async throws -> [CatalogueObject] {
     let ids = try await index.objects(ofSeries: number)
     var objects: [CatalogueObject] = []
@@ -119,7 +127,7 @@ struct CatalogueView: Sendable {
     let condition = try await index.narrowed(Condition(SeriesFilter()), to: [subject])
     var position: Int64 = 0
     while true {
-      let rows = try await index.series(meeting: condition, after: position, limit: Self.pageRows)
+      let rows = try await series(meeting: condition, after: position, limit: Self.pageRows)
       for row in rows where row.entry.central.map(access.admits) == true {
         try await take(row.entry, row.number)
       }

@@ -45,6 +45,7 @@ public final class ImageUser: Sendable {
   public let interceptors: [any ServerInterceptor]
   private let status: NodeStatus
   let listing: FileListing
+  let centralFiles = CentralFiles()
 
   /// - Parameter indexPath: file that keeps the sealed index over restarts. Nil keeps it only in
   ///   memory.

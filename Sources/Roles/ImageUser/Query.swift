@@ -60,7 +60,7 @@ extension Query {
       }
       return
     case .id(let bytes): id = try await CatalogueView.file(standingFor: bytes, access)
-    case .seriesUid(let uid): id = try await Self.centralSlice(ofSeries: uid, at: user)
+    case .seriesUid(let uid): id = try await Self.centralSlice(ofSeries: uid, access)
     }
     context.audit(files: [id.bytes])
     let opened = try await access.fetch(id, withContent: true)
@@ -85,10 +85,13 @@ extension Query {
     if summary != nil { digest = try await compute(sizeBytes: file.count) { sha256(file) } }
   }
 
-  private static func centralSlice(ofSeries uid: String, at user: ImageUser) async throws -> FileID
+  private static func centralSlice(ofSeries uid: String, _ access: CaseAccess) async throws
+    -> FileID
   {
+    let user = access.user
     let index = await user.index.current(timeout: user.limits.catchUpTimeout).index
-    let rows = try await index.series(meeting: Condition(SeriesFilter(names: [uid])), limit: 64)
+    let rows = try await CatalogueView(index: index, access: access)
+      .series(meeting: Condition(SeriesFilter(names: [uid])), limit: 64)
     let series = rows.compactMap(\.entry.central).filter { $0.metadata?.dicom?.seriesUid == uid }
     // Another site can claim any UID.
     let own = series.first { $0.site == user.site }

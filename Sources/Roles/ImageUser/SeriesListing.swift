@@ -58,7 +58,7 @@ struct SeriesListing {
     while true {
       // One more row shows whether the limit cuts the list.
       let wanted = min(left + 1, CatalogueView.pageRows)
-      let rows = try await index.series(meeting: condition, after: position, limit: wanted)
+      let rows = try await view.series(meeting: condition, after: position, limit: wanted)
       for row in rows.prefix(left) {
         try await add(row.entry, number: row.number)
         position = row.position

@@ -117,6 +117,21 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  @Test func theCentralFileDoesNotDependOnTheObjectsOfItsSeries() async throws {
+    let fixture = try UserFixture()
+    let files = try (1...81).map { try scan($0, patient: 1) }
+    var ids: [FileID] = []
+    for part in [files[..<41], files[41...]] {
+      ids += try await fixture.site.store(Array(part)).fileIDs
+    }
+    fixture.master.fail(MasterCloudMethods.listFiles, with: [RPCError(.internalError, "broken")])
+    let nearest = try #require(FileID(await fixture.series().first?.central?.fileID ?? []))
+    #expect(ids.contains(nearest) && nearest != ids[40])
+    for _ in 0..<2 { #expect(try await fixture.series().map(\.central?.fileID) == [ids[40].bytes]) }
+    #expect(fixture.master.calls(MasterCloudMethods.listFiles) == 2)
+    await fixture.stop()
+  }
+
   @Test func theSyntaxOfTheEngineIsPlainText() async throws {
     let fixture = try await hospital()
     for text in [

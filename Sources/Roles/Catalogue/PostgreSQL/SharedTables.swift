@@ -14,7 +14,7 @@ package final class SharedTables: Sendable {
     name: "searches in PostgreSQL", places: 4, bytes: 1, queueLimit: 4096)
 
   /// Changes with the tables, so that another version fills its own.
-  private static let format = 4
+  private static let format = 5
   /// A smaller part is scanned as a whole.
   private static let leastIndexedPictures = 2000
   private static let catalogueTables = [

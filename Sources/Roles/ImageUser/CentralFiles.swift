@@ -1,0 +1,67 @@
+import Base
+import Catalogue
+import ImagePipeline
+import Messages
+
+/// Asks the masters for the ids of central files that no record names (docs/design/catalogue.md).
+///
+/// The middle of a series with several objects can be any file of any of them.
+struct CentralFiles: Sendable {
+  private struct Place: Hashable {
+    let object: ObjectID
+    let number: UInt32
+
+    init(_ file: CatalogueFile) {
+      object = file.object
+      number = file.number
+    }
+  }
+
+  /// Objects never change, so an entry stays true.
+  private let ids = Locked<[Place: FileID]>([:])
+
+  private static let maximumIDs = 500_000
+  private static let callsAtOnce = 8
+
+  /// A row keeps its nearest named file if the masters do not answer in time.
+  func completed(_ rows: [SeriesRow], _ access: CaseAccess) async -> [SeriesRow] {
+    let places = rows.compactMap(\.unnamedCentral).filter { access.admits($0.entry) }.map(
+      Place.init)
+    let unknown = ids.withLock { ids in
+      if ids.count > Self.maximumIDs { ids = [:] }
+      return places.filter { ids[$0] == nil }
+    }
+    if !unknown.isEmpty {
+      await withTaskGroup(of: Void.self) { group in
+        group.addTask { try? await learn(unknown, access) }
+        group.addTask { try? await Runtime.clock.sleep(for: access.user.limits.catchUpTimeout) }
+        await group.next()
+        group.cancelAll()
+      }
+    }
+    return rows.map { row in
+      guard let file = row.unnamedCentral, let id = ids.withLock({ $0[Place(file)] }) else {
+        return row
+      }
+      var row = row
+      row.entry.central = file.entry
+      row.entry.central?.fileID = id.bytes
+      return row
+    }
+  }
+
+  private func learn(_ places: [Place], _ access: CaseAccess) async throws {
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      for (index, place) in places.enumerated() {
+        if index >= Self.callsAtOnce { try await group.next() }
+        group.addTask {
+          let id = try await access.user.listing.id(
+            ofFile: place.number, in: place.object,
+            maximumAgeMilliseconds: access.maximumAgeMilliseconds, access.context)
+          if let id { ids.withLock { $0[place] = id } }
+        }
+      }
+      try await group.waitForAll()
+    }
+  }
+}
