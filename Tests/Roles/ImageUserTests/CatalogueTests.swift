@@ -119,7 +119,11 @@ extension UserFixture {
 
   @Test func theCentralFileDoesNotDependOnTheObjectsOfItsSeries() async throws {
     let fixture = try UserFixture()
-    let files = try (1...81).map { try scan($0, patient: 1) }
+    // The slices are 1 mm apart, so the last one of an object is no key slice.
+    let position = DicomTag(0x0020, 0x0032, .ds)
+    let files = try (1...81).map {
+      try scan($0, patient: 1, [orientation: axial, position: "0\\0\\\($0)"])
+    }
     var ids: [FileID] = []
     for part in [files[..<41], files[41...]] {
       ids += try await fixture.site.store(Array(part)).fileIDs
