@@ -6,12 +6,17 @@ import RPC
 /// Stores files of one kind as an object, in one commit with all rows that they change.
 struct ObjectUpload {
   private let committer: Committer
+  /// Whether the files are probably not stored yet.
+  private let expectsNew: Bool
   private var owner: ImageOwner { committer.owner }
 
   /// The rows do not fit into one commit.
   private struct TooManyRows: Error {}
 
-  init(_ committer: Committer) { self.committer = committer }
+  init(_ committer: Committer, expectsNew: Bool) {
+    self.committer = committer
+    self.expectsNew = expectsNew
+  }
 
   /// Returns one answer for each file.
   func store(_ files: [Arrival]) async -> [StoreReply] {
@@ -60,7 +65,7 @@ struct ObjectUpload {
     _ files: [Arrival], _ draft: Draft, refusal: RPCError?, sealed: inout SealedObject?
   ) async throws -> [StoreReply] {
     var placement = SeriesPlacement(of: files[0], in: draft)
-    try await placement.load(files.map(\.file), expectsNew: sealed == nil)
+    try await placement.load(files.map(\.file), expectsNew: expectsNew && sealed == nil)
     var replies: [StoreReply] = []
     var present: [(arrival: Arrival, copy: FileCopy)] = []
     var new: [Arrival] = []

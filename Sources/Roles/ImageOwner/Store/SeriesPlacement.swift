@@ -41,13 +41,13 @@ struct SeriesPlacement {
   ///   can belong to its series, study or patient.
   func load(_ files: [PreparedFile], expectsNew: Bool = false) async throws {
     let isAlone = metadata.dicom == nil && consents.isEmpty && metadata.labels[Label.study] == nil
-    if expectsNew, isAlone, metadata.fileBytes <= Self.unaskedBytes {
+    let mayBeShared = !requested.isEmpty || !draft.owner.rules.isEmpty
+    if expectsNew, isAlone, !mayBeShared, metadata.fileBytes <= Self.unaskedBytes {
       return draft.assumeAbsent([.series(named.series), .study(named.study)])
     }
     let names =
       files.flatMap { [$0.id.bytes, $0.instanceToken] } + [named.series.bytes, named.study.bytes]
     // Consent matters only for files that may be shared, and a patient may have many studies.
-    let mayBeShared = !requested.isEmpty || !draft.owner.rules.isEmpty
     try await draft.load(names + (mayBeShared ? consents : []), .descriptions, study: named.study)
     try await draft.findLost(
       among: files.map(\.id.bytes).filter {

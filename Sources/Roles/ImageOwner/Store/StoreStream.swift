@@ -20,6 +20,8 @@ struct StoreStream: Sendable {
   private let answers: StoreAnswers
   private let waiting = Locked(WaitingFiles())
   private let turns = SeriesTurns()
+  /// A sender who repeats one file usually repeats many.
+  private let expectsNew = Locked(true)
 
   private static let tasksAtOnce = 6
 
@@ -201,7 +203,9 @@ struct StoreStream: Sendable {
         if number >= Self.tasksAtOnce { try await tasks.next() }
         tasks.addTask {
           for group in groups {
-            let replies = try await turns.run(series) { await ObjectUpload(committer).store(group) }
+            let upload = ObjectUpload(committer, expectsNew: expectsNew.withLock { $0 })
+            let replies = try await turns.run(series) { await upload.store(group) }
+            if replies.contains(where: \.existed) { expectsNew.withLock { $0 = false } }
             for arrival in group { arrival.memory.leave() }
             try await answers.send(replies)
           }
