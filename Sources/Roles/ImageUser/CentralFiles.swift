@@ -19,9 +19,12 @@ struct CentralFiles: Sendable {
 
   /// Objects never change, so an entry stays true.
   private let ids = Locked<[Place: FileID]>([:])
+  /// A list of many pages must not wait for each of them.
+  private let pausedUntil = Locked(Instant.now)
 
   private static let maximumIDs = 500_000
   private static let callsAtOnce = 8
+  private static let pauseAfterTimeout = Duration.seconds(60)
 
   /// A row keeps its nearest named file if the masters do not answer in time.
   func completed(_ rows: [SeriesRow], _ access: CaseAccess) async -> [SeriesRow] {
@@ -31,10 +34,13 @@ struct CentralFiles: Sendable {
       if ids.count > Self.maximumIDs { ids = [:] }
       return places.filter { ids[$0] == nil }
     }
-    if !unknown.isEmpty {
+    if !unknown.isEmpty, pausedUntil.withLock({ $0 <= .now }) {
       await withTaskGroup(of: Void.self) { group in
-        group.addTask { try? await learn(unknown, access) }
-        group.addTask { try? await Runtime.clock.sleep(for: access.user.limits.catchUpTimeout) }
+        group.addTask { await learn(unknown, access) }
+        group.addTask {
+          try? await Runtime.clock.sleep(for: access.user.limits.catchUpTimeout)
+          if !Task.isCancelled { pausedUntil.withLock { $0 = .now + Self.pauseAfterTimeout } }
+        }
         await group.next()
         group.cancelAll()
       }
@@ -50,18 +56,17 @@ struct CentralFiles: Sendable {
     }
   }
 
-  private func learn(_ places: [Place], _ access: CaseAccess) async throws {
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      for (index, place) in places.enumerated() {
-        if index >= Self.callsAtOnce { try await group.next() }
+  private func learn(_ places: [Place], _ access: CaseAccess) async {
+    await withTaskGroup(of: Void.self) { group in
+      for (index, place) in places.enumerated() where !Task.isCancelled {
+        if index >= Self.callsAtOnce { await group.next() }
         group.addTask {
-          let id = try await access.user.listing.id(
+          let id = try? await access.user.listing.id(
             ofFile: place.number, in: place.object,
             maximumAgeMilliseconds: access.maximumAgeMilliseconds, access.context)
           if let id { ids.withLock { $0[place] = id } }
         }
       }
-      try await group.waitForAll()
     }
   }
 }
