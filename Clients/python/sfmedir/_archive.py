@@ -43,11 +43,8 @@ def connect(url: str | None = None, token: str | None = None, *, authority: str 
 class IncompleteUpload(Error):
     """Some files have failed or are damaged. `table` has the outcome of each file."""
 
-    def __init__(self, table: pd.DataFrame, failed: pd.DataFrame):
-        first = failed.iloc[0]
-        super().__init__(
-            f"Failed or damaged: {len(failed)} of {len(table)} files. {first.path}: {first.detail}",
-            400)
+    def __init__(self, detail: str, table: pd.DataFrame | None = None):
+        super().__init__(detail, 400)
         self.table = table
 
 
@@ -151,10 +148,14 @@ class Archive:
         table = pd.DataFrame(results, columns=COLUMNS)
         counts = table[table.id != ""][["patient_id", "study_id", "series_id", "id"]].nunique()
         table.attrs.update(command_id=command, counts=dict(zip(LEVELS, counts)))
-        self._label(list(upload.labels.values()), command)
         failed = table[table.outcome.isin(["failed", "damaged"])]
-        if len(failed):
-            raise IncompleteUpload(table, failed)
+        try:
+            self._label(list(upload.labels.values()), command)
+        finally:
+            if len(failed):
+                raise IncompleteUpload(
+                    f"Failed or damaged: {len(failed)} of {len(table)} files."
+                    f" {failed.path.iloc[0]}: {failed.detail.iloc[0]}", table)
         return table
 
     def label(self, labels: pd.DataFrame | Place) -> pd.DataFrame:
