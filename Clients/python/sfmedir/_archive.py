@@ -149,13 +149,16 @@ class Archive:
         counts = table[table.id != ""][["patient_id", "study_id", "series_id", "id"]].nunique()
         table.attrs.update(command_id=command, counts=dict(zip(LEVELS, counts)))
         failed = table[table.outcome.isin(["failed", "damaged"])]
+        problems = dict(zip(failed.path, failed.detail))
         try:
             self._label(list(upload.labels.values()), command)
-        finally:
-            if len(failed):
-                raise IncompleteUpload(
-                    f"Failed or damaged: {len(failed)} of {len(table)} files."
-                    f" {failed.path.iloc[0]}: {failed.detail.iloc[0]}", table)
+        except Error:
+            _warn("files have failed", problems)
+            raise
+        if problems:
+            raise IncompleteUpload(
+                f"Failed or damaged: {len(failed)} of {len(table)} files."
+                f" {failed.path.iloc[0]}: {failed.detail.iloc[0]}", table)
         return table
 
     def label(self, labels: pd.DataFrame | Place) -> pd.DataFrame:

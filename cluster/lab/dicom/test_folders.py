@@ -5,6 +5,7 @@ import gzip
 import io
 import zipfile
 from pathlib import Path
+from unittest import mock
 
 import pandas as pd
 import pytest
@@ -91,6 +92,13 @@ def test_python_fails_with_a_damaged_file(sites):
     with pytest.raises(sfmedir.IncompleteUpload) as raised:
         sites.python.upload(sites.write([encoded(scan())[:-100]]))
     assert list(raised.value.table.outcome) == ["damaged"]
+
+
+def test_a_damaged_file_does_not_hide_a_failure_of_labels(sites):
+    with mock.patch.object(sfmedir.Archive, "_label", side_effect=sfmedir.Error("no labels")):
+        with pytest.warns(UserWarning, match="damaged"):
+            with pytest.raises(sfmedir.Error, match="no labels"):
+                sites.python.upload(sites.write([encoded(scan())[:-100]]))
 
 
 def test_a_table_may_have_a_row_for_each_finding(sites):
