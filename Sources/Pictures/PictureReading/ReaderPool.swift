@@ -70,7 +70,7 @@ public final class ReaderPool: Sendable {
   private let limits: Limits
   private let quickPlaces: Int
   private let quickLane: AdmissionGate
-  /// As many readers as keep all processors busy.
+  /// Admits enough files to keep all processors busy.
   private let usualReaders: AdmissionGate
   private let slowLane: AdmissionGate
   private let encoderLane: AdmissionGate
@@ -219,7 +219,7 @@ public final class ReaderPool: Sendable {
     return reading
   }
 
-  /// Returns nil if they all stay busy. The start of a reader costs as much as 20 small files.
+  /// Returns nil after `limits.reuse`. The start of a reader costs as much as 20 small files.
   private func waitForUsualReader() async throws -> AdmissionPass? {
     try await withThrowingTaskGroup(of: AdmissionPass?.self) { [self] group in
       defer { group.cancelAll() }

@@ -20,8 +20,8 @@ public struct SiteRows: Sendable {
 
   /// Returns the rows, and a cipher with the keys that they need.
   ///
-  /// - Parameter isWanted: gets all versions of a row. Most other rows are dropped while they
-  ///   arrive, which saves memory.
+  /// - Parameter isWanted: gets all versions of a row. Unwanted rows are dropped on arrival,
+  ///   except the first and the last row of each message.
   public func read(
     _ request: ReadRowsRequest, _ context: CallContext,
     wanting isWanted: (@Sendable ([SealedRow], RowCipher) -> Bool)? = nil

@@ -57,7 +57,7 @@ struct RowHistory: Sendable {
     if questions.isEmpty { questions = [.sinceMilliseconds(max(1, selection.sinceMilliseconds))] }
     var histories: [RowName: RowHistory] = [:]
     var undoDays: UInt32 = 0
-    // Masters do not know persons, so they send the rows of all.
+    // Masters cannot filter by person, because the name is sealed.
     let isSelected: @Sendable ([SealedRow], RowCipher) -> Bool = {
       RowHistory($0, $1).steps.contains(where: selection.includes)
     }
