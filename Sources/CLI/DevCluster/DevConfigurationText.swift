@@ -42,8 +42,11 @@ struct DevConfigurationText {
       lines.append("join_file = \(quoted(folder.joinFile(node.name)))")
     }
     lines += node.role.profile.settings.flatMap { text($0, of: node) }
-    let own = try? Runtime.disk.read(folder.additions(node.role), maximumBytes: 1 << 16)
-    if let own { lines.append(String(decoding: own, as: UTF8.self)) }
+    if let own = try? Runtime.disk.read(folder.additions(node.role), maximumBytes: 1 << 16) {
+      // A key after a table would belong to that table.
+      let firstTable = lines.firstIndex { $0.hasPrefix("[") } ?? lines.endIndex
+      lines.insert(String(decoding: own, as: UTF8.self), at: firstTable)
+    }
     return lines.joined(separator: "\n") + "\n"
   }
 

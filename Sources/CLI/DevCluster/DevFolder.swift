@@ -12,7 +12,7 @@ package struct DevFolder: Sendable, Equatable {
   var planFile: String { "\(path)/cluster.json" }
   var sealKeyFile: String { "\(path)/secrets/kce-1.seal" }
   package func configuration(_ node: String) -> String { "\(path)/config/\(node).toml" }
-  /// Tables that a person adds to the configuration of all nodes of a role.
+  /// Settings that a person adds to the configuration of all nodes of a role.
   func additions(_ role: Role) -> String { "\(path)/config/\(role).add.toml" }
   package func state(_ node: String) -> String { "\(path)/state/\(node)" }
   func joinFile(_ node: String) -> String { "\(path)/join/\(node).join" }

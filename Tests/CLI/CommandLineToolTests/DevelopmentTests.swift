@@ -46,6 +46,14 @@ import Testing
     #expect(alone == ["kce-1", "scs-1", "scs-2", "scs-3", "mcs-1", "mo-1", "mu-1"])
   }
 
+  @Test func addedSettingsPrecedeTheListsOfNodes() throws {
+    try folder.create()
+    try scratch.write("config/mcs.add.toml", text: "lease_reads = false\n")
+    try folder.writeConfigurations(plan())
+    let file = try ConfigurationFile(path: folder.configuration("mcs-2"))
+    #expect(try file.boolean("lease_reads", default: true) == false)
+  }
+
   @Test func plansSurviveARoundTrip() throws {
     #expect(try folder.loadPlan() == nil)
     var plan = plan()

@@ -53,8 +53,8 @@ struct DevUpCommand: ToolCommand {
     abstract: "Create the cluster if there is none, and start all daemons that do not run.",
     discussion: """
       An existing cluster keeps all settings that are not given. Daemons whose settings change are \
-      restarted. Tables in config/ROLE.add.toml of the folder are added to the settings of that \
-      role, such as [bucket] in scs.add.toml.
+      restarted. Settings in config/ROLE.add.toml of the folder are added to those of that role, \
+      such as [bucket] in scs.add.toml.
 
       EXAMPLE
         sfmedir dev up --slaves 5
