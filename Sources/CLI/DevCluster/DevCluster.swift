@@ -1,6 +1,8 @@
 import Base
 import ClusterClient
+import DaemonSupport
 import Glibc
+import KeyControl
 import Logging
 import Messages
 import Processes
@@ -265,13 +267,15 @@ package struct DevCluster: Sendable {
     let file = folder.joinFile(name)
     // A token from an earlier start may have expired.
     try Runtime.disk.removeTree(file)
-    try Self.run(
-      "token",
-      [
-        "--role", roles.map(\.rawValue).joined(separator: ","), "--node", name, "--out", file,
-        "--replace",
-      ],
-      of: plan.nodes(.keyControl)[0], processes)
+    let configuration = folder.configuration(plan.nodes(.keyControl)[0].name)
+    let request = CreateTokenRequest(
+      roles: roles.map(\.rawValue).joined(separator: ","), name: name, lifetimeSeconds: 24 * 3600)
+    do {
+      _ = try KeyControlConfiguration(path: configuration)
+        .makeJoinFile(request, replaces: true, path: file)
+    } catch {
+      throw CommandFailure(.of(error), "cannot make the token of \(name): \(error)")
+    }
   }
 
   /// Before the operator has an identity, it cannot call the daemon: check only that it listens.
