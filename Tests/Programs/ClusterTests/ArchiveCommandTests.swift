@@ -7,7 +7,7 @@ import Testing
 @Suite(.calls, .serialized) struct ArchiveCommandTests {
   /// Starts a cluster beside the folders 1 and 2, with four slices of the patients ID-1 and ID-2.
   private func run(_ body: (TestCluster) async throws -> Void) async throws {
-    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       for number in 1...2 {
         for (slice, file) in TestFiles.series(4, number: number).enumerated() {
           try cluster.directory.write("\(number)/slice \(slice).dcm", file)

@@ -163,7 +163,7 @@ import Testing
   }
 
   @Test func aFloodOfCallsDisplacesNoAuditEntry() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let (path, id) = try #require(await cluster.upload(cluster.phantoms(1)).first)
       let thief = try Thief(of: await cluster.person("ulf", "uploader").stateDirectory, in: cluster)
       let owner = try thief.channel(to: "mo-1")

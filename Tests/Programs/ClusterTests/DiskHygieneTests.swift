@@ -192,15 +192,12 @@ struct Haystack {
     precondition(!needle.isEmpty, "an empty needle matches everything")
     // `Data.range(of:)` takes many times as long.
     return contents.contains { data in
-      data.withUnsafeBytes { bytes in
-        guard var next = bytes.baseAddress, bytes.count >= needle.count else { return false }
-        let end = next + bytes.count - needle.count + 1
-        while let found = memchr(next, Int32(needle[0]), end - next) {
-          if memcmp(found, needle, needle.count) == 0 { return true }
-          next = UnsafeRawPointer(found) + 1
-        }
-        return false
-      }
+      data.withUnsafeBytes { memmem($0.baseAddress, $0.count, needle, needle.count) != nil }
     }
   }
 }
+
+/// Glibc's function, which Swift does not import.
+private let memmem = unsafeBitCast(
+  dlsym(dlopen(nil, RTLD_LAZY), "memmem"),
+  to: (@convention(c) (UnsafeRawPointer?, Int, UnsafeRawPointer?, Int) -> UnsafeRawPointer?).self)

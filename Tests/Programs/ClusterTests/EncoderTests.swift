@@ -11,7 +11,7 @@ import Testing
 /// Encoders and heads with real daemons.
 extension EndToEndTests {
   @Test func anEncoderIsChangedAndChangedBack() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let ids = try await cluster.upload(try await cluster.phantoms(4))
       let path = try #require(ids.keys.min())
       func encoder() async throws -> String? {

@@ -67,7 +67,7 @@ import Testing
   }
 
   @Test func invalidFilesAreRefused() async throws {
-    try await TestCluster.run(slaves: 4) { cluster in
+    try await TestCluster.run(slaves: 4, options: TestCluster.oneMaster) { cluster in
       let folder = cluster.directory.path("odd")
       try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
       try cluster.directory.write("odd/text.png", text: "this is no picture")

@@ -123,7 +123,7 @@ extension TestCluster {
     at caller: SourceLocation = #_sourceLocation, _ check: () async throws -> Bool
   ) async throws {
     try await TestScheduling.eventually(
-      limit: Wait.programLimit, longestPause: .milliseconds(500), at: caller, check)
+      limit: Wait.programLimit, longestPause: .seconds(1), at: caller, check)
     guard Task.isCancelled else { return }
     let status = try await follow(["sfmedir status"]).text
     Issue.record("the cluster's status:\n\(status)", sourceLocation: caller)

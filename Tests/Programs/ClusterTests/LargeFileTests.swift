@@ -17,7 +17,14 @@ import Testing
       // Noise in the lower byte keeps the encrypted file above a master's window.
       let (side, noise) = (512, SystemEntropy().bytes(512 * 512))
       let frames = (0..<20).map { frame in
-        noise.indices.map { UInt16(noise[$0]) + 1024 * UInt16(($0 % side / (20 + 9 * frame)) % 2) }
+        var samples = [UInt16](repeating: 0, count: noise.count)
+        // A loop over a range takes seconds in a debug build.
+        var at = 0
+        while at < noise.count {
+          samples[at] = UInt16(noise[at]) + (at % side / (20 + 9 * frame) % 2 == 0 ? 0 : 1024)
+          at += 1
+        }
+        return samples
       }
       let volume = try cluster.directory.write(
         "volume.dcm", TestFiles.ct(frames: frames, side: side, number: 1))

@@ -43,8 +43,9 @@ extension InspectionTests {
       try await cluster.eventually {
         try await voters(cluster).allSatisfy { $0["behind"]?.number == 0 }
       }
-      try await cluster.kill(leading)
+      // In the other order, the remaining master could be elected in between.
       try await cluster.kill("witness-1")
+      try await cluster.kill(leading)
       #expect(try await cluster.run(["ls", "--all", "--timeout", "3"]).status != 0)
       let listed = try await cluster.run(["ls", "--all", "--max-age", "600"])
       #expect(listed.status == 0, "\(left): \(listed.errors)")

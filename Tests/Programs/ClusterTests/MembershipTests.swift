@@ -7,7 +7,7 @@ import Testing
 /// another node changes.
 extension InspectionTests {
   @Test func aSingleMasterBecomesOneOfTwoAndLeaves() async throws {
-    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       var ids = try await cluster.upload(try await cluster.phantoms(2))
       let witness = try await NewNode("witness-1", knowing: "mcs-1", in: cluster)
       let master = try await NewNode("mcs-2", knowing: "mcs-1", in: cluster)
@@ -33,6 +33,13 @@ extension InspectionTests {
       try await cluster.kill("mcs-1")
       ids.merge(try await cluster.upload(try await cluster.phantoms(1, seed: 2))) { $1 }
       try await expectNoRecoveryFromTheOldBackup(cluster)
+      // The leader counts a voter as present for the longest election timeout.
+      try await cluster.eventually {
+        let voter = try await cluster.run(["node", "list"]).lines.first {
+          $0["type"]?.text == "voter" && $0["node"]?.text == "mcs-1"
+        }
+        return voter?["silent_milliseconds"]?.number ?? 0 > 2000
+      }
       let refused = try await cluster.run(["node", "remove", "witness-1"])
       #expect(refused.errors.contains("too few of the remaining voters"), "\(refused.errors)")
       #expect(try await cluster.run(["upgrade"]).status == 69)

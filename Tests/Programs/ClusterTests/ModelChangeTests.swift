@@ -6,7 +6,7 @@ import Testing
 /// Owners and users restart with other model files.
 extension EndToEndTests {
   @Test func ownersAndUsersRestartWithoutTheKeyControlEntity() async throws {
-    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let file = "dev/config/mo-1.toml"
       let command = "seal_key_command = ['/usr/bin/printf', '%032d', '7']\n"
       try cluster.directory.write(file, text: command + cluster.directory.text(file))
@@ -28,7 +28,7 @@ extension EndToEndTests {
   }
 
   @Test func aSiteChangesItsModelAndGoesBackWithoutLosingAPicture() async throws {
-    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let ids = try await cluster.upload(cluster.phantoms(4))
       let query = try #require(ids.keys.min())
       let other = try cluster.directory.write(
@@ -57,7 +57,7 @@ extension EndToEndTests {
   }
 
   @Test func aDaemonDoesNotStartWithACodeSpaceThatTheClusterLacks() async throws {
-    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let other = try cluster.directory.write(
         "other.safetensors", TestImages.modelFile(bits: 32, metadata: ["code_space": "other"]))
       for node in ["mo-1", "mu-1"] {

@@ -30,6 +30,7 @@ final class NewNode {
       \(settings[role] ?? "spare_slaves = 0")
 
       """
+    if ["mcs", "witness"].contains(role) { text += TestCluster.electionTimeout }
     for master in masters {
       text += "[[masters]]\nnode = \"\(master)\"\naddress = \"\(try cluster.address(master))\"\n"
     }

@@ -48,7 +48,7 @@ import Testing
     func window(_ center: Int, _ width: Int) -> [DicomTag: String] {
       [DicomTag(0x0028, 0x1050, .ds): "\(center)", DicomTag(0x0028, 0x1051, .ds): "\(width)"]
     }
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let files = (0..<20).map { ("\($0).dcm", ct($0, number: $0, window(40, 400))) }
       let stored = try await upload(Dictionary(uniqueKeysWithValues: files), to: cluster)
       for texts in [window(-600, 1500), window(400, 1800), [:]] {
@@ -68,7 +68,7 @@ import Testing
   }
 
   @Test func derivedObjectsAreNoCasesAndStayAtTheSiteLikeNiftiAndTiff() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       try await cluster.lines(of: ["collection", "add", "research"])
       let derived = [
         "mask.dcm": ct(
@@ -99,7 +99,7 @@ import Testing
   }
 
   @Test func hostileFilesAreStoredWithoutAPictureAndEndNoDaemon() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let hostile = [
         "bomb.dcm": TestFiles.bomb(number: 1), "crash.dcm": TestFiles.crashing(number: 2),
       ]
@@ -123,7 +123,7 @@ import Testing
   }
 
   @Test func theCheckOfADaemonNamesAMissingReader() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       for role in ["mo", "mu"] {
         let copy = cluster.directory.path("sfmedir-\(role)")
         _ = try await runProgram("/bin/cp", [try TestCluster.program("sfmedir-\(role)"), copy])

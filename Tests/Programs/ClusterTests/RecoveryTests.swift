@@ -54,7 +54,7 @@ import Testing
   }
 
   @Test func theRunbookTakesBackTheChangesOfOnePerson() async throws {
-    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let ids = try await cluster.upload(cluster.phantoms(2))
       let sorted = ids.values.sorted()
       try await cluster.person("alice", "uploader").lines("rm", sorted[0])

@@ -57,7 +57,7 @@ extension InspectionTests {
   }
 
   @Test func quotasAreEnforced() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       #expect(try await cluster.run(["quota", "set", "main", "1KiB"]).status == 0)
       let folder = try await cluster.phantoms(2)
       let refused = try await cluster.run(["upload", folder])

@@ -40,7 +40,7 @@ import Testing
   }
 
   @Test func aSeriesIsFoundListedSharedAndReturned() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let (admin, files) = (cluster.admin, try await upload(to: cluster, series: 3))
       let status = try #require(try await cluster.lines(of: ["status"]).last)
       #expect(status["images"]?.number == 90 && status["shadows"]?.number == 9)
@@ -74,7 +74,7 @@ import Testing
   }
 
   @Test func commandsCountEachFileOfASeries() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let files = try await upload(to: cluster, series: 1)
       for slave in ["scs-1", "scs-2"] { try await cluster.kill(slave) }
       try await cluster.waitForRun(["admin", "endangered", "--lost"], status: 1)

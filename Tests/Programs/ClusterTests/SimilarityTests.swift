@@ -12,7 +12,7 @@ extension EndToEndTests {
   }
 
   @Test func picturesAreTheirOwnFirstResult() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let ids = try await cluster.upload(try await cluster.phantoms(12, seed: 5))
       #expect(ids.count == 12)
       for (path, id) in ids {
@@ -29,7 +29,7 @@ extension EndToEndTests {
   }
 
   @Test func resultsAreFromDifferentPatients() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       var studies: [String: Int] = [:]
       for study in 0..<4 {
         let folder = try await cluster.phantoms(6, seed: UInt64(40 + study))

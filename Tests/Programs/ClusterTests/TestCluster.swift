@@ -23,6 +23,11 @@ final class TestCluster: Sendable {
 
   /// An option that keeps the web server, which most tests do not need.
   static let withWeb = "--web"
+  /// Options for tests that do not depend on replication. Such a cluster starts much faster.
+  static let oneMaster = ["--masters", "1"]
+  /// With the default of 200 ms, heartbeats take a sixth of a core in a debug build, and a busy
+  /// machine causes elections. The chaos tests keep the default.
+  static let electionTimeout = "election_milliseconds = 800\n"
 
   let directory: TemporaryDirectory
   private let sfmedir: String
@@ -38,6 +43,10 @@ final class TestCluster: Sendable {
     arguments += ["--model", Self.modelPath] + options.filter { $0 != Self.withWeb }
     if !options.contains(Self.withWeb) { arguments.append("--no-web") }
     self.arguments = arguments
+    try Runtime.disk.createDirectories(directory.path("dev/config"), mode: 0o755)
+    for role in ["mcs", "witness"] {
+      try directory.write("dev/config/\(role).add.toml", text: Self.electionTimeout)
+    }
   }
 
   /// Programs are next to the test bundle, unless SFMEDIR_BIN names another folder.
