@@ -26,11 +26,15 @@ public enum TestEncoder {
     return try writer.encoded()
   }
 
+  private static let models = Memo<UInt64, EncoderModel>()
+
   public static func model(seed: UInt64 = 1) throws -> EncoderModel {
-    try EncoderModel(
-      name: "test-\(seed)", settings: [Array(settings.utf8)], weights: weights(seed: seed)
-    )
-    .calibrated()
+    try models.value(for: seed) {
+      try EncoderModel(
+        name: "test-\(seed)", settings: [Array(settings.utf8)], weights: weights(seed: seed)
+      )
+      .calibrated()
+    }
   }
 
   /// A PNG of a phantom in colour. Its class is `index % 2`, and shows only in a faint tint.

@@ -11,9 +11,11 @@ import TestSupport
 
 /// Files, keys and a model without external data.
 public enum TestImages {
+  private static let phantoms = Memo<String, [UInt8]>()
+
   /// An 8-bit PNG.
   public static func png(_ index: Int = 0) -> [UInt8] {
-    Phantom.pngFile(seed: 11, index: index, side: 64)
+    phantoms.value(for: "png \(index)") { Phantom.pngFile(seed: 11, index: index, side: 64) }
   }
 
   public static func png16(_ index: Int = 0) -> [UInt8] {
@@ -21,7 +23,9 @@ public enum TestImages {
   }
 
   public static func dicom(_ index: Int = 0, side: Int = 64) -> [UInt8] {
-    Phantom.dicomFile(seed: 13, index: index, side: side)
+    phantoms.value(for: "dicom \(index) \(side)") {
+      Phantom.dicomFile(seed: 13, index: index, side: side)
+    }
   }
 
   /// A grey JPEG of 48 x 40 pixels: a bright disc on a ramp.

@@ -3,6 +3,7 @@ import Enrollment
 import Keys
 import Logging
 import Messages
+import PictureReading
 import RPC
 import RPCTesting
 import TestSupport
@@ -17,6 +18,7 @@ public final class TestNetwork: Sendable {
   private let backend: LazyCluster
   private let teardown: Teardown
   private let servers = Locked<[Server]>([])
+  private let readers = BorrowedReaders()
   private let published = Locked<KeyRing?>(nil)
   public let logger = TestNetwork.quietLogger
   /// The log of the owner or user under test.
@@ -37,14 +39,18 @@ public final class TestNetwork: Sendable {
     var router = Router()
     master.register(on: &router)
     let proxy = Self.makeServer(router, masterAddress, group)
-    teardown = Teardown { [servers] in
+    teardown = Teardown { [servers, readers] in
       for server in servers.withLock({ exchange(&$0, with: []) }) + [proxy] {
         await server.shutdown(graceMilliseconds: 100)
       }
       await backend.stop()
+      readers.returnAll()
     }
     try network.listen(proxy, as: identity(.master, "mcs-1"), at: masterAddress)
   }
+
+  /// A pool that no other test uses until this network stops.
+  public func readers(workers: Int) -> ReaderPool { readers.borrow(workers: workers) }
 
   /// Acts for a site without an owner.
   ///
