@@ -72,8 +72,17 @@ private struct ImpatientlyStoppedDaemon: RunningDaemon {
   let log: CapturedLog
   func reload() async throws {}
   func shutdown(graceMilliseconds: UInt64) async {
-    for signal in [SIGTERM, SIGINT] { kill(getpid(), signal) }
-    try? await Task.sleep(for: .milliseconds(50))
+    // Signals are passed on in their order, so the last one proves that the others have arrived.
+    let hasArrived = Locked(false)
+    Signals.receive([SIGWINCH], evenIfIgnored: true) { _ in hasArrived.withLock { $0 = true } }
+    await blocking {
+      var none = sigset_t()
+      var blocked = sigset_t()
+      pthread_sigmask(SIG_SETMASK, &none, &blocked)
+      for signal in [SIGTERM, SIGINT, SIGWINCH] { raise(signal) }
+      pthread_sigmask(SIG_SETMASK, &blocked, nil)
+    }
+    await eventually("the last signal") { hasArrived.withLock { $0 } }
     log.logger.info("has drained")
   }
 }
