@@ -94,7 +94,7 @@ import Testing
     let zeros = gzip([UInt8](repeating: 0, count: 1 << 16))
     #expect(ImageFormat.sniffed(from: zeros) == nil)
     // 2 GiB follow the volume.
-    let bomb = gzip(picture.encoded()) + repeatElement(zeros, count: 1 << 15).joined()
+    let bomb = gzip(picture.encoded()) + (0..<15).reduce(zeros) { half, _ in half + half }
     TestPicture.expectSeen(in: bomb)
     let limits = ImageLimits(maximumInflatedBytes: 3_000)
     #expect(refusal(bomb, limits: limits) == .tooLarge(width: 48, height: 40, frames: 1))

@@ -140,7 +140,14 @@ extension DicomFile {
   /// The samples of a frame, pixel by pixel.
   func storedValues(frame: Int) throws -> [Float] {
     let values = StoredValues(try samples.decode(frame).bytes, samples.format)
-    return (0..<values.count).map { Float(values[$0]) }
+    let count = values.count
+    return [Float](unsafeUninitializedCapacity: count) { floats, written in
+      // `map` over a range takes many times as long without optimization.
+      while written < count {
+        floats[written] = Float(values[written])
+        written += 1
+      }
+    }
   }
 
   func grayImage(frame index: Int) throws -> GrayImage { try frame(index).measured }

@@ -50,11 +50,8 @@ enum TestPicture {
   }
 
   private static func thumbnail(_ image: GrayImage) -> [Double] {
-    let canvas = ModelInput.canvas(image)
-    var blocks = [Double](repeating: 0, count: 256)
-    for (at, sample) in canvas.samples.enumerated() {
-      blocks[at / 128 / 8 * 16 + at % 128 / 8] += Double(sample)
-    }
+    // The sums of 8 x 8 samples of the canvas.
+    let blocks = ModelInput.pixels(image, side: 16).map { Double($0) * 64 * 255 }
     let mean = blocks.reduce(0, +) / 256
     let deviations = blocks.map { $0 - mean }
     let length = deviations.map { $0 * $0 }.reduce(0, +).squareRoot()

@@ -76,13 +76,15 @@ enum Packet: Hashable {
   }
 }
 
-struct Node {
+/// A class, because a debug build would copy a struct with its whole log for each access.
+final class Node {
   let isWitness: Bool
   let configuration: RaftConfiguration
   /// How much faster than real time its clock runs.
   var skewPercent = 0
   /// Nil while it is down.
   var raft: Raft?
+  var isUp: Bool { if case .some = raft { true } else { false } }
   var disk: Disk
   /// Writes under way, not durable yet.
   var writes: [Persist] = []
@@ -94,7 +96,14 @@ struct Node {
   /// A snapshot that was received and not installed yet.
   var arrived: State?
 
-  var completingWrites: [Persist] { isDiskHeld ? [] : writes }
+  init(isWitness: Bool, configuration: RaftConfiguration, membership: Membership) {
+    self.isWitness = isWitness
+    self.configuration = configuration
+    let base = LogBase(membership: membership)
+    disk = Disk(base: base)
+    state = State(base: base)
+    checkpoint = state
+  }
 }
 
 struct Link: Hashable {
@@ -114,6 +123,7 @@ struct TestCluster {
   /// Called with each action before it is performed, and with the node at that time.
   var watch: ((NodeID, Action, Node) -> Void)?
   private var queue: [(Event, NodeID)] = []
+  private var isStepping = false
 
   /// The keys of `nodes`, sorted.
   private(set) var names: [NodeID] = []
@@ -124,31 +134,30 @@ struct TestCluster {
     _ voter: Voter, _ configuration: RaftConfiguration,
     _ membership: Membership = Membership([])
   ) {
-    let base = LogBase(membership: membership)
-    let state = State(base: base)
     nodes[voter.id] = Node(
-      isWitness: voter.role == .witness, configuration: configuration, disk: Disk(base: base),
-      state: state, checkpoint: state)
+      isWitness: voter.role == .witness, configuration: configuration, membership: membership)
     names = nodes.keys.sorted()
     start(voter.id)
   }
 
-  func clock(of id: NodeID) -> Tick { now * UInt64(100 + nodes[id]!.skewPercent) / 100 }
+  func clock(of id: NodeID) -> Tick { clock(of: nodes[id]!) }
+  private func clock(of node: Node) -> Tick { now * UInt64(100 + node.skewPercent) / 100 }
   func raft(_ id: NodeID) -> Raft { nodes[id]!.raft! }
-  func isUp(_ id: NodeID) -> Bool { nodes[id]?.raft != nil }
+  func isUp(_ id: NodeID) -> Bool { nodes[id]?.isUp == true }
 
   // MARK: crashes and restarts
 
   /// Drops everything that is not on the disk.
-  mutating func crash(_ id: NodeID) {
-    nodes[id]!.raft = nil
-    nodes[id]!.writes = []
-    nodes[id]!.arrived = nil
-    nodes[id]!.state = nodes[id]!.checkpoint
+  func crash(_ id: NodeID) {
+    let node = nodes[id]!
+    node.raft = nil
+    node.writes = []
+    node.arrived = nil
+    node.state = node.checkpoint
   }
 
-  mutating func start(_ id: NodeID) {
-    var node = nodes[id]!
+  func start(_ id: NodeID) {
+    let node = nodes[id]!
     let state = node.checkpoint
     if !node.isWitness, node.disk.term(at: state.base.position.index) != state.base.position.term {
       // The snapshot was installed, but the crash came before the log was reset.
@@ -159,55 +168,58 @@ struct TestCluster {
     node.raft = Raft(
       id: id, role: node.isWitness ? .witness : .data, configuration: node.configuration,
       hardState: node.disk.hardState,
-      base: node.disk.base, entries: node.disk.entries, applied: applied, now: clock(of: id))
+      base: node.disk.base, entries: node.disk.entries, applied: applied, now: clock(of: node))
     node.isDiskHeld = false
-    nodes[id] = node
   }
 
   // MARK: events
 
   /// Processes one event at a time. Events that its actions cause are queued.
   mutating func submit(_ event: Event, to id: NodeID) {
-    queue.append((event, id))
-    guard queue.count == 1 else { return }
-    while let (event, id) = queue.first {
-      if nodes[id]?.raft != nil { step(event, id) }
-      queue.removeFirst()
+    guard !isStepping else { return queue.append((event, id)) }
+    isStepping = true
+    step(event, id)
+    while !queue.isEmpty {
+      let (event, id) = queue.removeFirst()
+      step(event, id)
     }
+    isStepping = false
   }
 
   private mutating func step(_ event: Event, _ id: NodeID) {
-    let actions = nodes[id]!.raft!.step(event, at: clock(of: id))
-    for action in actions {
-      watch?(id, action, nodes[id]!)
-      trace?.record(id, action)
-      perform(action, at: id)
+    guard let node = nodes[id], let actions = node.raft?.step(event, at: clock(of: node)) else {
+      return
     }
-    guard let writes = nodes[id]?.completingWrites, !writes.isEmpty else { return }
-    for write in writes {
-      nodes[id]!.disk.write(write)
+    for action in actions {
+      watch?(id, action, node)
+      trace?.record(id, action)
+      perform(action, at: id, node)
+    }
+    guard !node.isDiskHeld, !node.writes.isEmpty else { return }
+    for write in node.writes {
+      node.disk.write(write)
       submit(.persisted(number: write.number), to: id)
     }
-    nodes[id]!.writes = []
+    node.writes = []
   }
 
-  private mutating func perform(_ action: Action, at id: NodeID) {
+  private mutating func perform(_ action: Action, at id: NodeID, _ node: Node) {
     switch action {
     case .send(let message): post(.message(message))
-    case .persist(let persist): nodes[id]!.writes.append(persist)
+    case .persist(let persist): node.writes.append(persist)
     case .apply(let first, let entries):
-      guard !nodes[id]!.isWitness else { return }
+      guard !node.isWitness else { return }
       precondition(
-        first == nodes[id]!.state.base.position.index + 1,
-        "\(id) applies \(first) behind \(nodes[id]!.state.base.position)")
-      for entry in entries { nodes[id]!.state.apply(entry) }
-      if nodes[id]!.checkpointsAtOnce { checkpoint(id) }
-    case .sendSnapshot(let node, let term):
-      post(.snapshot(Snapshot(from: id, to: node, term: term, state: nodes[id]!.state)))
+        first == node.state.base.position.index + 1,
+        "\(id) applies \(first) behind \(node.state.base.position)")
+      for entry in entries { node.state.apply(entry) }
+      if node.checkpointsAtOnce { checkpoint(id) }
+    case .sendSnapshot(let receiver, let term):
+      post(.snapshot(Snapshot(from: id, to: receiver, term: term, state: node.state)))
     case .installSnapshot:
-      nodes[id]!.state = nodes[id]!.arrived!
-      nodes[id]!.checkpoint = nodes[id]!.arrived!
-    case .compact(let base): nodes[id]!.disk.compact(to: base)
+      node.state = node.arrived!
+      node.checkpoint = node.arrived!
+    case .compact(let base): node.disk.compact(to: base)
     default: break
     }
   }
@@ -228,7 +240,7 @@ struct TestCluster {
   // MARK: the network
 
   private mutating func post(_ packet: Packet) {
-    guard !cuts.contains(Link(from: packet.from, to: packet.to)) else {
+    guard cuts.isEmpty || !cuts.contains(Link(from: packet.from, to: packet.to)) else {
       if case .snapshot(let snapshot) = packet {
         submit(.snapshotSent(to: snapshot.to, installed: nil), to: snapshot.from)
       }
