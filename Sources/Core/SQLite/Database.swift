@@ -174,14 +174,14 @@ package final class Database {
   /// Begins a transaction that lasts until ``commit()``. Does nothing if one is open.
   package func begin() throws(DatabaseError) {
     guard !isInTransaction else { return }
-    try execute("BEGIN IMMEDIATE")
+    try query("BEGIN IMMEDIATE")
     isInTransaction = true
   }
 
   package func commit() throws(DatabaseError) {
     if let lostTransaction { throw lostTransaction }
     guard isInTransaction else { return }
-    do throws(DatabaseError) { try execute("COMMIT") } catch {
+    do throws(DatabaseError) { try query("COMMIT") } catch {
       abandonTransaction(error)
       throw error
     }

@@ -258,7 +258,7 @@ package actor ClusterState: ReplicatedStateMachine {
   }
 
   package func objectIDs(after id: [UInt8], limit: Int) throws -> [[UInt8]] {
-    try machine.objectTable.entries(after: id, limit: limit).map(\.id)
+    try machine.objectTable.ids(after: id, limit: limit)
   }
 
   /// The slaves on which objects have shadows, whether or not they are voters.

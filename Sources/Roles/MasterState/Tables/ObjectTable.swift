@@ -23,6 +23,14 @@ package struct ObjectTable: StateTable {
       from: "objects o WHERE object_id > ? ORDER BY object_id LIMIT ?", [.blob(id), .number(limit)])
   }
 
+  /// Reads only the index.
+  func ids(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
+    try database.all(
+      "SELECT object_id FROM objects WHERE object_id > ? ORDER BY object_id LIMIT ?",
+      [.blob(id), .number(limit)]
+    ) { $0.blob(0) }
+  }
+
   /// The site's next objects with this coding and a file that is not removed.
   package func entries(with coding: Coding, at site: String, after id: [UInt8], limit: Int) throws
     -> [ObjectEntry]
