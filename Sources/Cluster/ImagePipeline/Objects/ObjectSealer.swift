@@ -72,7 +72,7 @@ public struct ObjectSealer: Sendable {
     record.partBytes = (descriptions + contents).map { UInt64($0.count) }
     if let spooled { record.partBytes.append(UInt64(spooled.file.sealedBytes)) }
     record.sealedBytes = record.partBytes.reduce(0, +)
-    record.lastMac = spooled?.lastMAC ?? contents[contents.count - 1].suffix(QMS1.macBytes)
+    record.lastMac = spooled?.lastMAC ?? Array(contents[contents.count - 1].suffix(QMS1.macBytes))
     // The middle frame speaks for a sole file. The ends of a series are often empty.
     let middle = pictures.last { $0.0.frame <= files[0].metadata.frames / 2 }?.1
     return SealedObject(

@@ -177,13 +177,14 @@ public struct PreparedFile: Sendable {
   }
 
   private func cleaned(_ labels: [Label]) throws(StaysAtSite) -> SharedForm {
-    guard let clean = CleanPicture(bytes),
-      let remainder = clean.file == bytes ? [] : clean.remainder(of: bytes)
+    guard let clean = CleanPicture(bytes), case let isSame = clean.file == bytes,
+      let remainder = isSame ? [] : clean.remainder(of: bytes)
     else { throw .unknownEncoding }
     guard !PatientValues(id: labels[Label.patient] ?? "").occur(in: clean.file[...]) else {
       throw .namesPatient
     }
-    return (clean.file, remainder, nil)
+    // Arrays with the same storage need no second comparison.
+    return (isSame ? bytes : clean.file, remainder, nil)
   }
 
   private mutating func share(_ form: SharedForm, named name: String)
