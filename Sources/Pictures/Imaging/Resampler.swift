@@ -46,16 +46,19 @@ package enum Resampler {
     precondition(width > 0 && height > 0, "cannot scale to \(width) x \(height)")
     var samples = image.samples
     let white = UInt16(image.maximumValue)
-    if width != image.width {
+    let across = width == image.width ? nil : filter(from: image.width, to: width)
+    if let across {
       samples = made(width * image.height, from: samples) { input, output in
-        filter(from: image.width, to: width).withTaps {
+        across.withTaps {
           sfmedir_scale_across(input, image.width, image.height, $0, width, white, output)
         }
       }
     }
     if height != image.height {
+      let isSquare = width == height && image.width == image.height
+      let down = (isSquare ? across : nil) ?? filter(from: image.height, to: height)
       samples = made(width * height, from: samples) { input, output in
-        filter(from: image.height, to: height).withTaps {
+        down.withTaps {
           sfmedir_scale_down(input, width, $0, height, white, output)
         }
       }
@@ -106,6 +109,13 @@ package enum Resampler {
       let center = (Double(position) + 0.5) * scale
       let first = max(0, Int(center - support + 0.5))
       let end = min(inputCount, Int(center + support + 0.5))
+      // With a whole factor, all positions away from the edges have the same weights.
+      if inputCount.isMultiple(of: outputCount), let last = filter.places.last,
+        first - last.first == inputCount / outputCount, end - first == last.weights.count
+      {
+        filter.places.append((first, last.weights))
+        continue
+      }
       let inverse = 1 / filterScale
       let raw = (0..<(end - first)).map {
         lanczos3((Double($0 + first) - center + 0.5) * inverse)
