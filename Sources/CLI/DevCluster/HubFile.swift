@@ -51,14 +51,14 @@ struct HubFile: Sendable {
     request.fields = ["User-Agent: sfmedir/\(Build.version)"]
     if isFound { request.fields.append("Range: bytes=\(bytes.count)-") }
     var isFirstPiece = true
-    status = try client.send(request) { head, piece in
+    status = try client.send(request) { response, piece in
       if exchange(&isFirstPiece, with: false) {
-        status = head.status
+        status = response.status
         // A server that ignores the range sends the whole file.
         if status != 206 { bytes = [] }
-        let digest = head.firstValue(of: "X-Linked-ETag")?.filter(\.isHexDigit)
+        let digest = response.firstValue(of: "X-Linked-ETag")?.filter(\.isHexDigit)
         if digest?.count == 64 { statedDigest = digest }
-        let length = head["Content-Length"].flatMap { UInt32($0) } ?? 0
+        let length = response["Content-Length"].flatMap { UInt32($0) } ?? 0
         progress?.update { $0.bytesTotal = UInt64(bytes.count) + UInt64(length) }
       }
       bytes += piece

@@ -50,7 +50,7 @@ struct BenchCatalogueCommand: ToolCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
     var archive = try SyntheticArchive()
-    let index = ImageIndex(coding: Coding(codeSpace: SyntheticArchive.codeSpace))
+    let index = CatalogueIndex(coding: Coding(codeSpace: SyntheticArchive.codeSpace))
     let clock = ContinuousClock()
     let memoryBefore = Self.residentMiB()
     var start = Duration.zero
@@ -78,7 +78,9 @@ struct BenchCatalogueCommand: ToolCommand {
     return .success
   }
 
-  private func measureFilters(_ index: ImageIndex, _ report: inout BenchReport, _ output: Output)
+  private func measureFilters(
+    _ index: CatalogueIndex, _ report: inout BenchReport, _ output: Output
+  )
     async throws
   {
     var table = Table([

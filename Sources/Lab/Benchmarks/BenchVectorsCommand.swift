@@ -39,10 +39,10 @@ struct BenchVectorsCommand: ToolCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
     let site = SystemEntropy().bytes(8).hex
-    var indexes: [ImageIndex] = []
+    var indexes: [CatalogueIndex] = []
     // The exact scan comes last, so that its memory does not count.
     for url in database + [nil] as [String?] {
-      let index = ImageIndex(
+      let index = CatalogueIndex(
         coding: Coding(codeSpace: SyntheticArchive.codeSpace, encoder: SyntheticArchive.encoder),
         in: url.map { IndexDatabase(url: $0, site: site) })
       try await fill(index, output)
@@ -71,7 +71,7 @@ struct BenchVectorsCommand: ToolCommand {
     return .success
   }
 
-  private func fill(_ index: ImageIndex, _ output: Output) async throws {
+  private func fill(_ index: CatalogueIndex, _ output: Output) async throws {
     var archive = try SyntheticArchive()
     var cloud = ClusteredPictures(seed: 1)
     var memory: [Double] = []
@@ -101,7 +101,7 @@ struct BenchVectorsCommand: ToolCommand {
   }
 
   /// Returns the best object of the ten nearest patients for each query, and the median time.
-  private func search(_ index: ImageIndex, _ condition: Condition) async throws -> (
+  private func search(_ index: CatalogueIndex, _ condition: Condition) async throws -> (
     [Set<ObjectID>], Double
   ) {
     var cloud = ClusteredPictures(seed: 2)

@@ -56,7 +56,7 @@ struct LinearizabilityChecker<Model: SequentialModel> {
     let isAnswer: [Bool]
     let callEvent: [Int]
     let answerEvent: [Int]
-    static var head: Int { 0 }
+    static var sentinel: Int { 0 }
 
     init(_ calls: [Call]) {
       var events: [(time: UInt64, isAnswer: Bool, operation: Int)] = []
@@ -109,7 +109,7 @@ struct LinearizabilityChecker<Model: SequentialModel> {
     var stack: [(operation: Int, before: Model.State, isLeftOut: Bool)] = []
     var answered = calls.count { $0.output != nil }
     var best: (unplaced: Int, done: [UInt64]) = (.max, done)
-    var event = timeline.next[Timeline.head]
+    var event = timeline.next[Timeline.sentinel]
     for _ in 0..<maximumSteps {
       // Operations without an answer need not have taken effect.
       if answered == 0 { return .linearizable }
@@ -123,7 +123,7 @@ struct LinearizabilityChecker<Model: SequentialModel> {
             state = after
             if call.output != nil { answered -= 1 }
             timeline.remove(operation)
-            event = timeline.next[Timeline.head]
+            event = timeline.next[Timeline.sentinel]
             if answered < best.unplaced { best = (answered, done) }
             continue
           }
@@ -139,7 +139,7 @@ struct LinearizabilityChecker<Model: SequentialModel> {
         if tried.insert(Tried(done: done, state: state)).inserted {
           stack.append((operation, state, true))
           timeline.remove(operation)
-          event = timeline.next[Timeline.head]
+          event = timeline.next[Timeline.sentinel]
           continue
         }
         done[operation / 64] &= ~(1 << UInt64(operation % 64))

@@ -64,8 +64,9 @@ final class HTTPEngine: @unchecked Sendable {
       { context, connection, path, method, _, piece, pieceBytes, slot in
         guard let path, let method, let pieceBytes, let slot else { return .NO }
         guard slot.pointee != nil else {
-          let head = HTTPRequest(method: String(cString: method), path: String(cString: path))
-          return (object(at: context) as HTTPEngine).begin(head, connection, &slot.pointee)
+          let requestLine = HTTPRequest(
+            method: String(cString: method), path: String(cString: path))
+          return (object(at: context) as HTTPEngine).begin(requestLine, connection, &slot.pointee)
         }
         let exchange: HTTPExchange = object(at: slot.pointee)
         guard pieceBytes.pointee > 0 else {
@@ -81,13 +82,13 @@ final class HTTPEngine: @unchecked Sendable {
   }
 
   private func begin(
-    _ head: HTTPRequest, _ connection: OpaquePointer?, _ slot: inout UnsafeMutableRawPointer?
+    _ requestLine: HTTPRequest, _ connection: OpaquePointer?, _ slot: inout UnsafeMutableRawPointer?
   ) -> MHD_Result {
     let socket = sfm_httpd_socket(connection)
     let exchange = HTTPExchange(socket: socket)
     guard connections.began(exchange, on: socket) else { return .NO }
     slot = Unmanaged.passRetained(exchange).toOpaque()
-    var request = head
+    var request = requestLine
     request.query = pairs(.GET_ARGUMENT_KIND, of: connection)
     for (name, value) in pairs(.HEADER_KIND, of: connection) {
       request.fields.merge([name.lowercased(): value]) { "\($0),\($1)" }

@@ -27,8 +27,8 @@ public final class HTTPClient: Sendable {
     public init(_ method: String, _ url: String) { (self.method, self.url) = (method, url) }
   }
 
-  /// The head of a response. It is valid until the function that receives it returns.
-  public struct Head {
+  /// The status and header fields of a response. They are valid only during the callback.
+  public struct Header {
     fileprivate let curl: UnsafeMutableRawPointer
 
     public var status: Int { sfm_curl_status(curl) }
@@ -91,10 +91,10 @@ public final class HTTPClient: Sendable {
   ///   - receive: gets each piece of the body. False ends the request with an error.
   ///   - finish: runs after the last piece.
   public func send<Value>(
-    _ request: Request, receive: (Head, UnsafeRawBufferPointer) -> Bool, finish: (Head) -> Value
+    _ request: Request, receive: (Header, UnsafeRawBufferPointer) -> Bool, finish: (Header) -> Value
   ) throws(Failure) -> Value {
     let handle = idle.withLock { $0.popLast() } ?? Handle()
-    let (head, before) = (Head(curl: handle.curl), interruptions.withLock { $0 })
+    let (header, before) = (Header(curl: handle.curl), interruptions.withLock { $0 })
     let fields = request.fields.reduce(nil) { curl_slist_append($0, $1) }
     let problem = UnsafeMutablePointer<CChar>.allocate(capacity: Int(CURL_ERROR_SIZE))
     problem.initialize(to: 0)
@@ -109,11 +109,11 @@ public final class HTTPClient: Sendable {
     sfm_curl_set_pointer(handle.curl, CURLOPT_ERRORBUFFER, problem)
     let (code, readError) = withoutActuallyEscaping(receive) { receive in
       Transfer(
-        body: request.body, receive: { receive(head, $0) },
+        body: request.body, receive: { receive(header, $0) },
         isInterrupted: { self.interruptions.withLock { $0 } != before }
       ).perform(on: handle.curl)
     }
-    if code == CURLE_OK { return finish(head) }
+    if code == CURLE_OK { return finish(header) }
     let text =
       code == CURLE_WRITE_ERROR
       ? "the response is not the expected one"

@@ -164,8 +164,8 @@ extension Negotiation {
   private static func context(
     _ value: inout FieldReader
   ) throws(AssociationError) -> PresentationContext {
-    let head = Array(try value.take(4))
-    var context = PresentationContext(id: head[0], result: head[2])
+    let fields = Array(try value.take(4))
+    var context = PresentationContext(id: fields[0], result: fields[2])
     while let item = try value.item() {
       let uid = item.value.text
       guard DicomUID.isValid(uid) else { continue }

@@ -34,24 +34,24 @@ struct NiftiFile: FrameSource {
 
   /// Accepts only single files. A pair of `.hdr` and `.img` has another magic word.
   static func recognizes(_ file: [UInt8]) -> Bool {
-    let head = head(of: file)
-    let size = head.prefix(4)
+    let start = start(of: file)
+    let size = start.prefix(4)
     let sizes = [size.unsigned(bigEndian: false), size.unsigned(bigEndian: true)]
-    return sizes.contains(348) && head.dropFirst(344).starts(with: "n+1\0".utf8)
-      || sizes.contains(540) && head.dropFirst(4).starts(with: "n+2\0".utf8)
+    return sizes.contains(348) && start.dropFirst(344).starts(with: "n+1\0".utf8)
+      || sizes.contains(540) && start.dropFirst(4).starts(with: "n+2\0".utf8)
   }
 
   private static func isGzip(_ file: [UInt8]) -> Bool { file.starts(with: [0x1F, 0x8B]) }
 
-  private static func head(of file: [UInt8]) -> [UInt8] {
+  private static func start(of file: [UInt8]) -> [UInt8] {
     guard isGzip(file) else { return Array(file.prefix(headerBytes)) }
     return Deflate.gunzip(file.prefix(64 << 10), limit: headerBytes).bytes
   }
 
   init(_ file: [UInt8], limits: ImageLimits) throws(ImageError) {
     var (header, message) = (SfmedirNiftiHeader(), SfmedirImageMessage())
-    let head = Self.head(of: file)
-    let status = sfmedir_nifti_header(head, head.count, &header, &message)
+    let start = Self.start(of: file)
+    let status = sfmedir_nifti_header(start, start.count, &header, &message)
     try message.check(status)
     self.header = header
     (across, down, through) = Self.axes(header)

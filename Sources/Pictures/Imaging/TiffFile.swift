@@ -10,8 +10,8 @@ struct TiffFile: FrameSource {
 
   var frameCount: Int { pages.count }
 
-  static func recognizes(_ head: [UInt8]) -> Bool {
-    ["II*\0", "MM\0*", "II+\0", "MM\0+"].contains { head.starts(with: $0.utf8) }
+  static func recognizes(_ start: [UInt8]) -> Bool {
+    ["II*\0", "MM\0*", "II+\0", "MM\0+"].contains { start.starts(with: $0.utf8) }
   }
 
   init(_ bytes: [UInt8], limits: ImageLimits) throws(ImageError) {

@@ -22,10 +22,10 @@ struct ReaderSocket {
 
   func send(_ message: some WireMessage, bulk: [UInt8] = []) throws {
     let text = message.encoded()
-    var head: [UInt8] = []
-    head.append(bigEndian: UInt32(text.count))
-    head.append(bigEndian: UInt32(bulk.count))
-    for part in bulk.count < Self.joinedBytes ? [head + text + bulk] : [head + text, bulk] {
+    var lengths: [UInt8] = []
+    lengths.append(bigEndian: UInt32(text.count))
+    lengths.append(bigEndian: UInt32(bulk.count))
+    for part in bulk.count < Self.joinedBytes ? [lengths + text + bulk] : [lengths + text, bulk] {
       try part.withUnsafeBytes { bytes in
         try transfer(bytes.count) {
           Glibc.send(descriptor, bytes.baseAddress! + $0, bytes.count - $0, Int32(MSG_NOSIGNAL))
@@ -35,9 +35,9 @@ struct ReaderSocket {
   }
 
   func receive<Message: WireMessage>(maximumBulkBytes: Int) throws -> (Message, bulk: [UInt8]) {
-    let head = try next(8)
-    guard let textBytes = UInt32(bigEndian: head, at: 0), textBytes <= Self.maximumMessageBytes,
-      let bulkBytes = UInt32(bigEndian: head, at: 4), bulkBytes <= maximumBulkBytes,
+    let lengths = try next(8)
+    guard let textBytes = UInt32(bigEndian: lengths, at: 0), textBytes <= Self.maximumMessageBytes,
+      let bulkBytes = UInt32(bigEndian: lengths, at: 4), bulkBytes <= maximumBulkBytes,
       case let text = try next(Int(textBytes)), let message = try? Message(decoding: text)
     else { throw Failure.malformed }
     return (message, try next(Int(bulkBytes)))

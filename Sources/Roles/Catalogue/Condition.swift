@@ -27,7 +27,7 @@ package struct Condition: Sendable {
 
   /// Throws INVALID_ARGUMENT with the reason `UnusableFilter`.
   /// - Parameters:
-  ///   - filter: its ids need an index; see ``ImageIndex/narrowed(_:to:)``.
+  ///   - filter: its ids need an index; see ``CatalogueIndex/narrowed(_:to:)``.
   ///   - site: admits only the series of this site.
   package init(_ filter: SeriesFilter, site: String? = nil) throws(RPCError) {
     func require(_ holds: Bool, _ rule: String) throws(RPCError) {

@@ -8,7 +8,7 @@ import RPC
 /// The catalogue as one call sees it. The masters add the descriptions of files, which lie in the
 /// shadows, and the files that no record names.
 struct CatalogueView: Sendable {
-  let index: ImageIndex
+  let index: CatalogueIndex
   let access: CaseAccess
 
   /// The ids that one request may have.

@@ -24,7 +24,7 @@ actor HeadKeeper {
   /// - Parameter waits: also for the heads that have a predecessor. The wait is short.
   /// - Returns: the heads, with pooled ones in the place of the site's own, and a status for each
   ///   key.
-  func current(of index: ImageIndex, _ models: ModelSet, waits: Bool = false) async
+  func current(of index: CatalogueIndex, _ models: ModelSet, waits: Bool = false) async
     -> (heads: [Head], statuses: [HeadStatus])
   {
     let pooled = models.pooledHeads
@@ -60,7 +60,7 @@ actor HeadKeeper {
     }
   }
 
-  private func fit(_ keys: [String], of index: ImageIndex, spread: Double) async {
+  private func fit(_ keys: [String], of index: CatalogueIndex, spread: Double) async {
     let start = Instant.now
     for key in keys {
       guard let (stamp, pictures) = try? await index.labelledPictures(of: key) else { continue }

@@ -11,7 +11,7 @@ import RPC
 actor IndexKeeper {
   /// The state of the index for one search.
   struct Snapshot: Sendable {
-    var index: ImageIndex
+    var index: CatalogueIndex
     var files: Int
     /// False during the initial fill.
     var isComplete: Bool
@@ -25,7 +25,7 @@ actor IndexKeeper {
   }
 
   private struct Filling {
-    let index: ImageIndex
+    let index: CatalogueIndex
     var progress = IndexProgress()
 
     var counts: IndexProgress.Counts { progress.counts }
@@ -81,7 +81,7 @@ actor IndexKeeper {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
     self.database = database
     self.alarms = alarms
-    latest = Filling(index: ImageIndex(for: models, in: database))
+    latest = Filling(index: CatalogueIndex(for: models, in: database))
     do {
       // The file of an earlier configuration would outlive erasures.
       if database != nil, let path { try Runtime.disk.removeTree(path) }
@@ -383,7 +383,7 @@ actor IndexKeeper {
     }
     if message.startsAgain {
       if isComplete { previous = latest }
-      latest = Filling(index: ImageIndex(for: models))
+      latest = Filling(index: CatalogueIndex(for: models))
       (isComplete, completedAtMilliseconds) = (false, 0)
     }
     let (index, next) = (latest.index, message.position ?? ChangePosition())

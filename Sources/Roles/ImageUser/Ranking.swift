@@ -25,7 +25,7 @@ struct Ranking: Sendable {
   /// More than requested, because a file may be deleted before it is fetched.
   var candidates: [Candidate] = []
   /// The index that has ranked them. Nil for a search by codes.
-  var index: ImageIndex?
+  var index: CatalogueIndex?
   /// Whether the candidates have all changes from before the query.
   var isCurrent = false
 }
@@ -118,7 +118,7 @@ extension ImageUser {
     let changes = records.compactMap(\.record).map {
       ObjectChange(objectID: $0.objectID, record: $0)
     }
-    let index = ImageIndex(for: models)
+    let index = CatalogueIndex(for: models)
     let progress = try await index.apply(
       ObjectChanges(changes: changes), keys: keys.ring(opening: records.compactMap(\.record)))
     ranking.summary.rankedFiles = UInt64(progress?.counts.searchable ?? 0)
@@ -192,7 +192,7 @@ extension ImageUser {
   /// The nearest key slice of the query's own series, unless that is first. The query may be
   /// no key slice, and then another series could be nearer.
   private func ownSeries(
-    of query: Query, before first: Match?, _ condition: Condition, in index: ImageIndex,
+    of query: Query, before first: Match?, _ condition: Condition, in index: CatalogueIndex,
     _ encoded: Search.Encoded?
   ) async throws -> Match? {
     guard query.stored == nil, let uid = query.metadata.dicom?.seriesUid, !uid.isEmpty,

@@ -8,7 +8,7 @@ struct SeriesListing {
   private let call: ServerCall<ListSeriesRequest, ListSeriesReply>
   private let request: ListSeriesRequest
   private let view: CatalogueView
-  private var index: ImageIndex { view.index }
+  private var index: CatalogueIndex { view.index }
   private var reply = ListSeriesReply()
   private var replyBytes = 0
   /// The listed series by their numbers, and their patients and studies.
@@ -109,7 +109,7 @@ extension ImageUser {
   ///
   /// - Parameter age: not 0: it may be this old.
   func currentCatalogue(_ context: CallContext, maximumAgeMilliseconds age: UInt64 = 0) async throws
-    -> ImageIndex
+    -> CatalogueIndex
   {
     let timeout = Duration.seconds(20)
     var snapshot = await index.current(timeout: timeout)

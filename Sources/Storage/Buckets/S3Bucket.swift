@@ -186,18 +186,18 @@ public final class S3Bucket: Bucket {
   ) throws(HTTPClient.Failure) -> Reply {
     count.withLock { $0 += 1 }
     var (done, problem): (UInt64, [UInt8]) = (0, [])
-    var reply = try client.send(request) { head, piece in
-      guard (200..<300).contains(head.status) else {
+    var reply = try client.send(request) { response, piece in
+      guard (200..<300).contains(response.status) else {
         problem += piece
         return problem.count <= 64 << 10
       }
       defer { done += UInt64(piece.count) }
-      return receive(head.status, piece, done)
-    } finish: { head in
-      var reply = Reply(status: head.status, range: head["Content-Range"] ?? "")
-      if head["x-amz-object-lock-legal-hold"] == "ON" {
+      return receive(response.status, piece, done)
+    } finish: { response in
+      var reply = Reply(status: response.status, range: response["Content-Range"] ?? "")
+      if response["x-amz-object-lock-legal-hold"] == "ON" {
         reply.lock = .locked(until: nil)
-      } else if let date = head["x-amz-object-lock-retain-until-date"] {
+      } else if let date = response["x-amz-object-lock-retain-until-date"] {
         reply.lock = .locked(until: Self.word(date, allowing: "-:.+"))
       }
       return reply

@@ -18,7 +18,7 @@ struct WhyCommand: ClusterCommand {
         sfmedir admin why ef3a5c81d2e1 --verify
 
       JSON: a line {"type":"shadow"} for each shadow with \(ExplainedShadow.keys); then one \
-      {"type":"image"} with id, object_id, site, files, objects, epoch, sealed_bytes, \
+      {"type":"object"} with id, object_id, site, files, objects, epoch, sealed_bytes, \
       stored_at_milliseconds, shadows, good, losses_survived, missing, most_on_a_host, \
       most_in_a_rack, most_in_a_zone, plan, last_problem, verified.
 
@@ -103,7 +103,7 @@ struct WhyCommand: ClusterCommand {
 
   static func line(of reply: ExplainObjectReply, for id: [UInt8]) -> JSONObject {
     let record = reply.record ?? ObjectRecord()
-    var line = JSONObject("image", of: reply)
+    var line = JSONObject("object", of: reply)
     line["record"] = nil
     line["shadows"] = JSONValue(reply.shadows.count)
     line["id"] = .string(id.hex)
@@ -126,7 +126,7 @@ struct EndangeredCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin endangered --lost
 
-      JSON: a line {"type":"image"} for each object with \(EndangeredObject.keys); then one \
+      JSON: a line {"type":"object"} for each object with \(EndangeredObject.keys); then one \
       {"type":"summary"} with series, and with images and lost, which count files.
 
       Exit codes: 0 there are none; 1 there are some.
@@ -156,7 +156,7 @@ struct EndangeredCommand: ClusterCommand {
       .init("good", .right), .init("survives"),
     ])
     for object in objects {
-      output.emit("image", object)
+      output.emit("object", object)
       table.add([
         object.objectID.shortID, object.seriesID.shortID, object.site, "\(object.files)",
         "\(object.shadows)", "\(object.good)",

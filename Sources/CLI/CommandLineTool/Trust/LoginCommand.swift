@@ -122,10 +122,10 @@ struct LoginCommand: ClusterCommand {
     }
     let state =
       "\(path.parentFolder)/\(file.identity.cluster).\(file.identity.site).\(file.identity.name)"
-    let head =
+    let heading =
       "cluster = \"\(file.identity.cluster)\"\nstate_directory = \(JSONValue.string(state).text)\n"
     try Runtime.disk.createDirectories(path.parentFolder, mode: 0o700)
-    try Runtime.disk.write(Array((head + file.settings).utf8), to: path, replacing: false)
+    try Runtime.disk.write(Array((heading + file.settings).utf8), to: path, replacing: false)
     output.print("wrote \(path)")
     return path
   }

@@ -80,11 +80,11 @@ package struct Output: Sendable {
     }
   }
 
-  private func writeMessage(of failure: CommandFailure, after head: String) {
-    let head = errorHasColours ? Self.coloured(head, .red) : head
+  private func writeMessage(of failure: CommandFailure, after heading: String) {
+    let heading = errorHasColours ? Self.coloured(heading, .red) : heading
     // A message may contain lines of a log.
     let lines = failure.message.split(separator: "\n").map { printable(String($0)) }
-    write("\(head) \(lines.joined(separator: "\n"))\n", to: STDERR_FILENO)
+    write("\(heading) \(lines.joined(separator: "\n"))\n", to: STDERR_FILENO)
   }
 
   private func writeAdvice(of failure: CommandFailure) {

@@ -46,8 +46,8 @@ package struct ProgressState: Sendable, Equatable {
   func bar(cells: Int) -> String {
     let share = bytesTotal > 0 ? min(1, Double(bytesDone) / Double(bytesTotal)) : 1
     let full = Int(share * Double(cells))
-    let head = full < cells && full > 0 ? ">" : ""
-    let done = String(repeating: "=", count: full - head.count) + head
+    let arrow = full < cells && full > 0 ? ">" : ""
+    let done = String(repeating: "=", count: full - arrow.count) + arrow
     return "[\(done)\(String(repeating: " ", count: cells - done.count))]"
   }
 }

@@ -106,9 +106,9 @@ extension Connection {
       throw ProtocolViolation("stream \(id) after stream \(highestStream)")
     }
     try payload.withBytes { (bytes) throws(ProtocolViolation) in
-      if let head = PlainRequestHeader(bytes) {
+      if let plain = PlainRequestHeader(bytes) {
         let start = RequestStart(
-          method: head.method, timeoutMicroseconds: head.timeoutMicroseconds)
+          method: plain.method, timeoutMicroseconds: plain.timeoutMicroseconds)
         try begin(id, start, ends: header.ends)
       } else {
         let whole: RequestHeader = try decode(header, payload)

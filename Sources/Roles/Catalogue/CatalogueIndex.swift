@@ -12,7 +12,7 @@ import Similarity
 ///
 /// It has a thread of its own, because its engine blocks. An index in memory must be discarded
 /// after an error. One in a database throws `IndexDatabaseFailed` and stays usable.
-package actor ImageIndex {
+package actor CatalogueIndex {
   /// The model of the queries, and the encoder whose embeddings the index keeps, or 0.
   private let coding: Coding
   /// Nil if the index is in memory.
@@ -302,7 +302,7 @@ package actor ImageIndex {
   }
 }
 
-extension ImageIndex {
+extension CatalogueIndex {
   package init(for models: ModelSet, in database: IndexDatabase? = nil) {
     let coding = Coding(
       codeSpace: models.model.codeSpace, model: models.model.id, encoder: models.encoder?.id ?? 0)
