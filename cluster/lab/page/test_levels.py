@@ -83,6 +83,11 @@ def test_labels_have_several_values_and_places_and_one_undo(hospital):
     press(page, "Save")
     expect(page.locator(".diagnosis")).to_have_text("effusion, mass")
     edit = re.search(r"a[0-9a-f]{11}", page.locator("#notice:has-text('command')").inner_text())[0]
+    press(page, "finding nodule")
+    expect(page.locator(".slice")).to_have_text("1 of 3")
+    press(page, "Search from here")
+    expect(page).to_have_url(re.compile(f"id={stored.id[0]}.*region=1%2C2%2C30%2C40"))
+    settle(page)
     for command in edit, table.attrs["command_id"]:
         hospital.cluster.command("undo", command, "--yes")
     assert not {"diagnosis", "smoker", "finding"} & set(db.cases(within=series))

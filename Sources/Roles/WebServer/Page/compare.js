@@ -104,7 +104,7 @@ class Reading {
   // Shows a series of the selected case.
   async open(found) {
     const { item, viewer } = this;
-    Object.assign(this, { shown: found, study: [] });
+    Object.assign(this, { shown: found, study: [], marks: [] });
     viewer.start({ ...sliceOf(found), remark: found.likeness && "best match" });
     this.describe();
     const isCurrent = () => this.item === item && this.shown === found;
@@ -126,12 +126,15 @@ class Reading {
     Object.assign(found, series.case);
     if (this.shown !== found) return series;
     this.study = series.study.filter((other) => other.width > 0);
+    this.marks = series.files.flatMap(({ id, labels = [] }) =>
+      labels.flatMap((one) => (one.frame || one.box ? { ...one, source: `files/${id}` } : [])),
+    );
     this.describe();
     return series;
   }
 
   describe() {
-    const { item, shown, study } = this;
+    const { item, shown, study, marks } = this;
     const focus = document.activeElement.id;
     const name = (series, at) =>
       joined(
@@ -165,7 +168,7 @@ class Reading {
       if (item.card) this.setItems(this.items, [...this.strip.children].slice(this.items.length));
       if (item.card) this.item.card.ariaCurrent = true;
     };
-    fill(this.aside, details(shown, { ...item, viewer: this.viewer, onReveal, onChange }));
+    fill(this.aside, details(shown, { ...item, viewer: this.viewer, marks, onReveal, onChange }));
     if (focus) document.getElementById(focus)?.focus();
   }
 

@@ -4,8 +4,9 @@ import { ageAndSex, diagnosis, kind, labelText, otherLabels, valuesOf } from "/c
 import { ask, button, field, fill, h, joined, notify } from "/dom.js";
 import { askToSave } from "/lists.js";
 
-// `found` has a `report` once its series has been fetched. `entry` is that of a list.
-export function details(found, { viewer, entry, isHidden, onReveal, onChange }) {
+// `found` has a `report` once its series has been fetched. `entry` is that of a list. `marks` are
+// the labels that have a frame or a box.
+export function details(found, { viewer, entry, marks, isHidden, onReveal, onChange }) {
   const { labels } = found;
   const facts = [
     ["Similarity", found.likeness && `${found.likeness} (${found.similarity} of 100)`],
@@ -41,6 +42,7 @@ export function details(found, { viewer, entry, isHidden, onReveal, onChange }) 
         "dl",
         facts.map(([name, text]) => [h("dt", name), h("dd", text)]),
       ),
+      !isHidden && marks.length > 0 && [h("h3", "Marks"), markButtons(marks, viewer)],
       !isHidden &&
         entry &&
         (entry.label || entry.note) && [
@@ -65,6 +67,15 @@ export function details(found, { viewer, entry, isHidden, onReveal, onChange }) 
       found.likeness && feedback(found),
     ),
   ];
+}
+
+function markButtons(marks, viewer) {
+  const chip = (mark) =>
+    button(h("span", `${mark.key} ${mark.value}`), () => viewer.showMark(mark), {
+      className: "chip",
+      title: "Show it in the picture",
+    });
+  return h("div.chips.marks", marks.map(chip));
 }
 
 function feedback(found) {

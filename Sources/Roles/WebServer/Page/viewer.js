@@ -136,6 +136,17 @@ export class Viewer {
     this.load();
   }
 
+  // Goes to the slice of a label, and draws its box. A search from here then compares that box.
+  showMark(mark) {
+    const index = this.stack.indexOf(mark);
+    // The box must not appear on the former slice.
+    if (index !== this.index) this.viewport.show(null);
+    this.go(index);
+    const [x, y, width, height] = mark.box ?? [];
+    this.viewport.box = mark.box ? { x, y, width, height } : null;
+    this.viewport.draw();
+  }
+
   // Loads one slice at a time, and skips those that the reader has passed meanwhile.
   async load() {
     this.slider.value = this.index;
