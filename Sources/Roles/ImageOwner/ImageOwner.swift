@@ -173,7 +173,15 @@ public final class ImageOwner: Sendable {
       case .failure(let error): throw error
       }
     }
-    return try await listing.page(request, of: names, at: identity.site, context)
+    var page = try await listing.page(request, of: names, at: identity.site, context)
+    guard request.withStoredLabels else { return page }
+    for (at, file) in page.files.enumerated() {
+      let named = FileMetadata(dicom: file.metadata?.dicom).patient
+      guard !named.id.isEmpty, let study = StudyID(file.studyID) else { continue }
+      page.files[at].namesFormerPatient =
+        try naming.patientID(named, in: study).bytes != file.patientID
+    }
+    return page
   }
 
   /// The id secret is never rotated, so its keys are derived once.

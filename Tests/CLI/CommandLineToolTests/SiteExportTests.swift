@@ -57,6 +57,16 @@ import Testing
     #expect(failure?.message == "manifest.csv line 2: the path '\(path)' leaves the folder")
   }
 
+  @Test func twoPatientsWithOnePatientIDHaveTwoFolders() {
+    var manifest = ExportManifest()
+    let folders = ([[1], [2]] as [[UInt8]]).map { id in
+      let metadata = FileMetadata(labels: [Label(key: "patient", value: "P")])
+      let file = FileEntry(site: "a", metadata: metadata, seriesID: id, patientID: id)
+      return manifest.path(of: file, in: CaseSummary(SeriesEntry(central: file))).prefix(7)
+    }
+    #expect(folders == ["a-P-01/", "a-P-02/"])
+  }
+
   @Test func missingAndChangedFilesAreNoticed() throws {
     #expect(try exported(path: "gone").missing.map(\.status) == [.notFound])
     let item = try #require(exported().items.first)

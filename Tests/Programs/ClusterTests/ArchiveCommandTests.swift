@@ -40,6 +40,11 @@ import Testing
       try await cluster.expect("upload 1 --label cohort=a", "4 already stored")
       try await cluster.expect("label \(ids[2]) cohort=a", "nothing has changed")
       try await cluster.expect("rm e00000000000", status: 66)
+      let deletion = try await cluster.lines(of: ["lists", "file", "--delete"])
+      try await cluster.expect("undo \(try #require(deletion.last?["command_id"]?.text)) --yes")
+      try await cluster.expect("lists file", ids[3])
+      try await cluster.expect("rm \(ids[3])")
+      try await cluster.expect("export out-\(ids[2]) \(ids[2])", "1 file besides this export")
     }
   }
 

@@ -25,6 +25,14 @@ import Testing
         == .permissionDenied)
   }
 
+  @Test func aGatewayCannotAddAFileOfAFormerPatient() async throws {
+    let gateway = try fixture.called(by: .gateway, "pacs-1")
+    let refusal = await refusalOf {
+      try await gateway.store(all: [slice().file()], namesFormerPatient: true)
+    }
+    #expect(refusal?.code == .permissionDenied)
+  }
+
   @Test(arguments: [Role.gateway, .web]) func aSpentBudgetStaysSpentAtANewOwner(role: Role)
     async throws
   {

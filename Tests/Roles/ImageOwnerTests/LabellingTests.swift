@@ -69,6 +69,18 @@ import Testing
       ])
   }
 
+  @Test func aSeriesThatIsSentAgainInPartsGetsItsNewLabelOnce() async throws {
+    for value in ["normal", "bleed"] {
+      for number in 1...3 {
+        try await fixture.store(slice(number).file(), labels: .init(["diagnosis": value]))
+      }
+    }
+    let stored = try await fixture.ask(
+      ImageOwnerMethods.listEntries, ListEntriesRequest(withStoredLabels: true))
+    let label = Label(key: "diagnosis", value: "bleed", level: .series)
+    #expect(stored.files.map(\.metadata?.labels) == [[label], [label], [label]])
+  }
+
   @Test func onlyAFileTakesABoxAndABadRowStopsNoOther() async throws {
     let stored = try await fixture.store(slice(frames: 2))
     let box = PictureRegion(x: 1, y: 2, width: 3, height: 4)

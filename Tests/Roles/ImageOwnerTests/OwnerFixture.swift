@@ -103,9 +103,13 @@ struct OwnerFixture: Sendable {
   /// Sends files in one stream. Returns their answers in the same order, also failures.
   @discardableResult
   func store(
-    all files: [[UInt8]], name: String = "a.dcm", labels: [Label] = [], into collection: String = ""
+    all files: [[UInt8]], name: String = "a.dcm", labels: [Label] = [],
+    into collection: String = "",
+    namesFormerPatient: Bool = false
   ) async throws -> [StoreReply] {
-    let header = StoreHeader(fileName: name, labels: labels, collection: collection)
+    let header = StoreHeader(
+      fileName: name, labels: labels, collection: collection, namesFormerPatient: namesFormerPatient
+    )
     let stream = StoreClient<Void>(try await client.open(ImageOwnerMethods.store, options))
     let replies = Locked<[StoreReply]>([])
     try await stream.run {

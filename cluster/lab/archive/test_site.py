@@ -65,6 +65,9 @@ def test_a_site_leaves_with_all_files_labels_objections_and_lists(lab, sites):
     photo = noise_png(lab.root / "photo.png", 32).read_bytes()
     ids = sites.upload(slices, "--label", "diagnosis=глиома", "--label", "grade=-1")
     sites.upload({"photo.png": photo}, "--label", "patient=OBJECTS")
+    # A correction reaches only one slice of the study.
+    slices[2].PatientID = "CORRECTED"
+    sites.upload(slices[2:3])
     command("label", ids[0], "--level", "patient", "smoker=yes", "grade=overridden")
     command("label", ids[0], "--level", "study", 'report==1+1, "quoted"\nsecond line')
     command("label", ids[1], "finding=nodule", "finding=effusion", "--box", "1,2,3,4")
@@ -74,6 +77,7 @@ def test_a_site_leaves_with_all_files_labels_objections_and_lists(lab, sites):
 
     files, tables = _export(sites, lab.root / "first")
     assert {photo, *map(encoded, slices)} <= set(files)
+    assert [one for one in slices if files[encoded(one)]["former_patient"]] == slices[:2]
     for name, texts in {
         "labels": ["глиома", "smoker", "overridden", "second line", "nodule", "1,2,3,4"],
         "objections": ["OBJECTS", "NOT-YET"], "lists": ["teaching", "ring"],

@@ -7,6 +7,9 @@ import Terminal
 /// The folder that `export --all` has written, read and checked for an import.
 package struct SiteExport {
   package private(set) var items: [UploadItem] = []
+  /// Files that name a former patient. They follow the items, because a study gets the patient of
+  /// its first file.
+  package private(set) var uncorrected: [UploadItem] = []
   /// Key object selections. They must follow the items, because a rejection note keeps files out.
   package private(set) var notes: [UploadItem] = []
   /// Files that the manifest names, but the folder lacks.
@@ -75,7 +78,14 @@ package struct SiteExport {
       item.name = row["file_name"]
       item.expectedDigest = try row.hex("sha256", bytes: 32)
       item.labels = try Self.placingLabels(in: row)
-      if row["modality"] == "KO" { notes.append(item) } else { items.append(item) }
+      item.namesFormerPatient = !row["former_patient"].isEmpty
+      if row["modality"] == "KO" {
+        notes.append(item)
+      } else if item.namesFormerPatient {
+        uncorrected.append(item)
+      } else {
+        items.append(item)
+      }
     } catch let error as DiskError {
       missing.append(CommandFailure(error, during: row.origin))
     }

@@ -47,11 +47,13 @@ package struct SiteTables {
     }
   }
 
-  /// The file with the lowest digest names its patient, its study and its series.
+  /// The file with the lowest digest names its patient, its study and its series. A file that names
+  /// a former patient comes last, because its study may return to that patient.
   private var labelRows: [[String]] {
     var written: Set<[UInt8]> = []
     var rows: [[String]] = []
-    for (entry, metadata) in files where entry.problem.isEmpty {
+    let ordered = files.sorted { !$0.entry.namesFormerPatient && $1.entry.namesFormerPatient }
+    for (entry, metadata) in ordered where entry.problem.isEmpty {
       for (level, id) in zip(SubjectLevel.all, entry.subjectIDs) where written.insert(id).inserted {
         rows += metadata.labels.filter { $0.level == level }.sorted { $0.key < $1.key }.map {
           [metadata.fileDigest.hex, level.name, $0.key, $0.value] + $0.placeCells

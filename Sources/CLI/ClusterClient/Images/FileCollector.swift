@@ -14,6 +14,8 @@ package struct UploadItem: Sendable, Equatable {
   /// The name under which the file is stored.
   var name: String
   package var labels: [Label] = []
+  /// An export states that the file's study has got another patient.
+  var namesFormerPatient = false
   /// The SHA-256 that the manifest of an export states.
   package internal(set) var expectedDigest: [UInt8]?
 

@@ -62,7 +62,7 @@ package struct ImageOwnerTarget: UploadTarget {
     let reader = try FileReader(item.path)
     let header = StoreHeader(
       fileName: item.name, fileBytes: item.sizeBytes, labels: item.labels, collection: collection,
-      command: owner.cluster.command.bytes)
+      command: owner.cluster.command.bytes, namesFormerPatient: item.namesFormerPatient)
     var remaining = item.sizeBytes
     try await client.send(index, header) { limit in
       try Task.checkCancellation()

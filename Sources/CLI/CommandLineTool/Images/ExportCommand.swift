@@ -12,7 +12,7 @@ struct ExportCommand: ClusterCommand {
     discussion: """
       Writes the originals as PATIENT/STUDY/SERIES/FILE, and manifest.csv with a row for each. \
       Withheld patients are left out. After an interruption, run it again: files with the same \
-      content stay.
+      content stay. An export deletes nothing; it names the files that are left from earlier ones.
 
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
       withheld patients, and labels.csv, objections.csv and lists.csv. 'sfmedir import' reads such \
@@ -24,9 +24,9 @@ struct ExportCommand: ClusterCommand {
         sfmedir export archive/ --all
 
       JSON: a line {"type":"image"} for each file with image_id, series_id, study_id, patient_id, \
-      path, and for a missing one error, advice, code, reason; then one {"type":"summary"} with \
-      exported, series, studies, patients, failed, withheld (files left out), and with --all \
-      omitted_list_entries.
+      path, and for a missing one error, advice, code, reason; a line {"type":"leftover"} with \
+      path for each other file; then one {"type":"summary"} with exported, series, studies, \
+      patients, failed, withheld (files left out), and with --all omitted_list_entries.
 
       Exit codes: 0; 1 some files or their labels are missing; 66 nothing matches.
       """)
@@ -82,6 +82,7 @@ struct ExportCommand: ClusterCommand {
     try plan.tables?.write(to: folder)
     try Runtime.disk.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
     output.fail(items: failures)
+    reportLeftovers(besides: Set(names), ofSites: Set(plan.files.map(\.row.site)), output)
     let status = ListCommand.reportProblems(of: written.filter { !$0.problem.isEmpty }, output)
     report(plan, SubjectCounts(of: written.flatMap(\.subjectIDs)), failed: failures.count, output)
     return failures.isEmpty ? status : .someFailed
@@ -105,7 +106,9 @@ struct ExportCommand: ClusterCommand {
     for (_, series) in Dictionary(grouping: files, by: \.seriesID.hex).sorted(by: {
       $0.key < $1.key
     }) {
-      let row = CaseSummary(SeriesEntry(central: series.first { $0.metadata != nil } ?? series[0]))
+      let opened = series.filter { $0.metadata != nil }
+      let central = opened.first { !$0.namesFormerPatient } ?? opened.first ?? series[0]
+      let row = CaseSummary(SeriesEntry(central: central))
       plan.files += series.map { (row, $0) }
     }
     return plan
@@ -152,6 +155,25 @@ struct ExportCommand: ClusterCommand {
         advice: "'sfmedir ls' marks withheld series", code: "NOT_FOUND")
     }
     return plan
+  }
+
+  /// Names the files in folders of series that the manifest lacks, such as removed ones.
+  private func reportLeftovers(
+    besides paths: Set<String>, ofSites sites: Set<String>, _ output: Output
+  ) {
+    func children(of path: String) -> [String] {
+      ((try? Runtime.disk.names(in: "\(folder)/\(path)")) ?? []).map { "\(path)/\($0)" }
+    }
+    let patients = ((try? Runtime.disk.names(in: folder)) ?? []).filter { name in
+      sites.contains { name.hasPrefix("\($0)-") }
+    }
+    let series = patients.flatMap(children).flatMap(children)
+    let leftovers = series.flatMap(children).filter { !paths.contains($0) }
+    guard let first = leftovers.first else { return }
+    for path in leftovers { output.emit(["type": "leftover", "path": .string(path)]) }
+    output.remark(
+      "the folder has \(Units.count(leftovers.count, "file")) besides this export, such as "
+        + "\(printable(first)); use an empty folder for an export that you pass on")
   }
 
   private func report(_ plan: Plan, _ counts: SubjectCounts, failed: Int, _ output: Output) {

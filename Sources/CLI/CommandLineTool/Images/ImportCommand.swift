@@ -52,14 +52,19 @@ struct ImportCommand: ClusterCommand {
     var outcomes = await uploader.run(export.items) { output.emit(UploadReport.line(of: $0)) }
     await progress.finish()
     var problems = export.missing
-    // A note would keep a missing file out of the repeated import.
-    if UploadReport(outcomes: outcomes, unreadable: [], seconds: 0).failures.isEmpty {
-      outcomes += await uploader.run(export.notes) { output.emit(UploadReport.line(of: $0)) }
-      problems += try await restoreRejected(among: outcomes.compactMap(\.stored), at: owner)
-    } else if !export.notes.isEmpty {
-      problems.append(
-        CommandFailure(.someFailed, "files of the modality KO wait until all others are stored"))
+    let later = [
+      ("that name a former patient", export.uncorrected), ("of the modality KO", export.notes),
+    ]
+    for (kind, items) in later where !items.isEmpty {
+      // These files could keep a missing one out of the repeated import.
+      if UploadReport(outcomes: outcomes, unreadable: [], seconds: 0).failures.isEmpty {
+        outcomes += await uploader.run(items) { output.emit(UploadReport.line(of: $0)) }
+      } else {
+        problems.append(
+          CommandFailure(.someFailed, "files \(kind) wait until all others are stored"))
+      }
     }
+    problems += try await restoreRejected(among: outcomes.compactMap(\.stored), at: owner)
     let report = UploadReport(
       outcomes: outcomes, unreadable: [], seconds: progress.current.elapsedSeconds)
     report.print(as: cluster.command, to: output)
@@ -126,7 +131,8 @@ struct ImportCommand: ClusterCommand {
         failures.append(CommandFailure(.notFound, "\(name) lacks the files that are not stored"))
       }
       let request = ChangeListRequest(
-        listID: list.listID, create: true, name: list.name, put: entries, author: list.author)
+        listID: list.listID, create: true, name: list.name, put: entries, author: list.author,
+        command: cluster.command.bytes)
       do {
         _ = try await cluster.remote(.imageUser).call(
           ImageUserMethods.changeList, request, seconds: 600)

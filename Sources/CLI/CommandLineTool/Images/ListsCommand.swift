@@ -20,7 +20,8 @@ struct ListsCommand: ClusterCommand {
         sfmedir lists teaching
 
       JSON: for one list a line {"type":"entry"} for each case with image_id, frame_number, label, \
-      note; then a line {"type":"list"} for each list with list_id, name, author, cases.
+      note; then a line {"type":"list"} for each list with list_id, name, author, cases; after a \
+      change one {"type":"summary"} with command_id.
 
       Exit codes: 0; 66 no such list or id.
       """)
@@ -56,18 +57,22 @@ struct ListsCommand: ClusterCommand {
     let found = lists.named.isEmpty && !add.isEmpty ? nil : try lists.only()
     var result = found ?? CaseList()
     if changes { result = try await change(found, named: list, at: user) }
-    guard !delete else {
-      output.print("the list is deleted")
-      return .success
+    if delete { output.print("the list is deleted") } else { show(result, output) }
+    if result != found {
+      output.emit(["type": "summary", "command_id": .string(user.cluster.command.description)])
+      output.printUndo(of: user.cluster.command)
     }
+    return .success
+  }
+
+  private func show(_ list: CaseList, _ output: Output) {
     var table = Table([.init("file id"), .init("label"), .init("note", isCut: true)])
-    for entry in result.entries {
+    for entry in list.entries {
       output.emit("entry", entry)
       table.add([entry.fileID.shortID, entry.label, entry.note])
     }
-    output.emit(Self.line(of: result))
+    output.emit(Self.line(of: list))
     output.print(table)
-    return .success
   }
 
   private func change(_ list: CaseList?, named name: String, at user: Remote) async throws
@@ -75,7 +80,7 @@ struct ListsCommand: ClusterCommand {
   {
     var request = ChangeListRequest(
       listID: list?.listID ?? Runtime.entropy.bytes(16), create: list == nil, deleteList: delete,
-      name: list == nil ? name : "")
+      name: list == nil ? name : "", command: user.cluster.command.bytes)
     let complete = IDCompletion(user)
     for prefix in add {
       request.put.append(

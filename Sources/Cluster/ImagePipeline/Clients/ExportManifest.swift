@@ -7,7 +7,7 @@ package struct ExportManifest {
   package static let columns = [
     "path", "id", "sha256", "case", "site", "patient", "study_uid", "series_uid", "date",
     "modality", "body_part", "diagnosis", "labels", "list_label", "list_note", "problem",
-    "file_name", labelColumn,
+    "file_name", labelColumn, "former_patient",
   ]
   /// Has the labels of a file with their levels and places, which an import reads.
   package static let labelColumn = "stored_labels"
@@ -77,8 +77,11 @@ package struct ExportManifest {
     let id = Array(row.file.seriesID.prefix(6)).hex
     let study =
       dicom.studyUid.isEmpty ? "" : Array(sha256(Array(dicom.studyUid.utf8)).prefix(4)).hex
+    // Two patients can have one Patient ID.
+    let patient = row.patient.isEmpty ? "" : Array(row.file.patientID.prefix(4)).hex
     let parts = [
-      [row.site, safe(row.patient, or: "unknown")], [row.date, study.isEmpty ? "no-study" : study],
+      [row.site, safe(row.patient, or: "unknown"), patient],
+      [row.date, study.isEmpty ? "no-study" : study],
       [safe(dicom.modality, or: ""), id],
     ]
     return parts.map { $0.filter { !$0.isEmpty }.joined(separator: "-") }.joined(separator: "/")
@@ -101,6 +104,7 @@ package struct ExportManifest {
       dicom.studyUid, dicom.seriesUid, row.date, dicom.modality, dicom.bodyPart,
       labels.values(of: Label.diagnosis).joined(separator: ", "), labels.json.line,
       entry?.label ?? "", entry?.note ?? "", problem, metadata.fileName, stored.text,
+      file.namesFormerPatient ? metadata.patient.id : "",
     ]
   }
 }

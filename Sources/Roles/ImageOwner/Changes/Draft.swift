@@ -194,7 +194,8 @@ final class Draft {
   var changes: [PlainRow] {
     func rank(_ row: PlainRow) -> UInt32 {
       let restores = !Set(row.facts.removed).isSuperset(of: before(row.name).facts.removed)
-      return 2 * row.name.kind.rawValue + (restores ? 1 : 0)
+      let isOfFile = row.name.kind == .labels && FileID.isMarked(row.name.id)
+      return 2 * row.name.kind.rawValue + (restores || isOfFile ? 1 : 0)
     }
     return edited.values.filter { damaged.contains($0.name) || $0.differs(from: before($0.name)) }
       .map { (rank: rank($0), row: $0) }.sorted { $0.rank < $1.rank }.map(\.row)

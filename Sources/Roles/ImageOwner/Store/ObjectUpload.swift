@@ -81,7 +81,7 @@ struct ObjectUpload {
       } catch { replies.append(arrival.slot.reply(error)) }
     }
     if !new.isEmpty { try await placement.placeSeries() }
-    try placement.label(new.map(\.file), present.map(\.copy))
+    try await placement.label(new.map(\.file), present.map(\.copy))
     for (arrival, copy) in present {
       replies.append(
         arrival.slot.reply {

@@ -19,6 +19,7 @@ struct SeriesPlacement {
   /// The place that the files and their labels name.
   private let named: Lineage
   private let consents: [[UInt8]]
+  private let namesFormerPatient: Bool
 
   /// Bounds what is encrypted and sent in vain if a file is stored already.
   private static let unaskedBytes: UInt64 = 256 << 10
@@ -28,6 +29,7 @@ struct SeriesPlacement {
     metadata = arrival.file.labelledMetadata
     labels = arrival.file.labels
     requested = arrival.slot.header.collection
+    namesFormerPatient = arrival.slot.header.namesFormerPatient
     named = draft.naming.lineage(of: metadata)
     consents = metadata.patientIDs.map { draft.naming.consentToken($0) }
   }
@@ -84,7 +86,7 @@ struct SeriesPlacement {
     let isCorrected = replaced.values.contains { $0.object.view?.common.patient != patient }
     let isKnown =
       consents.contains(where: draft.before(row.name).facts.consents.contains)
-      || row.content.patient == patient.id
+      || row.content.patient == patient.id || namesFormerPatient
     if row.facts.parent.isEmpty
       || !patient.id.isEmpty && (row.content.patient.isEmpty || isCorrected || isEmptied(study))
     {
@@ -155,7 +157,7 @@ struct SeriesPlacement {
   /// Passes the labels of replaced copies on, and adds those of the upload.
   ///
   /// - Parameter present: the stored copies of files that are not new.
-  func label(_ new: [PreparedFile], _ present: [FileCopy]) throws {
+  func label(_ new: [PreparedFile], _ present: [FileCopy]) async throws {
     let series = named.series
     let copying = Labelling(draft: draft, isVerbatim: true)
     for (id, copy) in replaced {
@@ -201,6 +203,25 @@ struct SeriesPlacement {
       }
       if !own.isEmpty { try labelling.set(own, of: file, in: series, describedBy: metadata) }
     }
-    if new.isEmpty { try labelling.follow(labels, of: .series(series), in: stored[0].object) }
+    guard new.isEmpty else { return }
+    try labelling.follow(labels, of: .series(series), in: stored[0].object)
+    if !differing.isEmpty { try await moveToSeries(differing) }
+  }
+
+  /// Moves labels of the upload to the series when its last file gets them. A large series that is
+  /// sent again arrives in several parts.
+  private func moveToSeries(_ keys: Set<String>) async throws {
+    let series = Subject.series(named.series)
+    try await draft.load([series.bytes], .everything)
+    let files = Set(draft.visibleFiles(of: series).compactMap { Subject($0.file.fileID) })
+    let moved = labels.filter { keys.contains($0.key) }
+    let expected = [Label]().changed(by: moved)
+    let labelled = files.count { file in
+      let own = draft.labels(of: file).filter { keys.contains($0.key) }
+      return own.count == expected.count && own.allSatisfy(expected.contains)
+    }
+    guard !expected.isEmpty, labelled == draft.found.counts(series.bytes).files else { return }
+    try Labelling(draft: draft).set(moved, of: series, in: named.series, describedBy: metadata)
+    for file in files { draft[.labels(file)].content.labels.removeAll { keys.contains($0.key) } }
   }
 }

@@ -42,6 +42,9 @@ struct StoreStream: Sendable {
     guard !call.context.isFromGateway || header.collection.isEmpty && header.labels.isEmpty else {
       throw RPCError(.permissionDenied, "a gateway may choose neither a collection nor labels")
     }
+    guard !header.namesFormerPatient || !call.context.hasRemovalBudget else {
+      throw RPCError(.permissionDenied, "only an import may add a file of a former patient")
+    }
     guard header.fileBytes <= StripeCipher.maximumFileBytes else {
       throw PipelineError.fileTooLarge(
         sizeBytes: header.fileBytes, maximumBytes: Int(StripeCipher.maximumFileBytes))

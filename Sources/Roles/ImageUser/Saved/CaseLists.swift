@@ -34,6 +34,10 @@ struct CaseLists: Sendable {
   /// - Parameter change: names only files, and has its author.
   func apply(_ change: ChangeListRequest, _ context: CallContext) async throws -> CaseList {
     let id = change.listID
+    func write(_ value: [UInt8], to row: PlainRow) async throws {
+      try await rows.write(
+        [(row, value)], by: context.identity.node, command: change.command, context)
+    }
     return try await rows.retryingConflicts {
       let row = try await rows.row(id, context)
       let old = Self.list(in: row)
@@ -41,7 +45,7 @@ struct CaseLists: Sendable {
         throw RPCError(.permissionDenied, "only \(old.author) can change this list")
       }
       if change.deleteList {
-        if old != nil { try await rows.write([(row, [])], by: context.identity.node, context) }
+        if old != nil { try await write([], to: row) }
         return CaseList(listID: id)
       }
       guard old != nil || change.create else { throw Self.unknown }
@@ -51,7 +55,7 @@ struct CaseLists: Sendable {
       list.changedAtMilliseconds = Runtime.clock.wallMilliseconds()
       try Self.check(list)
       try await checkRoom(for: list, replacing: old, context)
-      try await rows.write([(row, list.encoded())], by: context.identity.node, context)
+      try await write(list.encoded(), to: row)
       return list
     }
   }
@@ -142,5 +146,4 @@ struct CaseLists: Sendable {
         .listFull, "a list may have \(maximumEntries) cases and \(maximumBytes >> 10) KiB of notes")
     }
   }
-
 }

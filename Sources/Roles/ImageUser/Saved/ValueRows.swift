@@ -43,9 +43,10 @@ struct ValueRows: Sendable {
   /// Commits new values. An empty one deletes its row.
   @discardableResult
   func write(
-    _ changes: [(row: PlainRow, value: [UInt8])], by person: String, _ context: CallContext
+    _ changes: [(row: PlainRow, value: [UInt8])], by person: String, command id: [UInt8] = [],
+    _ context: CallContext
   ) async throws -> CommitReply {
-    let command = PlainRow.Command(.edit, by: person)
+    let command = PlainRow.Command(.edit, by: person, id: id)
     let next = changes.map { change in
       var row = change.row.next(by: command)
       row.content.value = change.value
