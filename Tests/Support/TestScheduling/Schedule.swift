@@ -20,14 +20,6 @@ public struct Schedule: SuiteTrait, TestTrait, TestScoping {
   public func provideScope(
     for test: Test, testCase: Test.Case?, performing body: @Sendable () async throws -> Void
   ) async throws {
-    // A stopped master keeps some descriptors until the process ends. Hundreds of them exceed the
-    // usual soft limit of 1,024.
-    let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
-    var files = rlimit()
-    if getrlimit(resource, &files) == 0 {
-      files.rlim_cur = min(files.rlim_max, 16_384)
-      setrlimit(resource, &files)
-    }
     await places.take()
     defer { places.give() }
     try await Wait.watching {

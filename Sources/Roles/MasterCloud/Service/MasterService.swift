@@ -80,8 +80,8 @@ public final class MasterService: Sendable {
     self.lock = lock
     let state = try await Self.openState(node, cluster, directory, configuration, audit)
     self.state = state
-    // The guard needs the voter's log, and the voter reports to the guard.
-    let reported = Locked<RestoreGuard?>(nil)
+    // The guard holds the voter's log, so the voter must not hold the guard.
+    let notifyGuard = Locked<@Sendable () -> Void>({})
     let voter = try await ConsensusNode(
       node: node, cluster: cluster, directory: directory, role: .data,
       voters: Self.voters(node, configuration),
@@ -89,7 +89,7 @@ public final class MasterService: Sendable {
       machine: state, state: try await state.base(), dialer: peers ?? dialer, logger: logger,
       onLeadership: { [leadership] in
         leadership.set($0)
-        reported.withLock { $0 }?.leadershipChanged()
+        notifyGuard.withLock { $0 }()
       },
       onHalt: { [leadership] in
         // This master never leads again: release everything that waits for that.
@@ -105,7 +105,7 @@ public final class MasterService: Sendable {
     let consensusLog = ConsensusLog(driver: voter.driver)
     let restores = RestoreGuard(log: consensusLog, state: state, slaves: slaves, logger: logger)
     self.restores = restores
-    reported.withLock { $0 = restores }
+    notifyGuard.withLock { $0 = { [weak restores] in restores?.leadershipChanged() } }
     log = GuardedLog(log: consensusLog, restores: restores, state: state)
     let screen = EntryScreen(
       keys: keys, bulletin: bulletin, undoDays: configuration.undoDays, audit: audit)
