@@ -152,6 +152,16 @@ private let moves = [
     await again.stopAll()
   }
 
+  @Test func aStoppedMasterIsFreedWithItsStateAndItsLog() async throws {
+    weak var state: ClusterState?
+    do {
+      let harness = try await MasterHarness(slaves: 1)
+      state = harness.master.state
+      await harness.stopAll()
+    }
+    await eventually("the end of the state") { state == nil }
+  }
+
   @Test func aRunningMasterCannotBeRecovered() async throws {
     let harness = try await MasterHarness(slaves: 1, background: false)
     let error = #expect(throws: RPCError.self) {
