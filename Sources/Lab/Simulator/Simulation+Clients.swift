@@ -154,6 +154,8 @@ extension Simulation {
       && node.raft!.role == .leader
     {
       read(number, at: node)
+    } else if request.input == .read && node.clock(time) < node.replica!.readableUntil {
+      read(number, at: node)
     } else if request.input == .read {
       try step(node, .read(id: number))
     } else {

@@ -56,6 +56,9 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   /// The number of messages from each peer in the inbox. A peer that floods this node cannot
   /// displace the messages of others.
   private let unread = Locked<[NodeID: Int]>([:])
+  /// The replica's value, so that a read under the lease wakes no thread. Invariant: it is set
+  /// before any effect of a step is performed.
+  private let readableUntil = Locked<Tick>(0)
 
   // Only the steps use the following properties.
   var replica: Replica
@@ -117,6 +120,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
 
   /// Returns when a read of the local state is linearizable.
   public func read() async throws(ConsensusFailure) {
+    if readableUntil.withLock({ $0 }) > now { return }
     if let failure = await withCheckedContinuation({ put(.read($0)) }) { throw failure }
   }
 
@@ -245,6 +249,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   }
 
   private func finish() {
+    readableUntil.withLock { $0 = 0 }
     transport?.close()
     lastStatus.withLock { $0 = currentStatus }
     failAll(.halted("the node has stopped"))
@@ -372,6 +377,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   // MARK: effects
 
   func perform(_ effects: [Replica.Effect]) {
+    readableUntil.withLock { [end = replica.readableUntil] in $0 = end }
     for effect in effects {
       switch effect {
       case .send(let message): outgoing[message.to, default: []].append(message)

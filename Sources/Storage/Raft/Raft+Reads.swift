@@ -20,12 +20,17 @@ extension Raft {
 
   /// Whether no other node can lead now: a quorum answered a recent heartbeat, and its voters
   /// grant no votes until their election timeout (dissertation, section 6.4.1).
-  public var hasLease: Bool {
-    guard let leading, configuration.readsUseLease, !leading.hasForfeitedLease,
-      let start = leading.leaseStart
-    else { return false }
-    return now < start + configuration.leaseTicks
+  public var hasLease: Bool { now < leaseEnd }
+
+  private var leaseEnd: Tick {
+    guard configuration.readsUseLease, leading?.hasForfeitedLease == false,
+      let start = leading?.leaseStart
+    else { return 0 }
+    return start + configuration.leaseTicks
   }
+
+  /// Before this time a read gets the commit index without a message.
+  var readableUntil: Tick { !isWitness && commit >= leading?.firstIndex ?? .max ? leaseEnd : 0 }
 
   /// Updates the last round that a quorum answered, and answers the reads that waited for it.
   mutating func advanceRounds() {

@@ -129,6 +129,12 @@ public struct Replica: Sendable {
   /// Whether the state machine reads the received snapshot.
   public var isReadingSnapshot: Bool { queue.isReadingSnapshot }
 
+  /// Before this time a read of the state is linearizable without a step; 0 if reads must wait.
+  /// Each step can shorten the time.
+  public var readableUntil: Tick {
+    haltReason == nil && applied >= raft.commit ? raft.readableUntil : 0
+  }
+
   /// Passes an event to the consensus.
   public mutating func step(_ event: Event, at now: Tick) -> [Effect] {
     guard haltReason == nil else {

@@ -11,10 +11,11 @@ private struct TestReplica {
   private var persisted: UInt64 = 0
 
   init(
-    _ configuration: Replica.Configuration = .init(), id: NodeID = "a", role: Voter.Role = .data
+    _ configuration: Replica.Configuration = .init(), id: NodeID = "a", role: Voter.Role = .data,
+    usesLease: Bool = false
   ) {
     var raft = RaftConfiguration()
-    raft.readsUseLease = false
+    raft.readsUseLease = usesLease
     raft.compactionStep = 2
     replica = Replica(
       Raft(
@@ -106,6 +107,27 @@ private func text(_ batch: Replica.Batch?) -> [String] {
 }
 
 @Suite(.computes) struct ReplicaTests {
+  @Test func aReadNeedsNoStepOnlyUnderALeaseAndWithAllEntriesApplied() {
+    var node = TestReplica(usesLease: true)
+    node.lead()
+    _ = node.receive(.heartbeatAnswer(.init(round: 1, stamp: 0)), term: 1)
+    #expect(node.replica.raft.hasLease && node.replica.readableUntil == 0)
+    _ = node.acknowledge()
+    #expect(node.replica.readableUntil == 0)
+    _ = node.apply(0)
+    #expect(node.replica.readableUntil == node.now + 180)
+
+    var halted = node
+    _ = halted.replica.halt("a test")
+    #expect(halted.replica.readableUntil == 0)
+    var deposed = node
+    _ = deposed.follow(commit: 1)
+    #expect(deposed.replica.readableUntil == 0)
+    _ = node.receive(.appended(.matched(1)), from: "b", term: 1)
+    _ = node.step(.transfer(to: "b"))
+    #expect(node.replica.readableUntil == 0)
+  }
+
   @Test func proposalsBelongToTheirEntries() {
     var node = TestReplica()
     #expect(text(node.step(.propose(id: 1, command: [1]))) == ["1 refused"])
