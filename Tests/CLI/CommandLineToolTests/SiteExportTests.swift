@@ -67,6 +67,16 @@ import Testing
     #expect(folders == ["a-P-01/", "a-P-02/"])
   }
 
+  @Test func aFileOfAFormerPatientCarriesNoLabelOfThePresentOne() throws {
+    let metadata = FileMetadata(labels: [Label(key: "smoker", value: "yes", level: .patient)])
+    let file = FileEntry(metadata: metadata, studyID: [1], patientID: [2], namesFormerPatient: true)
+    let tables = SiteTables([file], objections: [], lists: [])
+    #expect(tables.uncorrectedStudies == [[1]])
+    try scratch.write("out/f", [7])
+    try tables.write(to: scratch.path("out"))
+    #expect(try !scratch.text("out/labels.csv").contains("smoker"))
+  }
+
   @Test func missingAndChangedFilesAreNoticed() throws {
     #expect(try exported(path: "gone").missing.map(\.status) == [.notFound])
     let item = try #require(exported().items.first)

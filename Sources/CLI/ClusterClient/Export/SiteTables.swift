@@ -35,6 +35,12 @@ package struct SiteTables {
     lists.flatMap(\.entries).count { digests[$0.fileID] == nil }
   }
 
+  /// The studies whose files all name a former patient. An import returns them to that patient.
+  package var uncorrectedStudies: [[UInt8]] {
+    Dictionary(grouping: files.map(\.entry), by: \.studyID)
+      .filter { $0.value.allSatisfy(\.namesFormerPatient) }.keys.sorted { $0.hex < $1.hex }
+  }
+
   package func write(to folder: String) throws {
     let tables = [
       Self.labelFile: [LabelTable.exactColumns] + labelRows,
@@ -47,14 +53,15 @@ package struct SiteTables {
     }
   }
 
-  /// The file with the lowest digest names its patient, its study and its series. A file that names
-  /// a former patient comes last, because its study may return to that patient.
+  /// The file with the lowest digest names its patient, its study and its series. A file of a former
+  /// patient names no patient, because an import could then label the wrong person.
   private var labelRows: [[String]] {
     var written: Set<[UInt8]> = []
     var rows: [[String]] = []
-    let ordered = files.sorted { !$0.entry.namesFormerPatient && $1.entry.namesFormerPatient }
-    for (entry, metadata) in ordered where entry.problem.isEmpty {
-      for (level, id) in zip(SubjectLevel.all, entry.subjectIDs) where written.insert(id).inserted {
+    for (entry, metadata) in files where entry.problem.isEmpty {
+      for (level, id) in zip(SubjectLevel.all, entry.subjectIDs) {
+        if level == .patient && entry.namesFormerPatient { continue }
+        guard written.insert(id).inserted else { continue }
         rows += metadata.labels.filter { $0.level == level }.sorted { $0.key < $1.key }.map {
           [metadata.fileDigest.hex, level.name, $0.key, $0.value] + $0.placeCells
         }

@@ -28,7 +28,7 @@ struct ExportCommand: ClusterCommand {
       path for each other file; then one {"type":"summary"} with exported, series, studies, \
       patients, failed, withheld (files left out), and with --all omitted_list_entries.
 
-      Exit codes: 0; 1 some files or their labels are missing; 66 nothing matches.
+      Exit codes: 0; 1 some files, labels or corrections are missing; 66 nothing matches.
       """)
 
   @Argument(help: "The folder to write.") var folder: String
@@ -81,11 +81,16 @@ struct ExportCommand: ClusterCommand {
     }
     try plan.tables?.write(to: folder)
     try Runtime.disk.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
-    output.fail(items: failures)
-    reportLeftovers(besides: Set(names), ofSites: Set(plan.files.map(\.row.site)), output)
+    let uncorrected = (plan.tables?.uncorrectedStudies ?? []).map {
+      CommandFailure(
+        .someFailed, "an import would return the study \($0.shortID) to its former patient",
+        advice: "upload or restore a corrected file of it, then export again")
+    }
+    output.fail(items: failures + uncorrected)
+    reportLeftovers(besides: Set(names), output)
     let status = ListCommand.reportProblems(of: written.filter { !$0.problem.isEmpty }, output)
     report(plan, SubjectCounts(of: written.flatMap(\.subjectIDs)), failed: failures.count, output)
-    return failures.isEmpty ? status : .someFailed
+    return failures.isEmpty && uncorrected.isEmpty ? status : .someFailed
   }
 
   private func planSite(_ user: Remote) async throws -> Plan {
@@ -124,7 +129,7 @@ struct ExportCommand: ClusterCommand {
     }
     var unknown = Set(request.ids)
     var layout = ExportManifest()
-    var withheldPaths: [String] = []
+    var withheld: Set<String> = []
     var row = CaseSummary(SeriesEntry())
     var seen: Set<[UInt8]> = []
     if list == nil || !request.ids.isEmpty {
@@ -133,19 +138,20 @@ struct ExportCommand: ClusterCommand {
         guard case .file(let file) = item, seen.insert(file.fileID).inserted else { return }
         unknown.subtract(file.subjectIDs)
         if file.withheld {
-          withheldPaths.append("\(folder)/\(layout.path(of: file, in: row))")
+          withheld.insert(Self.ending(of: layout.path(of: file, in: row)))
+          plan.withheld += 1
         } else {
           plan.files.append((row, file))
         }
       }
     }
     if let id = unknown.first { throw CommandFailure.unknown(id.hex) }
-    if let path = withheldPaths.first(where: { Runtime.disk.exists($0) }) {
+    if let path = presentPaths.first(where: { withheld.contains(Self.ending(of: $0)) }) {
       throw CommandFailure(
-        .someFailed, "\(printable(path)) from an earlier export belongs to a withheld patient",
+        .someFailed,
+        "\(printable(folder + "/" + path)) from an earlier export belongs to a withheld patient",
         advice: "delete the folder of this patient, then run the command again")
     }
-    plan.withheld = withheldPaths.count
     if plan.withheld > 0 {
       output.remark("left out: \(Units.count(plan.withheld, "file")) of withheld patients")
     }
@@ -157,18 +163,23 @@ struct ExportCommand: ClusterCommand {
     return plan
   }
 
-  /// Names the files in folders of series that the manifest lacks, such as removed ones.
-  private func reportLeftovers(
-    besides paths: Set<String>, ofSites sites: Set<String>, _ output: Output
-  ) {
+  /// The paths of the files that the folders of series have, relative to the export.
+  private var presentPaths: [String] {
     func children(of path: String) -> [String] {
       ((try? Runtime.disk.names(in: "\(folder)/\(path)")) ?? []).map { "\(path)/\($0)" }
     }
-    let patients = ((try? Runtime.disk.names(in: folder)) ?? []).filter { name in
-      sites.contains { name.hasPrefix("\($0)-") }
-    }
-    let series = patients.flatMap(children).flatMap(children)
-    let leftovers = series.flatMap(children).filter { !paths.contains($0) }
+    return ((try? Runtime.disk.names(in: folder)) ?? []).flatMap(children).flatMap(children)
+      .filter { $0.suffix(12).allSatisfy(\.isHexDigit) }.flatMap(children)
+  }
+
+  /// SERIES/FILE, which stays the same when a patient is corrected.
+  private static func ending(of path: String) -> String {
+    path.split(separator: "/").suffix(2).joined(separator: "/")
+  }
+
+  /// Names the files that the manifest lacks, such as removed ones.
+  private func reportLeftovers(besides paths: Set<String>, _ output: Output) {
+    let leftovers = presentPaths.filter { !paths.contains($0) }
     guard let first = leftovers.first else { return }
     for path in leftovers { output.emit(["type": "leftover", "path": .string(path)]) }
     output.remark(

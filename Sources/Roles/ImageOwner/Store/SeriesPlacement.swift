@@ -212,15 +212,20 @@ struct SeriesPlacement {
   /// sent again arrives in several parts.
   private func moveToSeries(_ keys: Set<String>) async throws {
     let series = Subject.series(named.series)
-    try await draft.load([series.bytes], .everything)
-    let files = Set(draft.visibleFiles(of: series).compactMap { Subject($0.file.fileID) })
     let moved = labels.filter { keys.contains($0.key) }
     let expected = [Label]().changed(by: moved)
-    let labelled = files.count { file in
-      let own = draft.labels(of: file).filter { keys.contains($0.key) }
+    func areExpected(_ labels: [Label]) -> Bool {
+      let own = labels.filter { keys.contains($0.key) }
       return own.count == expected.count && own.allSatisfy(expected.contains)
     }
-    guard !expected.isEmpty, labelled == draft.found.counts(series.bytes).files else { return }
+    // The series ignores a diagnosis that is older than its own.
+    guard !expected.isEmpty, areExpected(draft.labels(of: series).changed(by: moved)) else {
+      return
+    }
+    try await draft.load([series.bytes], .everything)
+    let files = Set(draft.visibleFiles(of: series).compactMap { Subject($0.file.fileID) })
+    let labelled = files.count { areExpected(draft.labels(of: $0)) }
+    guard labelled == draft.found.counts(series.bytes).files else { return }
     try Labelling(draft: draft).set(moved, of: series, in: named.series, describedBy: metadata)
     for file in files { draft[.labels(file)].content.labels.removeAll { keys.contains($0.key) } }
   }

@@ -139,6 +139,8 @@ export class Viewer {
   // Goes to the slice of a label, and draws its box. A search from here then compares that box.
   showMark(mark) {
     const index = this.stack.indexOf(mark);
+    if (this.stack.slices[index]?.source !== mark.source) return;
+    this.play(false);
     // The box must not appear on the former slice.
     if (index !== this.index) this.viewport.show(null);
     this.go(index);
@@ -159,7 +161,8 @@ export class Viewer {
     try {
       const picture = await (isAwake ? values(slice) : preview(found, 1024));
       // A late picture must never appear under the diagnosis of another case.
-      if (this.found === found && this.stack === stack) this.display(picture, index);
+      const isOfCase = this.found === found && this.stack === stack;
+      if (isOfCase && (!this.viewport.box || index === this.index)) this.display(picture, index);
     } catch (error) {
       if (isCurrent()) this.fail(error);
     }
