@@ -66,9 +66,14 @@ package final class Database {
     try execute("PRAGMA wal_autocheckpoint = 0")
   }
 
-  deinit {
-    for statement in statements.values { sqlite3_finalize(statement) }
-    sqlite3_close_v2(connection)
+  deinit { close() }
+
+  /// Rolls back an open transaction, and closes the files. All later statements fail.
+  package func close() {
+    for statement in exchange(&statements, with: [:]).values { sqlite3_finalize(statement) }
+    sqlite3_close_v2(connection.take())
+    isInTransaction = false
+    refusal = DatabaseError(code: SQLITE_MISUSE, description: "SQLite: the database is closed")
   }
 
   private func failure(_ what: String) -> DatabaseError {
@@ -78,21 +83,21 @@ package final class Database {
       description: "SQLite: \(what): \(text)")
   }
 
-  /// Why the open transaction was lost. The connection then refuses everything, because its callers
-  /// have seen changes that no longer exist.
-  private var lostTransaction: DatabaseError?
+  /// Why all statements fail: the connection is closed, or its transaction was lost, so that its
+  /// callers have seen changes that no longer exist.
+  private var refusal: DatabaseError?
 
   /// Returns the statement's error. If SQLite also rolled back the transaction, all later
   /// statements fail too.
   private func failed(_ sql: String) -> DatabaseError {
     let error = failure(sql)
-    if isInTransaction, sqlite3_get_autocommit(connection) != 0 { lostTransaction = error }
+    if isInTransaction, sqlite3_get_autocommit(connection) != 0 { refusal = error }
     return error
   }
 
   /// Runs statements that have neither results nor values.
   package func execute(_ sql: String) throws(DatabaseError) {
-    if let lostTransaction { throw lostTransaction }
+    if let refusal { throw refusal }
     assertMayBlock("SQLite")
     guard sqlite3_exec(connection, sql, nil, nil, nil) == SQLITE_OK else { throw failed(sql) }
   }
@@ -128,7 +133,7 @@ package final class Database {
   package func scan(
     _ sql: String, _ values: [DatabaseValue], _ row: (Row) throws(DatabaseError) -> Bool
   ) throws(DatabaseError) {
-    if let lostTransaction { throw lostTransaction }
+    if let refusal { throw refusal }
     let statement = try prepared(sql)
     defer {
       sqlite3_reset(statement)
@@ -179,7 +184,7 @@ package final class Database {
   }
 
   package func commit() throws(DatabaseError) {
-    if let lostTransaction { throw lostTransaction }
+    if let refusal { throw refusal }
     guard isInTransaction else { return }
     do throws(DatabaseError) { try query("COMMIT") } catch {
       abandonTransaction(error)
@@ -192,7 +197,7 @@ package final class Database {
   package func abandonTransaction(_ error: DatabaseError) {
     // SQLite may have rolled back already.
     sqlite3_exec(connection, "ROLLBACK", nil, nil, nil)
-    lostTransaction = lostTransaction ?? error
+    refusal = refusal ?? error
   }
 
   /// Runs `body` in a transaction of its own, which is rolled back if `body` throws.

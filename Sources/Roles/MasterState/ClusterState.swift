@@ -291,8 +291,11 @@ package actor ClusterState: ReplicatedStateMachine {
   package func finish(_ change: @Sendable (StateMachine) throws(DatabaseError) -> Void) throws {
     try change(machine)
     try machine.checkpoint()
-    machine = try StateMachine(path: ":memory:")
+    close()
   }
+
+  /// Closes the file. All later reads fail.
+  package func close() { machine.database.close() }
 
   /// Reads through a separate connection, which sees a consistent state while entries are applied.
   package nonisolated func writeSnapshot(to target: String) async throws -> LogBase {

@@ -81,6 +81,15 @@ import Testing
     #expect(stored.files.map(\.metadata?.labels) == [[label], [label], [label]])
   }
 
+  @Test func filesKeepADiagnosisThatTheirSeriesWouldIgnore() async throws {
+    for (value, date) in [("normal", "20240101"), ("bleed", "20200101")] {
+      let labels = [Label.diagnosis: value, Label.source: "pathology", Label.date: date]
+      for number in 1...2 { try await fixture.store(slice(number).file(), labels: .init(labels)) }
+    }
+    let listed = try await fixture.ask(ImageOwnerMethods.listEntries, ListEntriesRequest())
+    #expect(listed.files.map { $0.metadata?.labels[Label.diagnosis] } == ["bleed", "bleed"])
+  }
+
   @Test func onlyAFileTakesABoxAndABadRowStopsNoOther() async throws {
     let stored = try await fixture.store(slice(frames: 2))
     let box = PictureRegion(x: 1, y: 2, width: 3, height: 4)

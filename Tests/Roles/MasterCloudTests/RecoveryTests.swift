@@ -5,6 +5,7 @@ import Foundation
 import Messages
 import RPC
 import Raft
+import SQLite
 import Shadows
 import TestScheduling
 import TestSupport
@@ -35,20 +36,19 @@ private let moves = [
     let objects = [SampleObject(seed: 1, bytes: 3000), SampleObject(seed: 2, bytes: 3000)]
     let harness: MasterHarness
     let copies: TemporaryDirectory
+    /// Keeps the write-ahead log in place, as a crash does.
+    let reader: Database
 
     init() async throws {
       let before = try await MasterHarness(background: false)
       _ = try await objects[0].put(on: before.channel(.imageOwner, "mo-1"))
       await before.stop()
       copies = try TemporaryDirectory("copies")
-      // SQLite may not have closed the file yet, so copy its write-ahead log too.
-      for name in try FileManager.default.contentsOfDirectory(atPath: before.directory.path)
-      where name.hasPrefix("state.sqlite") {
-        try FileManager.default.copyItem(
-          atPath: before.directory.path(name), toPath: copies.path(name))
-      }
+      try FileManager.default.copyItem(
+        atPath: before.directory.path("state.sqlite"), toPath: copies.path("state.sqlite"))
       harness = try await RecoveryTests.start(before)
       _ = try await objects[1].put(on: harness.channel(.imageOwner, "mo-1"))
+      reader = try Database(path: harness.directory.path("state.sqlite"))
       await harness.stop()
     }
 
@@ -158,6 +158,8 @@ private let moves = [
       let harness = try await MasterHarness(slaves: 1)
       state = harness.master.state
       await harness.stopAll()
+      #expect(!Runtime.disk.exists(harness.directory.path("state.sqlite-wal")))
+      await #expect(throws: DatabaseError.self) { try await harness.master.state.counts() }
     }
     await eventually("the end of the state") { state == nil }
   }

@@ -279,6 +279,7 @@ public final class MasterService: Sendable {
     await leaderWorkers.stop()
     for slave in slaves.slaves.values { slave.channel.close() }
     await log.close()
+    await state.close()
     lock.release()
   }
 
