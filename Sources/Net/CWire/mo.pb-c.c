@@ -1047,7 +1047,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_identity__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descriptors[7] =
 {
   {
     "file_name",
@@ -1121,6 +1121,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_header__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "names_former_patient",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreHeader, names_former_patient),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__store_header__field_indices_by_name[] = {
   3,   /* field[3] = collection */
@@ -1128,12 +1140,13 @@ static const unsigned sfmedir__v1__store_header__field_indices_by_name[] = {
   1,   /* field[1] = file_bytes */
   0,   /* field[0] = file_name */
   2,   /* field[2] = labels */
+  6,   /* field[6] = names_former_patient */
   4,   /* field[4] = only_intact */
 };
 static const ProtobufCIntRange sfmedir__v1__store_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__store_header__descriptor =
 {
@@ -1143,7 +1156,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_header__descriptor =
   "Sfmedir__V1__StoreHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoreHeader),
-  6,
+  7,
   sfmedir__v1__store_header__field_descriptors,
   sfmedir__v1__store_header__field_indices_by_name,
   1,  sfmedir__v1__store_header__number_ranges,
@@ -2715,7 +2728,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_entries_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors[15] =
 {
   {
     "file_id",
@@ -2885,12 +2898,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_entry__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "names_former_patient",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileEntry, names_former_patient),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__file_entry__field_indices_by_name[] = {
   6,   /* field[6] = collection */
   0,   /* field[0] = file_id */
   10,   /* field[10] = is_unreadable */
   2,   /* field[2] = metadata */
+  14,   /* field[14] = names_former_patient */
   13,   /* field[13] = patient_id */
   9,   /* field[9] = position */
   5,   /* field[5] = problem */
@@ -2905,7 +2931,7 @@ static const unsigned sfmedir__v1__file_entry__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__file_entry__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 14 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
 {
@@ -2915,7 +2941,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
   "Sfmedir__V1__FileEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FileEntry),
-  14,
+  15,
   sfmedir__v1__file_entry__field_descriptors,
   sfmedir__v1__file_entry__field_indices_by_name,
   1,  sfmedir__v1__file_entry__number_ranges,

@@ -2729,7 +2729,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_lists_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_descriptors[8] =
 {
   {
     "list_id",
@@ -2815,9 +2815,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "command",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeListRequest, command),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__change_list_request__field_indices_by_name[] = {
   6,   /* field[6] = author */
+  7,   /* field[7] = command */
   1,   /* field[1] = create */
   2,   /* field[2] = delete_list */
   0,   /* field[0] = list_id */
@@ -2828,7 +2841,7 @@ static const unsigned sfmedir__v1__change_list_request__field_indices_by_name[] 
 static const ProtobufCIntRange sfmedir__v1__change_list_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
 {
@@ -2838,7 +2851,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
   "Sfmedir__V1__ChangeListRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ChangeListRequest),
-  7,
+  8,
   sfmedir__v1__change_list_request__field_descriptors,
   sfmedir__v1__change_list_request__field_indices_by_name,
   1,  sfmedir__v1__change_list_request__number_ranges,

@@ -276,10 +276,14 @@ struct  Sfmedir__V1__StoreHeader
    * As in LabelRequest. Only the first header of a stream counts.
    */
   ProtobufCBinaryData command;
+  /*
+   * For an import: the file joins its study although it names another patient.
+   */
+  protobuf_c_boolean names_former_patient;
 };
 #define SFMEDIR__V1__STORE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_header__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL} }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0 }
 
 
 /*
@@ -787,10 +791,14 @@ struct  Sfmedir__V1__FileEntry
   ProtobufCBinaryData series_id;
   ProtobufCBinaryData study_id;
   ProtobufCBinaryData patient_id;
+  /*
+   * Only with `with_stored_labels`: a correction has given its study another patient.
+   */
+  protobuf_c_boolean names_former_patient;
 };
 #define SFMEDIR__V1__FILE_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_entry__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, {0,NULL} }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
 
 
 struct  Sfmedir__V1__ListEntriesReply

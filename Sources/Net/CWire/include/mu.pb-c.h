@@ -804,10 +804,14 @@ struct  Sfmedir__V1__ChangeListRequest
    * For an import by an uploader who is an admin too: the author of the list. Empty: the caller.
    */
   char *author;
+  /*
+   * As in LabelRequest.
+   */
+  ProtobufCBinaryData command;
 };
 #define SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_list_request__descriptor) \
-    , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
+    , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
 /*

@@ -246,11 +246,12 @@ public struct StoreHeader: WireMessage, Equatable {
   public var collection: String = ""
   public var onlyIntact: Bool = false
   public var command: [UInt8] = []
+  public var namesFormerPatient: Bool = false
 
   public init() {}
   public init(
     fileName: String = "", fileBytes: UInt64 = 0, labels: [Label] = [], collection: String = "",
-    onlyIntact: Bool = false, command: [UInt8] = []
+    onlyIntact: Bool = false, command: [UInt8] = [], namesFormerPatient: Bool = false
   ) {
     self.fileName = fileName
     self.fileBytes = fileBytes
@@ -258,6 +259,7 @@ public struct StoreHeader: WireMessage, Equatable {
     self.collection = collection
     self.onlyIntact = onlyIntact
     self.command = command
+    self.namesFormerPatient = namesFormerPatient
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreHeader>) { sfmedir__v1__store_header__init(c) }
@@ -268,6 +270,7 @@ public struct StoreHeader: WireMessage, Equatable {
     try a.copy(&collection, &c.collection)
     try a.copy(&onlyIntact, &c.only_intact)
     try a.copy(&command, &c.command)
+    try a.copy(&namesFormerPatient, &c.names_former_patient)
   }
 }
 
@@ -845,6 +848,7 @@ public struct FileEntry: WireMessage, Equatable {
   public var seriesID: [UInt8] = []
   public var studyID: [UInt8] = []
   public var patientID: [UInt8] = []
+  public var namesFormerPatient: Bool = false
 
   public init() {}
   public init(
@@ -852,7 +856,7 @@ public struct FileEntry: WireMessage, Equatable {
     storedAtMilliseconds: UInt64 = 0, problem: String = "", collection: String = "",
     withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, position: [UInt8] = [],
     isUnreadable: Bool = false, seriesID: [UInt8] = [], studyID: [UInt8] = [],
-    patientID: [UInt8] = []
+    patientID: [UInt8] = [], namesFormerPatient: Bool = false
   ) {
     self.fileID = fileID
     self.site = site
@@ -868,6 +872,7 @@ public struct FileEntry: WireMessage, Equatable {
     self.seriesID = seriesID
     self.studyID = studyID
     self.patientID = patientID
+    self.namesFormerPatient = namesFormerPatient
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileEntry>) { sfmedir__v1__file_entry__init(c) }
@@ -886,6 +891,7 @@ public struct FileEntry: WireMessage, Equatable {
     try a.copy(&seriesID, &c.series_id)
     try a.copy(&studyID, &c.study_id)
     try a.copy(&patientID, &c.patient_id)
+    try a.copy(&namesFormerPatient, &c.names_former_patient)
   }
 }
 

@@ -896,11 +896,12 @@ public struct ChangeListRequest: WireMessage, Equatable {
   public var put: [CaseListEntry] = []
   public var remove: [[UInt8]] = []
   public var author: String = ""
+  public var command: [UInt8] = []
 
   public init() {}
   public init(
     listID: [UInt8] = [], create: Bool = false, deleteList: Bool = false, name: String = "",
-    put: [CaseListEntry] = [], remove: [[UInt8]] = [], author: String = ""
+    put: [CaseListEntry] = [], remove: [[UInt8]] = [], author: String = "", command: [UInt8] = []
   ) {
     self.listID = listID
     self.create = create
@@ -909,6 +910,7 @@ public struct ChangeListRequest: WireMessage, Equatable {
     self.put = put
     self.remove = remove
     self.author = author
+    self.command = command
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeListRequest>) { sfmedir__v1__change_list_request__init(c) }
@@ -920,6 +922,7 @@ public struct ChangeListRequest: WireMessage, Equatable {
     try a.copy(&put, &c.put, &c.n_put)
     try a.copy(&remove, &c.remove, &c.n_remove)
     try a.copy(&author, &c.author)
+    try a.copy(&command, &c.command)
   }
 }
 
