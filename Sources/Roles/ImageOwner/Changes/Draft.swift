@@ -194,7 +194,7 @@ final class Draft {
   var changes: [PlainRow] {
     func rank(_ row: PlainRow) -> UInt32 {
       let restores = !Set(row.facts.removed).isSuperset(of: before(row.name).facts.removed)
-      let isOfFile = row.name.kind == .labels && FileID.isMarked(row.name.id)
+      let isOfFile = row.name.kind == .labels && Subject(row.name.id)?.level == .file
       return 2 * row.name.kind.rawValue + (restores || isOfFile ? 1 : 0)
     }
     return edited.values.filter { damaged.contains($0.name) || $0.differs(from: before($0.name)) }
