@@ -294,7 +294,7 @@ package actor ClusterState: ReplicatedStateMachine {
     close()
   }
 
-  /// Closes the file. All later reads fail.
+  /// Closes the file. All later reads fail. A running snapshot has its own connection.
   package func close() { machine.database.close() }
 
   /// Reads through a separate connection, which sees a consistent state while entries are applied.

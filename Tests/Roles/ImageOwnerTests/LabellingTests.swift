@@ -83,8 +83,8 @@ import Testing
 
   @Test func filesKeepADiagnosisThatTheirSeriesWouldIgnore() async throws {
     for (value, date) in [("normal", "20240101"), ("bleed", "20200101")] {
-      let labels = [Label.diagnosis: value, Label.source: "pathology", Label.date: date]
-      for number in 1...2 { try await fixture.store(slice(number).file(), labels: .init(labels)) }
+      let labels = [Label]([Label.diagnosis: value, Label.source: "pathology", Label.date: date])
+      for number in 1...2 { try await fixture.store(slice(number).file(), labels: labels) }
     }
     let listed = try await fixture.ask(ImageOwnerMethods.listEntries, ListEntriesRequest())
     #expect(listed.files.map { $0.metadata?.labels[Label.diagnosis] } == ["bleed", "bleed"])

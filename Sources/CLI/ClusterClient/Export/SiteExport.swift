@@ -20,6 +20,10 @@ package struct SiteExport {
   /// Their entries have the SHA-256 of a file in place of its id.
   package private(set) var lists: [CaseList] = []
   private let folder: String
+  /// By the UIDs of their studies.
+  private var filesOfFormerPatients: [String: [UploadItem]] = [:]
+  /// The UIDs of the studies that have a file which is stored first.
+  private var placedStudies: Set<String> = []
 
   /// A manifest has about 600 bytes for each file.
   private static let maximumTableBytes = 4 << 30
@@ -28,6 +32,17 @@ package struct SiteExport {
   package init(folder: String) throws {
     self.folder = try Self.realPath(folder)
     try read(ExportManifest.fileName, ExportManifest.columns) { try $0.addFile($1) }
+    for (study, files) in filesOfFormerPatients.sorted(by: { $0.key < $1.key }) {
+      if placedStudies.contains(study) {
+        uncorrected += files
+      } else {
+        missing.append(
+          CommandFailure(
+            .notFound,
+            "the study \(printable(study)) is left out: no file has its corrected patient",
+            advice: "export again, or empty its cells 'former_patient' to accept the former one"))
+      }
+    }
     let path = "\(folder)/\(SiteTables.labelFile)"
     labels = try LabelFile.rows(of: bytes(of: SiteTables.labelFile), path: path)
     guard labels.allSatisfy(\.isVerbatim) else {
@@ -82,9 +97,10 @@ package struct SiteExport {
       if row["modality"] == "KO" {
         notes.append(item)
       } else if item.namesFormerPatient {
-        uncorrected.append(item)
+        filesOfFormerPatients[row["study_uid"], default: []].append(item)
       } else {
         items.append(item)
+        placedStudies.insert(row["study_uid"])
       }
     } catch let error as DiskError {
       missing.append(CommandFailure(error, during: row.origin))

@@ -35,10 +35,14 @@ package struct SiteTables {
     lists.flatMap(\.entries).count { digests[$0.fileID] == nil }
   }
 
-  /// The studies whose files all name a former patient. An import returns them to that patient.
-  package var uncorrectedStudies: [[UInt8]] {
-    Dictionary(grouping: files.map(\.entry), by: \.studyID)
-      .filter { $0.value.allSatisfy(\.namesFormerPatient) }.keys.sorted { $0.hex < $1.hex }
+  /// The corrected studies that lack a file from which an import could learn their patient.
+  package var uncorrectedStudies: Set<[UInt8]> {
+    let placing = files.filter { entry, metadata in
+      !entry.namesFormerPatient && metadata.dicom?.modality != "KO"
+        && metadata.dicom?.patientID.isEmpty == false
+    }
+    return Set(files.filter(\.entry.namesFormerPatient).map(\.entry.studyID))
+      .subtracting(placing.map(\.entry.studyID))
   }
 
   package func write(to folder: String) throws {
@@ -53,14 +57,15 @@ package struct SiteTables {
     }
   }
 
-  /// The file with the lowest digest names its patient, its study and its series. A file of a former
-  /// patient names no patient, because an import could then label the wrong person.
+  /// The file with the lowest digest names its patient, its study and its series. An uncorrected
+  /// study names no patient, because an import could then label the wrong person.
   private var labelRows: [[String]] {
     var written: Set<[UInt8]> = []
     var rows: [[String]] = []
+    let uncorrected = uncorrectedStudies
     for (entry, metadata) in files where entry.problem.isEmpty {
       for (level, id) in zip(SubjectLevel.all, entry.subjectIDs) {
-        if level == .patient && entry.namesFormerPatient { continue }
+        if level == .patient && uncorrected.contains(entry.studyID) { continue }
         guard written.insert(id).inserted else { continue }
         rows += metadata.labels.filter { $0.level == level }.sorted { $0.key < $1.key }.map {
           [metadata.fileDigest.hex, level.name, $0.key, $0.value] + $0.placeCells

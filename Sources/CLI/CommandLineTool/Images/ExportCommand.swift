@@ -25,7 +25,8 @@ struct ExportCommand: ClusterCommand {
 
       JSON: a line {"type":"image"} for each file with image_id, series_id, study_id, patient_id, \
       path, and for a missing one error, advice, code, reason; a line {"type":"leftover"} with \
-      path for each other file; then one {"type":"summary"} with exported, series, studies, \
+      path for each other file; a line {"type":"uncorrected"} with study_id for each study whose \
+      corrected files are gone; then one {"type":"summary"} with exported, series, studies, \
       patients, failed, withheld (files left out), and with --all omitted_list_entries.
 
       Exit codes: 0; 1 some files, labels or corrections are missing; 66 nothing matches.
@@ -81,9 +82,10 @@ struct ExportCommand: ClusterCommand {
     }
     try plan.tables?.write(to: folder)
     try Runtime.disk.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
-    let uncorrected = (plan.tables?.uncorrectedStudies ?? []).map {
-      CommandFailure(
-        .someFailed, "an import would return the study \($0.shortID) to its former patient",
+    let uncorrected = (plan.tables?.uncorrectedStudies ?? []).map { study in
+      output.emit(["type": "uncorrected", "study_id": .string(study.hex)])
+      return CommandFailure(
+        .someFailed, "no file of the study \(study.shortID) has its corrected patient",
         advice: "upload or restore a corrected file of it, then export again")
     }
     output.fail(items: failures + uncorrected)
@@ -146,11 +148,13 @@ struct ExportCommand: ClusterCommand {
       }
     }
     if let id = unknown.first { throw CommandFailure.unknown(id.hex) }
-    if let path = presentPaths.first(where: { withheld.contains(Self.ending(of: $0)) }) {
+    if !withheld.isEmpty,
+      let path = presentPaths.first(where: { withheld.contains(Self.ending(of: $0)) })
+    {
       throw CommandFailure(
         .someFailed,
         "\(printable(folder + "/" + path)) from an earlier export belongs to a withheld patient",
-        advice: "delete the folder of this patient, then run the command again")
+        advice: "delete the folder of this study, then run the command again")
     }
     if plan.withheld > 0 {
       output.remark("left out: \(Units.count(plan.withheld, "file")) of withheld patients")
@@ -168,7 +172,10 @@ struct ExportCommand: ClusterCommand {
     func children(of path: String) -> [String] {
       ((try? Runtime.disk.names(in: "\(folder)/\(path)")) ?? []).map { "\(path)/\($0)" }
     }
-    return ((try? Runtime.disk.names(in: folder)) ?? []).flatMap(children).flatMap(children)
+    return ((try? Runtime.disk.names(in: folder)) ?? []).flatMap(children)
+      .filter { $0.hasSuffix("no-study") || $0.suffix(8).allSatisfy(\.isHexDigit) }.flatMap(
+        children
+      )
       .filter { $0.suffix(12).allSatisfy(\.isHexDigit) }.flatMap(children)
   }
 

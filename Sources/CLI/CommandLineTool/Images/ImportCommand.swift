@@ -58,7 +58,7 @@ struct ImportCommand: ClusterCommand {
     for (kind, items) in later where !items.isEmpty {
       // These files could keep a missing one out of the repeated import.
       let failures = UploadReport(outcomes: outcomes, unreadable: [], seconds: 0).failures
-      if failures.isEmpty, export.missing.isEmpty {
+      if failures.isEmpty {
         outcomes += await uploader.run(items) { output.emit(UploadReport.line(of: $0)) }
       } else {
         problems.append(
