@@ -15,14 +15,16 @@ import Testing
   init() throws { scratch = try TemporaryDirectory() }
 
   /// Exports one file whose name, label, objection and note are the text, and reads the folder.
-  private func exported(_ text: String = "a", path: String = "f") throws -> SiteExport {
+  private func exported(_ text: String = "a", path: String = "f", isFormer: Bool = false) throws
+    -> SiteExport
+  {
     let labels = [
       Label(key: "k", value: text, level: .study),
       Label(key: "patient", value: "P", level: .series),
     ]
     let file = FileEntry(
       fileID: [4], metadata: FileMetadata(fileName: text, fileDigest: sha256([7]), labels: labels),
-      withheld: true, seriesID: [3], studyID: [2], patientID: [1])
+      withheld: true, seriesID: [3], studyID: [2], patientID: [1], namesFormerPatient: isFormer)
     var manifest = ExportManifest()
     manifest.add(file, in: CaseSummary(SeriesEntry(central: file)), path: path, problem: "")
     try scratch.write("out/f", [7])
@@ -75,6 +77,11 @@ import Testing
     try scratch.write("out/f", [7])
     try tables.write(to: scratch.path("out"))
     #expect(try !scratch.text("out/labels.csv").contains("smoker"))
+  }
+
+  @Test func aStudyWithoutACorrectedFileIsLeftOut() throws {
+    let export = try exported(isFormer: true)
+    #expect(export.items.isEmpty && export.uncorrected.isEmpty && export.missing.count == 1)
   }
 
   @Test func missingAndChangedFilesAreNoticed() throws {
