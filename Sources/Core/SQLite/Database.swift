@@ -216,6 +216,14 @@ package final class Database {
     }
   }
 
+  /// Runs queries in one transaction. Otherwise each of them locks and unlocks the file.
+  package func reading<Result>(_ body: () throws -> Result) rethrows -> Result {
+    // If the connection is unusable, the queries report that.
+    guard !isInTransaction, (try? query("BEGIN")) != nil else { return try body() }
+    defer { try? query("COMMIT") }
+    return try body()
+  }
+
   private func prepared(_ sql: String) throws(DatabaseError) -> OpaquePointer {
     if let known = statements[sql] { return known }
     var statement: OpaquePointer?

@@ -180,7 +180,7 @@ package actor ClusterState: ReplicatedStateMachine {
   package func read<Value: Sendable>(_ query: @Sendable (StateMachine) throws -> Value) rethrows
     -> Value
   {
-    try query(machine)
+    try machine.database.reading { try query(machine) }
   }
 
   // MARK: Changes for readers
