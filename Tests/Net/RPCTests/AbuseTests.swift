@@ -95,7 +95,11 @@ import Testing
       await eventually { target.server.connectionCount == 0 }
     }
     #expect(target.count("Ready") >= 3)
-    let ends = [Reason.peerClosed, .handshakeFailed, .tlsFailed].reduce(0) { $0 + target.count($1) }
+    // The server counts the reason of an end after it has dropped the connection.
+    var ends: UInt64 {
+      [Reason.peerClosed, .handshakeFailed, .tlsFailed].reduce(0) { $0 + target.count($1) }
+    }
+    await eventually("the reasons of all ends") { ends >= 8 }
     #expect(ends == 8, "\(target.server.connectionCounters)")
     try await target.expectRecovery()
   }
