@@ -94,7 +94,8 @@ public final class HTTPClient: Sendable {
     _ request: Request, receive: (Header, UnsafeRawBufferPointer) -> Bool, finish: (Header) -> Value
   ) throws(Failure) -> Value {
     let handle = idle.withLock { $0.popLast() } ?? Handle()
-    let (header, before) = (Header(curl: handle.curl), interruptions.withLock { $0 })
+    let header = Header(curl: handle.curl)
+    let before = interruptions.withLock { $0 }
     let fields = request.fields.reduce(nil) { curl_slist_append($0, $1) }
     let problem = UnsafeMutablePointer<CChar>.allocate(capacity: Int(CURL_ERROR_SIZE))
     problem.initialize(to: 0)
