@@ -77,22 +77,34 @@ struct sfm_hmac {
   EVP_MAC_CTX *context;
 };
 
-sfm_hmac *sfm_hmac_new(const void *key, size_t key_count) {
-  sfm_hmac *self = malloc(sizeof *self);
-  if (!self) return NULL;
-  self->context = NULL;
+// A context without a key. A copy of it is faster than two fetches by name.
+static EVP_MAC_CTX *hmac_template(void) {
+  static EVP_MAC_CTX *slot;
+  EVP_MAC_CTX *found = __atomic_load_n(&slot, __ATOMIC_ACQUIRE);
+  if (found) return found;
   EVP_MAC *mac = EVP_MAC_fetch(NULL, "HMAC", NULL);
-  if (mac) {
-    self->context = EVP_MAC_CTX_new(mac);
-    EVP_MAC_free(mac);
-  }
+  found = mac ? EVP_MAC_CTX_new(mac) : NULL;
+  EVP_MAC_free(mac);
   char name[] = "SHA256";
   OSSL_PARAM parameters[] = {OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_DIGEST, name, 0),
                              OSSL_PARAM_END};
+  EVP_MAC_CTX *other = NULL;
+  if (found && EVP_MAC_CTX_set_params(found, parameters) == 1 &&
+      __atomic_compare_exchange_n(&slot, &other, found, 0, __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
+    return found;
+  EVP_MAC_CTX_free(found);
+  return other;
+}
+
+sfm_hmac *sfm_hmac_new(const void *key, size_t key_count) {
+  EVP_MAC_CTX *template = hmac_template();
+  sfm_hmac *self = template ? malloc(sizeof *self) : NULL;
+  if (!self) return NULL;
+  self->context = EVP_MAC_CTX_dup(template);
   // EVP_MAC_init keeps the old key if the pointer is NULL, so an empty key needs a valid pointer.
   static const uint8_t empty_key;
   const void *start = key_count ? key : &empty_key;
-  if (!self->context || EVP_MAC_init(self->context, start, key_count, parameters) != 1) {
+  if (!self->context || EVP_MAC_init(self->context, start, key_count, NULL) != 1) {
     sfm_hmac_free(self);
     return NULL;
   }
