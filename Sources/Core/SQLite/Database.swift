@@ -220,7 +220,8 @@ package final class Database {
   package func reading<Result>(_ body: () throws -> Result) rethrows -> Result {
     // If the connection is unusable, the queries report that.
     guard !isInTransaction, (try? query("BEGIN")) != nil else { return try body() }
-    defer { try? query("COMMIT") }
+    // A transaction that stays open would make the next write fail.
+    defer { if (try? query("COMMIT")) == nil { try? execute("ROLLBACK") } }
     return try body()
   }
 
