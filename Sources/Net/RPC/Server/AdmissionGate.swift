@@ -72,6 +72,12 @@ public final class AdmissionGate: Sendable {
     var lastID: UInt64 = 0
     /// Waiters that were cancelled before they could be queued.
     var cancelled: Set<UInt64> = []
+
+    mutating func add(_ claim: Claim) {
+      inside.add(claim)
+      if claim.hasOvertaken { overtakers.add(claim) }
+      if let caller = claim.caller { shares[caller, default: Share()].add(claim) }
+    }
   }
 
   private let name: String
@@ -109,13 +115,14 @@ public final class AdmissionGate: Sendable {
   public func enter(
     sizeBytes: Int = 0, for caller: Identity? = nil
   ) async throws(RPCError) -> AdmissionPass {
+    let claim = Claim(sizeBytes: min(sizeBytes, bytes - bytes / 4), caller: caller)
+    if !Task.isCancelled, enterIfFree(claim) { return AdmissionPass(gate: self, claim: claim) }
     let id = state.withLock { state in
       state.lastID += 1
       return state.lastID
     }
     let result = await withTaskCancellationHandler {
       await withUnsafeContinuation { (done: Waiter.Continuation) in
-        let claim = Claim(sizeBytes: min(sizeBytes, bytes - bytes / 4), caller: caller)
         if let answer = arrive(Waiter(id: id, claim: claim, done: done)) {
           done.resume(returning: answer)
         }
@@ -142,6 +149,15 @@ public final class AdmissionGate: Sendable {
     let pass = try await enter(for: caller)
     defer { pass.leave() }
     return try await body()
+  }
+
+  /// Saves the continuation and the queue in the usual case.
+  private func enterIfFree(_ claim: Claim) -> Bool {
+    state.withLock { state in
+      guard state.waiters.isEmpty, fits(claim, state), hasShare(claim, state) else { return false }
+      state.add(claim)
+      return true
+    }
   }
 
   /// Nil if the job waits.
@@ -228,11 +244,7 @@ public final class AdmissionGate: Sendable {
     while let (index, hasOvertaken) = next(state) {
       var waiter = state.waiters.remove(at: index)
       waiter.claim.hasOvertaken = hasOvertaken
-      state.inside.add(waiter.claim)
-      if hasOvertaken { state.overtakers.add(waiter.claim) }
-      if let caller = waiter.claim.caller {
-        state.shares[caller, default: Share()].add(waiter.claim)
-      }
+      state.add(waiter.claim)
       admitted.append(waiter)
     }
     return admitted
