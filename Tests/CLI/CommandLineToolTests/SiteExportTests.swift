@@ -84,6 +84,19 @@ import Testing
     #expect(export.items.isEmpty && export.uncorrected.isEmpty && export.missing.count == 1)
   }
 
+  @Test(arguments: ["", "NEW"]) func onlyAFileWithAPatientIDCorrectsItsStudy(id: String) throws {
+    _ = try exported()
+    var manifest = ExportManifest()
+    for patient in ["OLD", id] {
+      var file = FileEntry(fileID: Array(patient.utf8), namesFormerPatient: patient == "OLD")
+      file.metadata = FileMetadata(fileDigest: sha256([7]))
+      file.metadata?.dicom = .init(patientID: patient)
+      manifest.add(file, in: CaseSummary(SeriesEntry(central: file)), path: "f", problem: "")
+    }
+    try scratch.write("out/manifest.csv", manifest.bytes)
+    #expect(try SiteExport(folder: scratch.path("out")).uncorrected.isEmpty == id.isEmpty)
+  }
+
   @Test func missingAndChangedFilesAreNoticed() throws {
     #expect(try exported(path: "gone").missing.map(\.status) == [.notFound])
     let item = try #require(exported().items.first)

@@ -22,7 +22,7 @@ package struct SiteExport {
   private let folder: String
   /// By the UIDs of their studies.
   private var filesOfFormerPatients: [String: [UploadItem]] = [:]
-  /// The UIDs of the studies that have a file which is stored first.
+  /// The UIDs of the studies that have a file which names their present patient.
   private var placedStudies: Set<String> = []
 
   /// A manifest has about 600 bytes for each file.
@@ -100,7 +100,7 @@ package struct SiteExport {
         filesOfFormerPatients[row["study_uid"], default: []].append(item)
       } else {
         items.append(item)
-        placedStudies.insert(row["study_uid"])
+        if !row["file_patient"].isEmpty { placedStudies.insert(row["study_uid"]) }
       }
     } catch let error as DiskError {
       missing.append(CommandFailure(error, during: row.origin))

@@ -7,7 +7,7 @@ package struct ExportManifest {
   package static let columns = [
     "path", "id", "sha256", "case", "site", "patient", "study_uid", "series_uid", "date",
     "modality", "body_part", "diagnosis", "labels", "list_label", "list_note", "problem",
-    "file_name", labelColumn, "former_patient",
+    "file_name", labelColumn, "file_patient", "former_patient",
   ]
   /// Has the labels of a file with their levels and places, which an import reads.
   package static let labelColumn = "stored_labels"
@@ -104,7 +104,7 @@ package struct ExportManifest {
       dicom.studyUid, dicom.seriesUid, row.date, dicom.modality, dicom.bodyPart,
       labels.values(of: Label.diagnosis).joined(separator: ", "), labels.json.line,
       entry?.label ?? "", entry?.note ?? "", problem, metadata.fileName, stored.text,
-      file.namesFormerPatient ? metadata.patient.id : "",
+      metadata.dicom?.patientID ?? "", file.namesFormerPatient ? metadata.patient.id : "",
     ]
   }
 }
