@@ -112,7 +112,20 @@ def associate(port, contexts, title="SFMEDIR"):
     association = node.associate(HOST, port, ae_title=title)
     assert association.is_established
     association.dul.socket.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    _keep_responses(association.dimse)
     return association
+
+
+def _keep_responses(dimse):
+    """pynetdicom's reactor may pause late. It would then take a response from its sender."""
+    take = dimse.get_msg
+
+    def get_msg(block=False):
+        _, first = dimse.peek_msg()
+        is_request = first is not None and first.MessageIDBeingRespondedTo is None
+        return take(block) if block or is_request else (None, None)
+
+    dimse.get_msg = get_msg
 
 
 class Archive:

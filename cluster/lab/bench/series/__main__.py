@@ -52,6 +52,7 @@ def arguments():
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--gib", type=float, default=4, help="the size of the large file")
     parser.add_argument("--hospital", type=int, default=400_000, help="the number of its series")
+    parser.add_argument("--victim", choices=("mo-1", "leader", "scs-1"), help="kill only this one")
     parser.add_argument("--dir", default=".", help="a folder on the disk to use")
     options = parser.parse_args()
     options.programs = os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release"

@@ -6,6 +6,7 @@ import mmap
 import pathlib
 import shutil
 import struct
+import sys
 
 import pydicom
 
@@ -62,7 +63,7 @@ class _Trial:
         """Returns the paths whose files are listed. Each must come back identical, once."""
         patient, out = pydicom.dcmread(paths[0]).PatientID, self._scratch / "fetched"
         lines = self._cluster.command("ls", "--files", "--patient", patient, check=False)
-        if not (count := sum("image_id" in line for line in lines)):
+        if not (count := sum(line["type"] == "image" for line in lines)):
             return set()
         self._cluster.command("get", "--patient", patient, "--out", out)
         fetched = [path.read_bytes() for path in out.iterdir()]
@@ -125,12 +126,16 @@ def kills(run):
         trial = _Trial(run, cluster)
         for work, victims in ((trial.erase, "scs-1 leader"), (trial.store, "mo-1 leader scs-1")):
             for victim in victims.split():
+                if run.options.victim not in (None, victim):
+                    continue
                 for step in itertools.count(1):
+                    place = f"{work.__name__}, {victim}, step {step}"
+                    if step % 10 == 0:
+                        print(f"kills: {place}", file=sys.stderr, flush=True)
                     try:
                         if not work(victim, step):
                             break
                     except Failure as problem:
-                        place = f"{work.__name__}, {victim}, step {step}"
                         raise Failure(f"{place}: {problem}") from None
                 text = f"kills of {victim} without harm, {work.__name__}"
                 run.report(f"kills_{work.__name__}_{victim}", text, step - 1)

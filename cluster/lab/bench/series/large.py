@@ -43,7 +43,7 @@ def _frame_mib(cluster, image, number):
 
     with connect(cluster) as connection:
         before, call = read(), connection.open("sfmedir.v1.ImageUser/GetFrame", 120)
-        request = call.method.request(file_id=bytes.fromhex(image), frame_number=number, side=512)
+        request = call.method.request(id=bytes.fromhex(image), frame_number=number, side=512)
         call.send(request, end=True)
         connection.receive_bulk(call, connection.receive_message(call).size_bytes)
         return (read() - before) / 2**20
