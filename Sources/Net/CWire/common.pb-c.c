@@ -412,7 +412,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__searchable_picture__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__recoded_object__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__recoded_object__field_descriptors[4] =
 {
   {
     "object_id",
@@ -450,8 +450,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__recoded_object__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "adds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RecodedObject, adds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__recoded_object__field_indices_by_name[] = {
+  3,   /* field[3] = adds */
   0,   /* field[0] = object_id */
   2,   /* field[2] = pictures */
   1,   /* field[1] = previous_digest */
@@ -459,7 +472,7 @@ static const unsigned sfmedir__v1__recoded_object__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__recoded_object__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__recoded_object__descriptor =
 {
@@ -469,7 +482,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__recoded_object__descriptor =
   "Sfmedir__V1__RecodedObject",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RecodedObject),
-  3,
+  4,
   sfmedir__v1__recoded_object__field_descriptors,
   sfmedir__v1__recoded_object__field_indices_by_name,
   1,  sfmedir__v1__recoded_object__number_ranges,

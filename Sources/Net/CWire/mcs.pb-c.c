@@ -1012,7 +1012,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__check_excluded_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__search_codes_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__search_codes_request__field_descriptors[4] =
 {
   {
     "codes",
@@ -1050,16 +1050,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__search_codes_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "ids_only_from_files",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchCodesRequest, ids_only_from_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__search_codes_request__field_indices_by_name[] = {
   0,   /* field[0] = codes */
   1,   /* field[1] = count */
+  3,   /* field[3] = ids_only_from_files */
   2,   /* field[2] = maximum_age_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__search_codes_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__search_codes_request__descriptor =
 {
@@ -1069,7 +1082,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__search_codes_request__descriptor =
   "Sfmedir__V1__SearchCodesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SearchCodesRequest),
-  3,
+  4,
   sfmedir__v1__search_codes_request__field_descriptors,
   sfmedir__v1__search_codes_request__field_indices_by_name,
   1,  sfmedir__v1__search_codes_request__number_ranges,

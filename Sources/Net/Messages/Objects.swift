@@ -90,3 +90,18 @@ public struct RowName: Hashable, Sendable, CustomStringConvertible {
 extension SealedRow {
   public var name: RowName { RowName(kind, id) }
 }
+
+extension [SearchablePicture] {
+  /// The picture whose code has the lowest Hamming distance.
+  ///
+  /// - Parameter codes: one code under each version of K_IDX.
+  public func nearest(to codes: [MaskedCode]) -> SearchablePicture? {
+    let distances: [Int] = map { picture in
+      guard let code = picture.code,
+        let own = codes.first(where: { $0.indexKeyVersion == code.indexKeyVersion })
+      else { return .max }
+      return (code.code ^ own.code).nonzeroBitCount
+    }
+    return indices.min { distances[$0] < distances[$1] }.map { self[$0] }
+  }
+}

@@ -19,6 +19,13 @@ package struct CatalogueFile: Sendable {
   package var entry: FileEntry
   /// Whether the entry lacks name, size, digest and instance UID.
   package var isPartial: Bool
+
+  package init(object: ObjectID, number: UInt32, entry: FileEntry, isPartial: Bool) {
+    self.object = object
+    self.number = number
+    self.entry = entry
+    self.isPartial = isPartial
+  }
 }
 
 /// The place of a file in its series.

@@ -36,8 +36,9 @@ public final class ImageOwner: Sendable {
   /// Questions about a pooled head take turns, because each holds thousands of embeddings.
   let headQuestions = AdmissionGate(name: "sums for heads", places: 1, bytes: 1, queueLimit: 4)
   let readers: ReaderPool
-  /// Signalled when there may be objects to embed.
+  /// Signalled when there may be objects to embed or slices to describe.
   let newObjects = Wakeup()
+  let middles = MiddleSlices()
   /// According to the masters' last count.
   let backlog = Locked(Backlog())
   /// How often this process has sent new pictures for each object.

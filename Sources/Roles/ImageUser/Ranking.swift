@@ -42,17 +42,20 @@ extension Ranking.Candidate {
   /// Takes the picture of the object with the nearest code.
   fileprivate init?(_ result: SearchResult, nearestTo codes: [MaskedCode], keys: KeyRing) {
     guard let record = result.record, let id = ObjectID(record.objectID) else { return nil }
+    if record.rows.isEmpty {
+      // These are only ids. `ResultRelay` fetches and verifies the rest.
+      guard let file = record.files.first, FileID(file.fileID) != nil,
+        let picture = record.pictures.first
+      else { return nil }
+      let entry = FileEntry(of: file, in: record)
+      self.init(
+        file: CatalogueFile(object: id, number: file.number, entry: entry, isPartial: true),
+        frame: picture.frame, distance: Int(result.distance))
+      return
+    }
     let object = OpenedRecord(record, id: id, keys: keys).object
-    func distance(_ picture: SearchablePicture) -> Int {
-      guard let code = picture.code,
-        let own = codes.first(where: { $0.indexKeyVersion == code.indexKeyVersion })
-      else { return .max }
-      return (code.code ^ own.code).nonzeroBitCount
-    }
-    let pictures = record.pictures.sorted { distance($0) < distance($1) }
-    guard let nearest = pictures.first(where: { object.namedFile($0.file) != nil }) else {
-      return nil
-    }
+    let named = record.pictures.filter { object.namedFile($0.file) != nil }
+    guard let nearest = named.nearest(to: codes) else { return nil }
     self.init(file: object.file(nearest.file), frame: nearest.frame, distance: Int(result.distance))
   }
 }
@@ -76,13 +79,16 @@ extension ImageUser {
       // The masters cannot find the codes of another model. The index knows how many there are.
       var snapshot = await self.index.snapshot
       if !snapshot.isComplete { snapshot = await self.index.current(timeout: Self.countTimeout) }
-      let records = try await nearestByCode(analysed, Int(header.count), header, context)
+      // The descriptions of several files are in the shadows, so such a result is always fetched.
+      let records = try await nearestByCode(
+        analysed, Int(header.count), idsOnlyFromFiles: header.needsFiles ? 1 : 2, header, context)
       ranking.summary.filesToRecode = UInt64(snapshot.filesToRecode)
       if !snapshot.isComplete { ranking.summary.problem = snapshot.problem }
       ranking.summary.byCode = true
       ranking.isCurrent = true
       let ring = await keys.ring(opening: records.compactMap(\.record))
-      ranking.candidates = try await compute(sizeBytes: records.count << 12) {
+      let toOpen = records.count { $0.record?.rows.isEmpty == false }
+      ranking.candidates = try await compute(sizeBytes: toOpen << 12) {
         records.compactMap { Ranking.Candidate($0, nearestTo: analysed.codes, keys: ring) }
       }
       return ranking
@@ -234,11 +240,12 @@ extension ImageUser {
 
   /// The search of the paper: the masters compare masked codes.
   private func nearestByCode(
-    _ query: AnalysedQuery, _ count: Int, _ header: QueryImagesHeader, _ context: CallContext
+    _ query: AnalysedQuery, _ count: Int, idsOnlyFromFiles: UInt32 = 0,
+    _ header: QueryImagesHeader, _ context: CallContext
   ) async throws -> [SearchResult] {
     let request = SearchCodesRequest(
       codes: query.codes, count: UInt32(count),
-      maximumAgeMilliseconds: header.maximumAgeMilliseconds)
+      maximumAgeMilliseconds: header.maximumAgeMilliseconds, idsOnlyFromFiles: idsOnlyFromFiles)
     return try await reads.ask(
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context
     ) { master in
@@ -258,5 +265,4 @@ extension ImageUser {
       return results
     }
   }
-
 }

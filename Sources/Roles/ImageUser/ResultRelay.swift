@@ -39,12 +39,10 @@ struct ResultRelay: Sendable {
   private var user: ImageUser { access.user }
   private var context: CallContext { access.context }
 
-  private var needsFiles: Bool { header.withFiles || header.withPreviews }
-
   /// The candidates that the catalogue alone describes. An outdated one may have files that this
   /// site may no longer open.
   private var described: ArraySlice<Ranking.Candidate> {
-    ranking.candidates.prefix(needsFiles || !ranking.isCurrent ? 0 : Int(header.count))
+    ranking.candidates.prefix(header.needsFiles || !ranking.isCurrent ? 0 : Int(header.count))
   }
 
   /// One call tells the masters' audit which files of other sites the reader sees.
@@ -114,7 +112,7 @@ struct ResultRelay: Sendable {
     guard first.needsMasters else { return (items.prefix { !$0.needsMasters }.map { $0 }, nil) }
     do {
       let ids = items.prefix(while: \.needsMasters).compactMap { FileID($0.result.fileID) }
-      let fetched = try await SealedBatch(ids, withContents: needsFiles, access)
+      let fetched = try await SealedBatch(ids, withContents: header.needsFiles, access)
       var taken = Array(items.prefix(fetched.files.count))
       for at in taken.indices { taken[at].source = .sealed(fetched.files[at]) }
       return (taken, fetched.memory)
@@ -164,11 +162,25 @@ struct ResultRelay: Sendable {
       let failure = RPCError(answering: error)
       if failure.code == .notFound { return nil }
       if Task.isCancelled || Self.endsQuery(failure) { throw failure }
+      if header.byCode, found.result.metadata == nil { await describe(&found.result) }
       found.failure = failure
       found.result.fileStatus = failure.code.rawValue
       found.result.problem = failure.reason.map { "\(failure.message) (\($0))" } ?? failure.message
     }
     return found
+  }
+
+  /// Takes from the catalogue what the masters could not deliver with the file.
+  private func describe(_ result: inout QueryResult) async {
+    let index = await user.index.current(timeout: user.limits.catchUpTimeout).index
+    guard let id = FileID(result.fileID),
+      let entry = try? await index.files([id])[0]?.entry, access.admits(entry)
+    else { return }
+    result.site = entry.site
+    result.metadata = entry.metadata
+    result.seriesID = entry.seriesID
+    result.studyID = entry.studyID
+    result.patientID = entry.patientID
   }
 
   private func complete(
@@ -179,6 +191,12 @@ struct ResultRelay: Sendable {
     else { throw CaseAccess.unavailable }
     let opened = try await access.open(fetched)
     found.result.metadata = opened.metadata
+    if header.byCode {
+      found.result.site = opened.view.record.site
+      found.result.seriesID = opened.view.lineage.series.bytes
+      found.result.studyID = opened.view.lineage.study.bytes
+      found.result.patientID = opened.view.lineage.patient.bytes
+    }
     if header.withPreviews {
       let job = ReadJob(.listed, frames: [candidate.frame], previewSide: Preview.side)
       let reading = try await user.readers.read(opened.content, job, for: nil)
@@ -211,6 +229,10 @@ struct FoundCase: Sendable {
   var file: PlainFile?
   /// Why picture or file are missing.
   var failure: RPCError?
+}
+
+extension QueryImagesHeader {
+  var needsFiles: Bool { withFiles || withPreviews }
 }
 
 extension Messages.Likeness {

@@ -64,7 +64,27 @@ package struct RecordReader: StateTable {
     _ id: [UInt8], pictures wanted: Pictures = .withoutRegions,
     adding isAdded: (UInt32) -> Bool = { _ in false }
   ) throws -> ObjectRecord? {
+    try entry(id).map { try record(of: $0, pictures: wanted, adding: isAdded) }
+  }
+
+  /// The record of an object that a search by codes has found.
+  package func record(_ id: [UInt8], foundBy search: SearchCodesRequest) throws -> ObjectRecord? {
     guard let entry = try entry(id) else { return nil }
+    guard search.idsOnlyFromFiles > 0, entry.keptFiles >= search.idsOnlyFromFiles else {
+      return try record(of: entry, pictures: .withoutRegions) { _ in false }
+    }
+    guard let nearest = try pictureTable.visiblePictures(of: entry).nearest(to: search.codes),
+      let file = try fileTable.file(nearest.file, of: entry)
+    else { return nil }
+    var record = ObjectRecord(objectID: id, site: entry.site)
+    record.files = [shown(file)]
+    record.pictures = [nearest]
+    return record
+  }
+
+  private func record(
+    of entry: ObjectEntry, pictures wanted: Pictures, adding isAdded: (UInt32) -> Bool
+  ) throws -> ObjectRecord {
     let files = try fileTable.files(of: entry)
     let pictures = try pictureTable.pictures(of: entry, withRegions: wanted == .whole)
     let visible = files.filter(\.isVisible)

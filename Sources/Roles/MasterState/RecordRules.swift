@@ -93,7 +93,7 @@ package enum RecordRules {
     }
   }
 
-  private static func check(_ pictures: [SearchablePicture]) throws(RPCError) {
+  static func check(_ pictures: [SearchablePicture]) throws(RPCError) {
     guard pictures.count <= maximumPictures else {
       throw RPCError(
         .invalidArgument,

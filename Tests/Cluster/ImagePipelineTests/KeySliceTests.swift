@@ -48,7 +48,9 @@ import Testing
   func oneSliceStandsFor15Millimetres(count: Int, spacing: Double, expected: Int) throws {
     let keys = try keys(at: (0..<count).map { -70 + spacing * Double($0) })
     #expect(keys.count == expected)
-    let gaps = zip(keys.dropFirst(), keys).map(-)
+    #expect(keys.contains(count / 2))
+    // The middle can lie at the edge of its 15 mm.
+    let gaps = zip(keys.dropFirst(), keys).filter { $0 != count / 2 && $1 != count / 2 }.map(-)
     #expect((gaps.max() ?? 0) - (gaps.min() ?? 0) <= 1)
   }
 

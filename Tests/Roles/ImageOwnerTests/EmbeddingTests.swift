@@ -1,3 +1,4 @@
+import Dicom
 import ImagePipeline
 import ImageTestSupport
 import Messages
@@ -46,5 +47,24 @@ import Testing
     let owner = fixture.restarted(with: model, encoder: encoder)
     #expect(try await owner.recode() == (3, 1))
     #expect(try await owner.recode() == (1, 0))
+  }
+
+  @Test(arguments: [false, true])
+  func theMiddleOfASeriesInTwoObjectsIsSearchable(withEncoder: Bool) async throws {
+    let encoder = withEncoder ? try TestEncoder.model() : nil
+    let fixture = try OwnerFixture(models: ModelSet(TestImages.model(), encoder: encoder))
+    let files = (0...60).map {
+      slice($0, [.imageOrientation: #"1\0\0\0\1\0"#, .imagePosition: #"0\0\\#($0)"#]).file()
+    }
+    let middle = try await fixture.store(all: Array(files[...30]))[30].fileID
+    func picture() async throws -> SearchablePicture? {
+      _ = try await fixture.owner.recode()
+      let record = try await fixture.view(middle).record
+      let file = try #require(record.files.first { $0.fileID == middle })
+      return record.pictures.first { $0.file == file.number }
+    }
+    #expect(try await picture() == nil)
+    try await fixture.store(all: Array(files[31...]))
+    #expect(try await picture()?.sealedEmbedding.isEmpty == !withEncoder)
   }
 }

@@ -60,6 +60,27 @@ import Testing
     await fixture.stop()
   }
 
+  @Test func aSearchByCodeDescribesItsResultsAlikeWithAndWithoutTheirFiles() async throws {
+    let (fixture, _) = try await UserFixture.storing(3)
+    func results(withPreviews: Bool) async throws -> [QueryResult] {
+      try await fixture.search(TestImages.png(0)) {
+        $0.byCode = true
+        $0.withPreviews = withPreviews
+      }.results
+    }
+    let plain = try await results(withPreviews: false)
+    fixture.master.failContent(
+      of: try #require(FileID(plain[0].fileID)), with: RPCError(.notEnoughShadows, "too few"))
+    let fetched = try await results(withPreviews: true)
+    #expect(fixture.searches.map(\.idsOnlyFromFiles) == [2, 1])
+    #expect(fetched.map(\.problem.isEmpty) == [false, true, true])
+    for id in [\QueryResult.fileID, \.seriesID, \.studyID, \.patientID] {
+      #expect(fetched.map { $0[keyPath: id] } == plain.map { $0[keyPath: id] })
+    }
+    #expect(fetched.map(\.metadata) == plain.map(\.metadata))
+    await fixture.stop()
+  }
+
   /// The caller already has the first result while the master works on the second.
   @Test func slowResultsDelayOnlyLaterOnes() async throws {
     let (fixture, _) = try await UserFixture.storing(4)

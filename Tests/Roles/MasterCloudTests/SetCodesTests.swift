@@ -85,4 +85,19 @@ extension SampleObject {
     #expect(try await found([new]) == [object.id])
   }
 
+  @Test func anAddedPictureNeedsAFileAFreePlaceAndTheSameModel() async throws {
+    let object = try await harness.store(SampleObject(1))
+    func adding(file: UInt32 = 0, frame: UInt32 = 1, _ code: MaskedCode) -> RecodedObject {
+      var change = object.recoding(code)
+      change.adds = true
+      change.pictures[0].file = file
+      change.pictures[0].frame = frame
+      return change
+    }
+    for wrong in [adding(file: 1, old), adding(frame: 0, old), adding(new)] {
+      #expect(try await skipped(wrong) == 1)
+    }
+    #expect(try await skipped(adding(old)) == 0)
+    #expect(try await changes(after: nil)?.changes.first?.record?.pictures.map(\.frame) == [0, 1])
+  }
 }

@@ -5,7 +5,7 @@ import Imaging
 import Messages
 
 /// A stored file whose description has been verified. ``CaseView`` opens it.
-public struct OpenedFile: Sendable {
+public final class OpenedFile: Sendable {
   public let id: FileID
   /// With its labels. Original at the own site, and pseudonymised elsewhere.
   public let metadata: FileMetadata
@@ -86,7 +86,7 @@ public struct OpenedFile: Sendable {
     // The size of the file does not bound the work on a remainder.
     return .whole(
       try await compute(sizeBytes: description.needsRemainder ? .max : contentBytes) {
-        try decrypt(bytes)
+        try self.decrypt(bytes)
       })
   }
 

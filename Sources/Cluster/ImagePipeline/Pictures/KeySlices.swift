@@ -14,6 +14,20 @@ public enum KeySlices {
     SeriesGeometry(places).keySlices(leastDescribed...maximum).map(UInt32.init)
   }
 
+  /// The middle file of a series, if it has no descriptor. An object knows only its own middle.
+  public static func undescribedMiddle(among objects: [CaseView]) -> (
+    object: CaseView, file: UInt32
+  )? {
+    let files = objects.flatMap { object in
+      zip(UInt32(0)..., object.summary.filePlaces).filter { !object.hidden.contains($0.0) }
+        .map { (object: object, number: $0, place: $1) }
+    }
+    guard let middle = SeriesGeometry(files.map(\.place)).middles.first.map({ files[$0] }),
+      !middle.object.record.pictures.contains(where: { $0.file == middle.number })
+    else { return nil }
+    return (middle.object, middle.number)
+  }
+
   /// - Parameter isAlone: no other object of the series needs a common origin.
   private static func slices(of object: CaseView, isAlone: Bool) -> [(PictureIndex, SlicePlace)] {
     guard object.record.fileCount == 1, let file = object.summary.common, file.frames > 1 else {

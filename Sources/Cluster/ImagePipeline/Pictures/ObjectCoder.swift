@@ -48,6 +48,20 @@ public struct ObjectCoder: Sendable {
     }
   }
 
+  /// Adds a picture for a file of one frame. Throws ``Unreadable`` if the file is.
+  public func describing(_ file: UInt32, by model: HashModel, keys: KeyRing) async throws
+    -> RecodedObject
+  {
+    let found = try await read(file, ReadJob(.listed, frames: [0], model: model)).picture
+    guard let description = found.description else { throw Unreadable.crashed }
+    var picture = try view.pictureCipher().picture(
+      at: PictureIndex(file: file, frame: 0), as: description, by: model, keys: keys)
+    picture.encoder = view.record.coding.encoder
+    return RecodedObject(
+      objectID: view.id.bytes, previousDigest: view.record.revision, pictures: [picture], adds: true
+    )
+  }
+
   /// Gives the key slices embeddings and regions, and takes them from all other pictures.
   ///
   /// A frame that cannot be decoded gets no embedding, so that it does not stay in the backlog.

@@ -7,7 +7,9 @@ import Messages
 ///
 /// All values are authentic, with two exceptions. Only ``open(_:)`` verifies the ids in an object
 /// of several files. With a ``flaw``, study and patient may be only what the master says.
-public struct CaseView: Sendable {
+///
+/// This is a class because a copy of all its arrays is slow.
+public final class CaseView: Sendable {
   public let record: ObjectRecord
   public let id: ObjectID
   public let lineage: Lineage
@@ -22,17 +24,20 @@ public struct CaseView: Sendable {
     guard let id = ObjectID(record.objectID) else {
       throw .malformedRecord("it has an id of \(record.objectID.count) bytes")
     }
+    let joined = try JoinedRows(record, keys: ring)
+    summary = try Self.summary(of: record, joined.keys)
     self.record = record
     self.id = id
-    joined = try JoinedRows(record, keys: ring)
+    self.joined = joined
     lineage = joined.lineage
-    summary = try Self.summary(of: record, joined.keys)
     let numbers = joined.object.removed + record.files.filter(\.isGone).map(\.number)
     hidden = Set(numbers.filter { $0 < record.fileCount })
   }
 
   /// Fetches newer keys first if the record needs them.
-  public init(_ record: ObjectRecord, keys source: KeySource) async throws(PipelineError) {
+  public convenience init(_ record: ObjectRecord, keys source: KeySource)
+    async throws(PipelineError)
+  {
     try self.init(record, keys: await source.ring(opening: record.rows, at: record.site))
   }
 

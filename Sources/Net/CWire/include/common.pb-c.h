@@ -194,10 +194,14 @@ struct  Sfmedir__V1__RecodedObject
   ProtobufCBinaryData previous_digest;
   size_t n_pictures;
   Sfmedir__V1__SearchablePicture **pictures;
+  /*
+   * The pictures join the present ones, and must have their models. Otherwise they replace them.
+   */
+  protobuf_c_boolean adds;
 };
 #define SFMEDIR__V1__RECODED_OBJECT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__recoded_object__descriptor) \
-    , {0,NULL}, {0,NULL}, 0,NULL }
+    , {0,NULL}, {0,NULL}, 0,NULL, 0 }
 
 
 /*

@@ -334,10 +334,15 @@ struct  Sfmedir__V1__SearchCodesRequest
    * Not 0: any master may answer, if its state is at most this old.
    */
   uint64_t maximum_age_milliseconds;
+  /*
+   * Not 0: the record of an object with at least so many files has no rows, and names only the
+   * nearest picture and its file. This is for results that the caller fetches anyway.
+   */
+  uint32_t ids_only_from_files;
 };
 #define SFMEDIR__V1__SEARCH_CODES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__search_codes_request__descriptor) \
-    , 0,NULL, 0, 0 }
+    , 0,NULL, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__SearchResult
@@ -600,7 +605,7 @@ struct  Sfmedir__V1__SetCodesReply
 {
   ProtobufCMessage base;
   /*
-   * Objects that are gone, have another revision, or need a closed key.
+   * Objects that are gone, have another revision, need a closed key, or cannot take the pictures.
    */
   uint32_t skipped;
 };

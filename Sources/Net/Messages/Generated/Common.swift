@@ -120,14 +120,17 @@ public struct RecodedObject: WireMessage, Equatable {
   public var objectID: [UInt8] = []
   public var previousDigest: [UInt8] = []
   public var pictures: [SearchablePicture] = []
+  public var adds: Bool = false
 
   public init() {}
   public init(
-    objectID: [UInt8] = [], previousDigest: [UInt8] = [], pictures: [SearchablePicture] = []
+    objectID: [UInt8] = [], previousDigest: [UInt8] = [], pictures: [SearchablePicture] = [],
+    adds: Bool = false
   ) {
     self.objectID = objectID
     self.previousDigest = previousDigest
     self.pictures = pictures
+    self.adds = adds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RecodedObject>) { sfmedir__v1__recoded_object__init(c) }
@@ -135,6 +138,7 @@ public struct RecodedObject: WireMessage, Equatable {
     try a.copy(&objectID, &c.object_id)
     try a.copy(&previousDigest, &c.previous_digest)
     try a.copy(&pictures, &c.pictures, &c.n_pictures)
+    try a.copy(&adds, &c.adds)
   }
 }
 

@@ -277,14 +277,17 @@ public struct SearchCodesRequest: WireMessage, Equatable {
   public var codes: [MaskedCode] = []
   public var count: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
+  public var idsOnlyFromFiles: UInt32 = 0
 
   public init() {}
   public init(
-    codes: [MaskedCode] = [], count: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0
+    codes: [MaskedCode] = [], count: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
+    idsOnlyFromFiles: UInt32 = 0
   ) {
     self.codes = codes
     self.count = count
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
+    self.idsOnlyFromFiles = idsOnlyFromFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchCodesRequest>) { sfmedir__v1__search_codes_request__init(c) }
@@ -292,6 +295,7 @@ public struct SearchCodesRequest: WireMessage, Equatable {
     try a.copy(&codes, &c.codes, &c.n_codes)
     try a.copy(&count, &c.count)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
+    try a.copy(&idsOnlyFromFiles, &c.ids_only_from_files)
   }
 }
 

@@ -59,6 +59,7 @@ public struct SeriesGeometry: Sendable {
   public var middles: [Int] { largestFirst.map { $0[$0.count / 2] } }
 
   /// One slice for each 15 mm of up to four volumes of each orientation, in ascending order.
+  /// The middle of the series is among them, so that it finds its series as a query.
   ///
   /// - Parameters:
   ///   - count: a short series gets about the lower bound, and no series more than the upper one.
@@ -89,6 +90,7 @@ public struct SeriesGeometry: Sendable {
     while parts.reduce(0, +) > count.upperBound, let most = parts.max().flatMap(parts.lastIndex) {
       parts[most] -= 1
     }
+    let middle = middles.first
     var chosen: [Int] = []
     for (at, volume) in volumes.enumerated() {
       let partMicrometres = ((depths[at].max() ?? 0) + 1) / Double(parts[at])
@@ -96,10 +98,14 @@ public struct SeriesGeometry: Sendable {
       for (slice, depth) in zip(volume, depths[at]) where isCandidate(slice) {
         let part = Int(depth / partMicrometres)
         let offCentre = abs(depth / partMicrometres - Double(part) - 0.5)
-        let cost = present.contains(slice) ? offCentre : offCentre + 1
+        let cost = slice == middle ? -1 : present.contains(slice) ? offCentre : offCentre + 1
         if cost < best[part]?.cost ?? .infinity { best[part] = (slice, cost) }
       }
-      chosen += best.values.map(\.slice)
+      chosen += best.values.map(\.slice).sorted()
+    }
+    // The middle of a film can lie between the chosen volumes.
+    if let middle, isCandidate(middle), !chosen.isEmpty, !chosen.contains(middle) {
+      chosen[chosen.count / 2] = middle
     }
     return chosen.sorted()
   }

@@ -32,7 +32,8 @@ struct EmbeddingPass: Sendable {
     for (number, record) in records.enumerated() {
       if let view = await open(record), seen.insert(view.lineage.series).inserted {
         queue += plan(
-          view.common.isSeriesOfItsOwn ? [view] : try await objects(of: view.lineage.series))
+          view.common.isSeriesOfItsOwn
+            ? [view] : try await owner.searchableObjects(of: view.lineage.series))
       }
       let isLast = number == records.count - 1
       while !queue.isEmpty, isLast || queue.count >= readers * Self.framesBetweenCommits {
@@ -54,16 +55,6 @@ struct EmbeddingPass: Sendable {
       logFailure(error, record)
       return nil
     }
-  }
-
-  private func objects(of series: SeriesID) async throws -> [CaseView] {
-    let request = LookupRequest(names: [series.bytes], withPictures: true)
-    let replies = try await owner.rows.collect(MasterCloudMethods.lookup, request, .background())
-    var views: [CaseView] = []
-    for record in replies.flatMap(\.records) where !record.pictures.isEmpty {
-      if let view = await open(record), view.visibleFiles > 0 { views.append(view) }
-    }
-    return views
   }
 
   /// The objects whose key slices differ from what they should be.

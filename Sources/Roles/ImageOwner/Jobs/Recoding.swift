@@ -59,10 +59,12 @@ extension ImageOwner {
   /// Tries each object once that needs it.
   func recode() async throws -> (done: Int, left: UInt64) {
     var done = 0
+    try await middles.describe(at: self)
     for coding in try await countCodes() where needsCodes(coding) || needsEmbeddings(coding) {
       let request = ListRecordsRequest(selection: .coding(coding), limit: Self.recordsInPage)
       try await yieldToUploads()
       try await forEachPage(request) { page in
+        try await middles.describe(at: self)
         let records = recodings.withLock { counts in
           page.filter { counts[ObjectID($0.objectID)] != Self.maximumRecodings }
         }
@@ -175,6 +177,21 @@ extension ImageOwner {
     let coder = coder(of: try await CaseView(record, keys: keys))
     try await Runtime.clock.sleep(for: .seconds(1) / limits.recodePerSecond)
     return try await coder.recoded(by: models.model, keys: keys.ring)
+  }
+
+  /// The objects of a series that open, and have pictures and visible files.
+  func searchableObjects(of series: SeriesID, withAllFiles: Bool = false) async throws -> [CaseView]
+  {
+    let request = LookupRequest(
+      names: [series.bytes], withAllFiles: withAllFiles, withPictures: true)
+    let replies = try await rows.collect(MasterCloudMethods.lookup, request, .background())
+    var views: [CaseView] = []
+    for record in replies.flatMap(\.records) where !record.pictures.isEmpty {
+      if let view = try? await CaseView(record, keys: keys), view.visibleFiles > 0 {
+        views.append(view)
+      }
+    }
+    return views
   }
 
   /// The coder fetches each file when it reads it.

@@ -103,6 +103,10 @@ struct ObjectUpload {
     sealed = object
     let objection = placement.place(object)
     let shadowBytes = try await committer.commit(draft, with: object)
+    if placement.hasStoredFiles, !object.record.pictures.isEmpty {
+      owner.middles.noteGrowth(of: placement.lineage.series)
+      owner.newObjects.signal()
+    }
     let collection = draft[RowName(.object, object.record.objectID)].facts.collection
     committer.context.audit(detail: "in \(collection.isEmpty ? "default" : collection)")
     return replies + answers(for: new, in: object, placement, shadowBytes, objection ?? "")

@@ -37,7 +37,7 @@ struct SeriesPlacement {
   /// The place that the files will have. A person may have moved their series or their study.
   var lineage: Lineage { draft.lineage(of: named.series) ?? named }
 
-  private var hasStoredFiles: Bool { draft.found.counts(named.series.bytes).files > 0 }
+  var hasStoredFiles: Bool { draft.found.counts(named.series.bytes).files > 0 }
 
   /// - Parameter expectsNew: lets the commit find out whether the file is stored, if no other file
   ///   can belong to its series, study or patient.

@@ -88,7 +88,7 @@ struct ReadCalls: Sendable {
     var rank: UInt32 = 0
     try await queries.stream(hits, call.context) { reader, hit in
       // The object may have been removed or moved meanwhile.
-      try reader.record(hit.id.bytes).map {
+      try reader.record(hit.id.bytes, foundBy: request).map {
         SearchResult(distance: UInt32(hit.distance), record: $0)
       }
     } send: { results in

@@ -45,6 +45,12 @@ package struct FileTable: StateTable {
       [.integer(entry.number)], Self.file)
   }
 
+  func file(_ number: UInt32, of entry: ObjectEntry) throws -> ObjectFile? {
+    try database.first(
+      "SELECT \(Self.columns) FROM files f WHERE object = ? AND number = ?",
+      [.integer(entry.number), .integer(Int64(number))], Self.file)
+  }
+
   /// The files of all sites with the same indexed bytes, the oldest first.
   func copies(_ key: Key, startingLike name: [UInt8]) throws -> [Copy] {
     if name.isEmpty { return [] }

@@ -73,16 +73,33 @@ package struct PictureTable: StateTable {
       // A retry finds its own pictures.
       if old == new.pictures { continue }
       guard let entry, let old, ObjectRecord(pictures: old).revision == new.previousDigest,
-        new.pictures.map(\.index) == old.map(\.index),
+        let pictures = try result(of: new, on: old, entry),
         try !new.pictures.indexKeys.contains(where: keyTable.isClosed)
       else {
         outcome.skipped += 1
         continue
       }
-      try replace(old, by: new.pictures, of: entry)
+      try replace(old, by: pictures, of: entry)
       changed.insert(entry.id)
     }
     return Applied(outcome: outcome, changed: changed)
+  }
+
+  /// Returns nil if the change does not suit the object.
+  private func result(of change: RecodedObject, on old: [SearchablePicture], _ entry: ObjectEntry)
+    throws -> [SearchablePicture]?
+  {
+    guard change.adds else {
+      return change.pictures.map(\.index) == old.map(\.index) ? change.pictures : nil
+    }
+    let coding = ObjectRecord(pictures: old).coding
+    for picture in change.pictures {
+      guard ObjectRecord(pictures: [picture]).coding == coding,
+        try fileTable.file(picture.file, of: entry)?.isKept == true
+      else { return nil }
+    }
+    let all = (old + change.pictures).sorted { $0.index < $1.index }
+    return (try? RecordRules.check(all)) == nil ? nil : all
   }
 }
 
