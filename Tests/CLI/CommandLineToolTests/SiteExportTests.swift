@@ -84,7 +84,9 @@ import Testing
     #expect(export.items.isEmpty && export.uncorrected.isEmpty && export.missing.count == 1)
   }
 
-  @Test(arguments: ["", "NEW"]) func onlyAFileWithAPatientIDCorrectsItsStudy(id: String) throws {
+  @Test(arguments: ["", "unknown", "NEW"]) func onlyAFileWithAPatientIDCorrectsItsStudy(id: String)
+    throws
+  {
     _ = try exported()
     var manifest = ExportManifest()
     for patient in ["OLD", id] {
@@ -94,7 +96,7 @@ import Testing
       manifest.add(file, in: CaseSummary(SeriesEntry(central: file)), path: "f", problem: "")
     }
     try scratch.write("out/manifest.csv", manifest.bytes)
-    #expect(try SiteExport(folder: scratch.path("out")).uncorrected.isEmpty == id.isEmpty)
+    #expect(try SiteExport(folder: scratch.path("out")).uncorrected.isEmpty == (id != "NEW"))
   }
 
   @Test func missingAndChangedFilesAreNoticed() throws {

@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import Glibc
 import ImagePipeline
 import Messages
@@ -100,7 +101,7 @@ package struct SiteExport {
         filesOfFormerPatients[row["study_uid"], default: []].append(item)
       } else {
         items.append(item)
-        if !row["file_patient"].isEmpty { placedStudies.insert(row["study_uid"]) }
+        if !Patient.id(from: row["file_patient"]).isEmpty { placedStudies.insert(row["study_uid"]) }
       }
     } catch let error as DiskError {
       missing.append(CommandFailure(error, during: row.origin))

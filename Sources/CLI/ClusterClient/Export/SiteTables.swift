@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import ImagePipeline
 import Messages
 
@@ -39,7 +40,7 @@ package struct SiteTables {
   package var uncorrectedStudies: Set<[UInt8]> {
     let placing = files.filter { entry, metadata in
       !entry.namesFormerPatient && metadata.dicom?.modality != "KO"
-        && metadata.dicom?.patientID.isEmpty == false
+        && !Patient.id(from: metadata.dicom?.patientID ?? "").isEmpty
     }
     return Set(files.filter(\.entry.namesFormerPatient).map(\.entry.studyID))
       .subtracting(placing.map(\.entry.studyID))
