@@ -12,6 +12,8 @@ struct ResultRelay: Sendable {
   let ranking: Ranking
   let header: QueryImagesHeader
   let access: CaseAccess
+  /// For failed results of a search by codes. Only the first ones wait until it is current.
+  private let catalogue = Locked<IndexKeeper.Snapshot?>(nil)
 
   /// A candidate, and what is known about it so far.
   private struct Item: Sendable {
@@ -162,7 +164,9 @@ struct ResultRelay: Sendable {
       let failure = RPCError(answering: error)
       if failure.code == .notFound { return nil }
       if Task.isCancelled || Self.endsQuery(failure) { throw failure }
-      if header.byCode, found.result.metadata == nil { await describe(&found.result) }
+      if header.byCode, found.result.metadata == nil {
+        await describe(&found.result, in: ranking.candidates[item.number].file.object)
+      }
       found.failure = failure
       found.result.fileStatus = failure.code.rawValue
       found.result.problem = failure.reason.map { "\(failure.message) (\($0))" } ?? failure.message
@@ -171,10 +175,13 @@ struct ResultRelay: Sendable {
   }
 
   /// Takes from the catalogue what the masters could not deliver with the file.
-  private func describe(_ result: inout QueryResult) async {
-    let index = await user.index.current(timeout: user.limits.catchUpTimeout).index
-    guard let id = FileID(result.fileID),
-      let entry = try? await index.files([id])[0]?.entry, access.admits(entry)
+  private func describe(_ result: inout QueryResult, in object: ObjectID) async {
+    var snapshot = catalogue.withLock { $0 }
+    if snapshot == nil { snapshot = await user.index.current(timeout: user.limits.catchUpTimeout) }
+    catalogue.withLock { [snapshot] in $0 = snapshot }
+    guard let snapshot, snapshot.problem.isEmpty, let id = FileID(result.fileID),
+      let file = try? await snapshot.index.files([id])[0], file.object == object,
+      case let entry = file.entry, access.admits(entry)
     else { return }
     result.site = entry.site
     result.metadata = entry.metadata

@@ -53,8 +53,10 @@ import Testing
   func theMiddleOfASeriesInTwoObjectsIsSearchable(withEncoder: Bool) async throws {
     let encoder = withEncoder ? try TestEncoder.model() : nil
     let fixture = try OwnerFixture(models: ModelSet(TestImages.model(), encoder: encoder))
+    let position = DicomTag(0x0020, 0x0032, .ds)
+    let orientation = DicomTag(0x0020, 0x0037, .ds)
     let files = (0...60).map {
-      slice($0, [.imageOrientation: #"1\0\0\0\1\0"#, .imagePosition: #"0\0\\#($0)"#]).file()
+      slice($0, [orientation: #"1\0\0\0\1\0"#, position: #"0\0\\#($0)"#]).file()
     }
     let middle = try await fixture.store(all: Array(files[...30]))[30].fileID
     func picture() async throws -> SearchablePicture? {
