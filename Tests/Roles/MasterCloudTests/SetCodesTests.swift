@@ -90,6 +90,7 @@ extension SampleObject {
     func adding(file: UInt32 = 0, frame: UInt32 = 1, _ code: MaskedCode) -> RecodedObject {
       var change = object.recoding(code)
       change.adds = true
+      change.pictures[0].encoder = object.record.coding.encoder
       change.pictures[0].file = file
       change.pictures[0].frame = frame
       return change
