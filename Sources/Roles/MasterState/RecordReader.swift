@@ -85,13 +85,20 @@ package struct RecordReader: StateTable {
   private func record(
     of entry: ObjectEntry, pictures wanted: Pictures, adding isAdded: (UInt32) -> Bool
   ) throws -> ObjectRecord {
-    let files = try fileTable.files(of: entry)
     let pictures = try pictureTable.pictures(of: entry, withRegions: wanted == .whole)
-    let visible = files.filter(\.isVisible)
-    let middle = visible.dropFirst(visible.count / 2).first?.number
     let pictured = Set(pictures.map(\.file))
     let hasLabels = try rowTable(of: entry.site).hasChild(.labels, of: entry.series)
     var record = try bareRecord(of: entry)
+    if !hasLabels, case let count = record.fileCount, entry.visibleFiles == count {
+      // Decoding all files would take most of the time of a listing.
+      let numbers = pictured.union([count / 2] + (0..<count).filter(isAdded))
+      record.files = try fileTable.files(numbers, of: entry).map(shown)
+      if wanted != .omitted { record.pictures = pictures }
+      return record
+    }
+    let files = try fileTable.files(of: entry)
+    let visible = files.filter(\.isVisible)
+    let middle = visible.dropFirst(visible.count / 2).first?.number
     for file in files {
       let labels = hasLabels ? try labels(of: file, in: entry) : nil
       let isUsual = !file.isVisible || file.number == middle || pictured.contains(file.number)

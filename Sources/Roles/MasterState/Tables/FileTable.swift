@@ -28,6 +28,7 @@ package struct FileTable: StateTable {
   /// For each site. Bounds a lookup, because an owner could choose ids that begin alike.
   static let maximumAlike = 64
   private static let columns = "f.number, file_id, removed_at, erased, instance, salt"
+  private static let byNumber = "SELECT \(columns) FROM files f WHERE object = ? AND number = ?"
 
   // MARK: Reads
 
@@ -45,10 +46,14 @@ package struct FileTable: StateTable {
       [.integer(entry.number)], Self.file)
   }
 
+  /// The files with these numbers, in their order.
+  func files(_ numbers: Set<UInt32>, of entry: ObjectEntry) throws -> [ObjectFile] {
+    try numbers.sorted().compactMap { try file($0, of: entry) }
+  }
+
   func file(_ number: UInt32, of entry: ObjectEntry) throws -> ObjectFile? {
     try database.first(
-      "SELECT \(Self.columns) FROM files f WHERE object = ? AND number = ?",
-      [.integer(entry.number), .integer(Int64(number))], Self.file)
+      Self.byNumber, [.integer(entry.number), .integer(Int64(number))], Self.file)
   }
 
   /// The files of all sites with the same indexed bytes, the oldest first.
