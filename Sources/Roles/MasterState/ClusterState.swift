@@ -73,7 +73,7 @@ package actor ClusterState: ReplicatedStateMachine {
       return false
     }
     let entries = try machine.objectTable.entries(after: after, limit: indexedAtOnce)
-    for entry in entries { try addToIndex(entry) }
+    try machine.database.reading { for entry in entries { try addToIndex(entry) } }
     index.fill(through: entries.last?.id)
     indexFailure = nil
     if index.isWhole { resumeSearches() }

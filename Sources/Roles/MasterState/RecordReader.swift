@@ -92,7 +92,9 @@ package struct RecordReader: StateTable {
     if !hasLabels, case let count = record.fileCount, entry.visibleFiles == count {
       // Decoding all files would take most of the time of a listing.
       let numbers = pictured.union([count / 2] + (0..<count).filter(isAdded))
-      record.files = try fileTable.files(numbers, of: entry).map(shown)
+      let known = audience.isUser ? try pictureTable.files(pictured, of: entry) : []
+      let others = try fileTable.files(numbers.subtracting(known.map(\.number)), of: entry)
+      record.files = (known + others.map(shown)).sorted { $0.number < $1.number }
       if wanted != .omitted { record.pictures = pictures }
       return record
     }

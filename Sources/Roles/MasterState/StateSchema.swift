@@ -43,7 +43,9 @@ struct StateSchema {
       WHERE visible > 0 AND coding != x'';
     -- Three parts of an ObjectRecord. A fetch reads only the first, the search index the second.
     CREATE TABLE records (object INTEGER PRIMARY KEY, record BLOB NOT NULL);
-    CREATE TABLE pictures (object INTEGER PRIMARY KEY, coding BLOB NOT NULL, record BLOB NOT NULL);
+    CREATE TABLE pictures (
+      object INTEGER PRIMARY KEY, coding BLOB NOT NULL, file_ids BLOB NOT NULL, record BLOB NOT NULL
+    );
     CREATE TABLE regions (object INTEGER PRIMARY KEY, record BLOB NOT NULL);
     -- There are hundreds of millions of files, so their indexes have only the first bytes. A file
     -- that is gone has no salt and no instance token.

@@ -101,4 +101,17 @@ extension SampleObject {
     #expect(try await skipped(adding(old)) == 0)
     #expect(try await changes(after: nil)?.changes.first?.record?.pictures.map(\.frame) == [0, 1])
   }
+
+  @Test func aUserGetsTheIDsOfTheMiddleFileAndOfThoseWithPictures() async throws {
+    let object = try await harness.store(SampleObject(1, files: 7))
+    var change = object.recoding(old)
+    change.adds = true
+    change.pictures[0].encoder = object.record.coding.encoder
+    change.pictures[0].file = 5
+    #expect(try await skipped(change) == 0)
+    let expected = [0, 3, 5].map {
+      ObjectFile(number: $0, fileID: object.record.files[Int($0)].fileID)
+    }
+    #expect(try await changes(after: nil)?.changes.first?.record?.files == expected)
+  }
 }

@@ -105,8 +105,8 @@ package struct ObjectTable: StateTable {
     fixed.rejected = []
     try database.query(
       "INSERT INTO records VALUES (?, ?)", [.integer(entry.number), .blob(fixed.encoded())])
-    try pictureTable.replace([], by: record.pictures, of: entry)
     try fileTable.insert(record.files, of: entry)
+    try pictureTable.replace([], by: record.pictures, of: entry)
     try exclusionTable.reject(record.rejected, by: entry)
     try keyTable.count([KeyID(sealing: threshold)], of: entry.site, by: 1)
     try siteTable.count(files: 0, bytes: Int64(record.sealedBytes), of: entry.site)

@@ -1,3 +1,4 @@
+import Base
 import Keys
 import Messages
 import RPC
@@ -29,6 +30,21 @@ package struct PictureTable: StateTable {
     return all.filter { files[Int($0.file)].isVisible }
   }
 
+  /// The numbers and ids of the files with pictures, if these are several. This copy saves a
+  /// listing from reading `files`, which is most of the state.
+  ///
+  /// - Parameter numbers: the files of all pictures of the object.
+  func files(_ numbers: Set<UInt32>, of entry: ObjectEntry) throws -> [ObjectFile] {
+    guard numbers.count > 1 else { return [] }
+    let ids = try database.first(
+      "SELECT file_ids FROM pictures WHERE object = ?", [.integer(entry.number)]
+    ) { $0.blob(0) }
+    guard let ids, ids.count == numbers.count * FileID.byteCount else { return [] }
+    return zip(numbers.sorted(), stride(from: 0, to: ids.count, by: FileID.byteCount)).map {
+      ObjectFile(number: $0, fileID: Array(ids[$1..<$1 + FileID.byteCount]))
+    }
+  }
+
   func coding(of entry: ObjectEntry) throws -> [UInt8] {
     try database.first("SELECT coding FROM pictures WHERE object = ?", [.integer(entry.number)]) {
       $0.blob(0)
@@ -53,9 +69,11 @@ package struct PictureTable: StateTable {
     if new.isEmpty { return }
     var record = ObjectRecord(pictures: new)
     for place in new.indices { record.pictures[place].sealedRegions = [] }
+    let pictured = Set(new.map(\.file))
+    let ids = pictured.count > 1 ? try fileTable.files(pictured, of: entry).flatMap(\.fileID) : []
     try database.query(
-      "INSERT INTO pictures VALUES (?, ?, ?)",
-      [number, .blob(record.coding.encoded()), .blob(record.encoded())])
+      "INSERT INTO pictures VALUES (?, ?, ?, ?)",
+      [number, .blob(record.coding.encoded()), .blob(ids), .blob(record.encoded())])
     if new.allSatisfy(\.sealedRegions.isEmpty) { return }
     record.pictures = new.map { SearchablePicture(sealedRegions: $0.sealedRegions) }
     try database.query("INSERT INTO regions VALUES (?, ?)", [number, .blob(record.encoded())])
