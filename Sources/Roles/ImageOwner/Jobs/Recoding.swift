@@ -10,7 +10,7 @@ import RPC
 /// Gives stored objects the codes and embeddings of the present models (docs/design/models.md).
 ///
 /// The masters know which objects are left, so a restarted daemon continues without a state of its
-/// own.
+/// own. Only the series that wait in ``MiddleSlices`` are forgotten.
 extension ImageOwner {
   /// The site's files whose codes or embeddings are not those of its models.
   struct Backlog: Sendable {
@@ -187,8 +187,13 @@ extension ImageOwner {
     let replies = try await rows.collect(MasterCloudMethods.lookup, request, .background())
     var views: [CaseView] = []
     for record in replies.flatMap(\.records) where !record.pictures.isEmpty {
-      if let view = try? await CaseView(record, keys: keys), view.visibleFiles > 0 {
-        views.append(view)
+      do {
+        let view = try await CaseView(record, keys: keys)
+        if view.visibleFiles > 0 { views.append(view) }
+      } catch {
+        logger.warning(
+          "an object cannot be opened to choose key slices",
+          metadata: ["object": "\(record.objectID.hex.prefix(32))", "reason": "\(error)"])
       }
     }
     return views
