@@ -115,8 +115,13 @@ package struct RecordReader: StateTable {
   }
 
   /// The record without files and pictures.
-  package func bareRecord(of entry: ObjectEntry) throws -> ObjectRecord {
-    var record = try objectTable.record(of: entry)
+  ///
+  /// - Parameter object: saves a read if the caller has it.
+  package func bareRecord(of entry: ObjectEntry, _ object: StoredObject? = nil) throws
+    -> ObjectRecord
+  {
+    var record = try object?.record ?? objectTable.record(of: entry)
+    record.files = []
     record.partBytes = []
     if audience.site != entry.site { record.sealedSummary = [] }
     if audience.site == entry.site || audience.site == nil { record.sharedSummary = [] }
@@ -138,7 +143,9 @@ package struct RecordReader: StateTable {
   package func requestedFiles(of id: [UInt8], where isSelected: (ObjectFile) -> Bool) throws
     -> [RequestedFile]
   {
-    guard let entry = try entry(id), let object = try objectTable.object(id) else { return [] }
+    guard let entry = try entry(id), let object = try objectTable.object(of: entry) else {
+      return []
+    }
     return try fileTable.files(of: entry).filter { isNamed($0) && isSelected($0) }.map {
       try requested($0, of: object, entry)
     }

@@ -101,10 +101,10 @@ struct FetchCalls: Sendable {
     for id in request.fileIDs.prefix(FetchBatch.maximumFiles) {
       guard let (file, entry) = try reader.copy(of: id, in: request.objectID) else { break }
       let known = found.last?.record.objectID == entry.id ? found.last : nil
-      guard let object = try known?.requested.object ?? reader.objectTable.object(entry.id) else {
+      guard let object = try known?.requested.object ?? reader.objectTable.object(of: entry) else {
         break
       }
-      let record = try known?.record ?? reader.bareRecord(of: entry)
+      let record = try known?.record ?? reader.bareRecord(of: entry, object)
       let requested = try reader.requested(file, of: object, entry)
       recordBytes += requested.recordBytes + (known == nil ? record.encoded().count : 0)
       if !request.withoutContent { contentBytes += requested.file.sealedBytes }

@@ -56,9 +56,11 @@ package struct ObjectTable: StateTable {
 
   /// What is needed to read the shadows of an object.
   package func object(_ id: [UInt8]) throws -> StoredObject? {
-    guard let entry = try entry(id), let sharing = try placementTable.sharing(of: id) else {
-      return nil
-    }
+    try entry(id).flatMap(object(of:))
+  }
+
+  package func object(of entry: ObjectEntry) throws -> StoredObject? {
+    guard let sharing = try placementTable.sharing(of: entry.id) else { return nil }
     var record = try record(of: entry)
     if entry.keptFiles < record.fileCount {
       record.files = try fileTable.files(of: entry).filter(\.erased)
