@@ -315,7 +315,8 @@ void *sfm_secret_new(size_t count) {
 void sfm_secret_free(void *bytes, size_t count) { OPENSSL_secure_clear_free(bytes, count); }
 
 void sfm_zero(void *bytes, size_t count) {
-  if (count) OPENSSL_cleanse(bytes, count);
+  // OPENSSL_cleanse writes only eight bytes at a time.
+  if (count) explicit_bzero(bytes, count);
 }
 
 void sfm_random(void *bytes, size_t count) {

@@ -6,7 +6,13 @@ extension GrayImage {
   /// The samples as values from 0 to 1, row by row.
   package var fractions: [Float] {
     let white = Float(maximumValue)
-    return samples.map { Float($0) / white }
+    // The compiler vectorises this loop, but not `map`.
+    return Array(unsafeUninitializedCapacity: samples.count) { values, count in
+      samples.withUnsafeBufferPointer {
+        for at in $0.indices { values[at] = Float($0[at]) / white }
+      }
+      count = samples.count
+    }
   }
 }
 
@@ -38,8 +44,16 @@ public enum Thumbnail {
       "\(square.count) values for a side of \(side)")
     let block = whole / side
     var sums = [Double](repeating: 0, count: side * side)
-    for y in 0..<whole {
-      for x in 0..<whole { sums[y / block * side + x / block] += Double(square[y * whole + x]) }
+    square.withUnsafeBufferPointer { square in
+      for y in 0..<whole {
+        let row = y / block * side
+        for column in 0..<side {
+          let start = y * whole + column * block
+          var sum = sums[row + column]
+          for at in start..<start + block { sum += Double(square[at]) }
+          sums[row + column] = sum
+        }
+      }
     }
     return sums.map { $0 / Double(block * block) }
   }

@@ -1,3 +1,4 @@
+import Dicom
 import Imaging
 import Messages
 
@@ -68,7 +69,7 @@ package enum FolderRule {
     var element: [UInt8] = [0x02, 0x00, 0x02, 0x00]
     element += Array("UI".utf8) + [20, 0] + Array("1.2.840.10008.1.3.10".utf8)
     // The element is the third one after a preamble of 128 bytes.
-    return start.prefix(512).firstRange(of: element) != nil
+    return start.prefix(512).firstOffset(of: element) != nil
   }
 }
 

@@ -1,5 +1,6 @@
 import Base
 import Dicom
+import Glibc
 import ImageCipher
 import Imaging
 import Messages
@@ -192,7 +193,8 @@ public struct PreparedFile: Sendable {
   {
     let original = description.shared
     let isSame = form.file == bytes
-    guard isSame || Remainder.apply(form.remainder, to: form.file) == bytes else {
+    guard isSame || Remainder.apply(form.remainder, to: form.file)?.isEqual(to: bytes) == true
+    else {
       throw .cannotBeRebuilt
     }
     description.identity = description.identity ?? FileIdentity(metadata: original)
@@ -215,6 +217,13 @@ public struct PreparedFile: Sendable {
   private mutating func keepAtSite(_ reason: String) {
     description.shared.staysAtSite = reason
     description.identity?.metadata?.staysAtSite = reason
+  }
+}
+
+extension [UInt8] {
+  /// Uses memcmp(3), because `==` compares byte by byte.
+  fileprivate func isEqual(to other: [UInt8]) -> Bool {
+    count == other.count && memcmp(self, other, count) == 0
   }
 }
 
