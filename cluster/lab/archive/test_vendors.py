@@ -21,6 +21,11 @@ class Export:
         self.files = exported_files(folder)
         self.instances = {one.SOPInstanceUID: one for one in map(decoded, self.files)}
 
+    def assert_originals(self, files, compared=bytes):
+        """Each instance must occur once, and equal a version that the export has."""
+        assert sorted(decoded(file).SOPInstanceUID for file in files) == sorted(self.instances)
+        assert not set(_digests(map(compared, files))) - set(_digests(map(compared, self.files)))
+
 
 class Filled:
     """A cluster that has got the export through one door, and shares it with a second site."""
@@ -111,7 +116,7 @@ def test_the_other_site_gives_the_same_answers_about_vendors(first, answers):
 
 @pytest.mark.parametrize("way", doors.Reader.WAYS)
 def test_vendors_leave_unchanged_at_home_and_with_their_pixels_elsewhere(export, first, way):
-    assert _digests(getattr(first.home, way)()) == _digests(export.files)
+    export.assert_originals(getattr(first.home, way)())
     files = getattr(first.away, way)()
     listed = first.sites.lines("image", "ls", "--files", "--all", config=first.away.config)
     assert files and _digests(files) == sorted(file["file_sha256"] for file in listed)
@@ -119,7 +124,7 @@ def test_vendors_leave_unchanged_at_home_and_with_their_pixels_elsewhere(export,
     for file in files:
         there, original = decoded(file), originals[hashlib.sha256(file).hexdigest()]
         assert there.PixelData == original.PixelData and there.PatientID != original.PatientID
-    print(f"  {len(export.files)} files are identical at home;"
+    print(f"  {len(export.instances)} instances in {len(export.files)} files are identical at home;"
           f" the other site gets {len(files)} with equal pixels")
 
 
@@ -133,8 +138,9 @@ def test_vendors_reach_a_pacs(lab, export, first):
     summary, files = doors.send_to_pacs(lab, first.sites)
     received = {one.SOPInstanceUID: one for one in map(decoded, files)}
     assert received.keys() == export.instances.keys()
-    for instance, one in received.items():
-        assert _values(one) == _values(export.instances[instance]), instance
+    for original in map(decoded, first.home.get()):
+        instance = original.SOPInstanceUID
+        assert _values(received[instance]) == _values(original), instance
     print(f"  Orthanc has {len(files)} files with equal values; the gateway has read back"
           f" {summary['same_bytes']} with equal bytes, {summary['same_values']} with equal values")
 
@@ -144,6 +150,6 @@ def test_vendors_reach_a_pacs(lab, export, first):
 def test_vendors_are_the_same_through_each_way_in(lab, export, first, answers, way_in):
     other = Filled(lab, export, way_in)
     compared = _data_set if way_in is doors.by_gateway else bytes
-    assert _digests(map(compared, other.home.get())) == _digests(map(compared, export.files))
+    export.assert_originals(other.home.get(), compared)
     assert other.answers(other.home) == answers
     assert other.answers(other.away) == first.answers(first.away)
