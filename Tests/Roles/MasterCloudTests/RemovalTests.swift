@@ -87,6 +87,16 @@ import Testing
     #expect(try await harness.returns(kept))
   }
 
+  @Test func aFileThatIsStoredAgainIsNotListedAsRemovedAndDoesNotExpire() async throws {
+    try await harness.owner.remove(object)
+    let copy = try await harness.store(object.copy(2))
+    let list = try await harness.owner.ask(MasterCloudMethods.listFiles, .init(removed: true))
+    #expect(list.records.isEmpty)
+    try await harness.master.upkeep.eraseExpired(at: 1 << 50)
+    #expect(try await harness.master.state.counts().removedFiles == 0)
+    #expect(try await harness.returns(copy))
+  }
+
   @Test func anObjectUnderAMissingKeyIsReportedAndNotCalledStored() async throws {
     try await harness.owner.commit([object.commit.rows[0].rewrapped])
     #expect(try await harness.status().missingKeys == [])

@@ -71,9 +71,13 @@ struct FileListing: Sendable {
       request.after.starts(with: id)
       ? Int(UInt16(bigEndian: request.after, at: id.count) ?? .max) + 1 : 0
     return try await queries.read(context) { reader in
-      let files = try reader.requestedFiles(of: id) {
+      var files = try reader.requestedFiles(of: id) {
         $0.number >= first && $0.isVisible != listsRemoved
           && (numbers.contains(nil) || numbers.contains($0.number))
+      }
+      if listsRemoved {
+        // A file that was stored again is not removed, although its former copy is.
+        try files.removeAll { try reader.fileTable.has($0.file.fileID, at: context.identity.site) }
       }
       guard !files.isEmpty, let entry = try reader.entry(id) else { return nil }
       return (try reader.bareRecord(of: entry), files)
