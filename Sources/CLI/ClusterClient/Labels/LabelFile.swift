@@ -45,7 +45,7 @@ package struct LabelRow: Equatable, Sendable {
       }
     return CommandFailure(
       .notFound, origin.isEmpty ? text : "\(origin): \(text)",
-      advice: "correct the name, or upload the files first; then run the command again")
+      advice: "correct the name, or upload or restore the files; then run the command again")
   }
 }
 

@@ -87,7 +87,7 @@ struct DevUpCommand: ToolCommand {
   @Flag(help: "Add a coordinator, and a participant for each owner; see docs/federation.md.")
   var training = false
 
-  @Flag(help: "Do not add a web server.") var noWeb = false
+  @Flag(help: "Do not add a web server at this start.") var noWeb = false
 
   @Option(
     help: ArgumentHelp(

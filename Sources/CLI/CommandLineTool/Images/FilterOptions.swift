@@ -21,7 +21,7 @@ struct FilterOptions: ParsableArguments, Sendable {
   @Option(help: ArgumentHelp("The first study date, YYYY-MM-DD.", valueName: "date"))
   var since: String?
   @Option(help: ArgumentHelp("The last study date.", valueName: "date")) var until: String?
-  @Option(help: ArgumentHelp("A patient's id.", valueName: "id")) var patient: [String] = []
+  @Option(help: ArgumentHelp("A DICOM Patient ID.", valueName: "id")) var patient: [String] = []
   @Option(help: ArgumentHelp("A study or series UID, or an accession number.", valueName: "uid"))
   var study: [String] = []
   @Option(help: ArgumentHelp("A site.", valueName: "name")) var site: [String] = []

@@ -93,6 +93,9 @@ struct ListCommand: ClusterCommand {
     }
     if counts.files == 0, !filters.isEmpty {
       output.print("no series matches all filters; leave one out, or see 'sfmedir ls --all'")
+      if (filters.patient + filters.study).contains(where: { IDPrefix($0) != nil }) {
+        output.remark(Targets.idAdvice)
+      }
     } else {
       output.print("\(counts.text), \(Units.bytes(listed.bytes))")
     }

@@ -12,7 +12,7 @@ struct ListsCommand: ClusterCommand {
     discussion: """
       These are the lists of the page. The first --add makes a list. The id of a list, which its \
       link contains, also shows the list of another reader. A series is saved by its central file. \
-      Adding a case again replaces its label and note.
+      Adding a case again replaces its label and note. A list hides removed and withheld cases.
 
       EXAMPLE
         sfmedir lists
@@ -61,6 +61,8 @@ struct ListsCommand: ClusterCommand {
     if result != found {
       output.emit(["type": "summary", "command_id": .string(user.cluster.command.description)])
       output.printUndo(of: user.cluster.command)
+    } else if changes {
+      output.print("nothing has changed")
     }
     return .success
   }

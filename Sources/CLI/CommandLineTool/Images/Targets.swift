@@ -21,6 +21,8 @@ struct Targets: ParsableArguments, Sendable {
     help: ArgumentHelp("A DICOM Patient ID, or a value of the label 'patient'.", valueName: "id"))
   var patient: [String] = []
 
+  static let idAdvice = "give an id from 'sfmedir ls' as an argument, without --patient or --study"
+
   var texts: [String] { words + patient }
 
   func validate() throws {
@@ -51,7 +53,8 @@ extension CommandFailure {
   static func unknown(_ name: String) -> CommandFailure {
     var failure = CommandFailure(
       .notFound, "there is no patient, study, series or file '\(printable(name))'",
-      advice: "'sfmedir ls --uids' shows ids and UIDs; an id needs at least 12 digits",
+      advice: "'sfmedir ls --uids' shows ids and UIDs, and --removed the removed files"
+        + (name.count < 12 ? "; an id needs at least 12 digits" : ""),
       code: "NOT_FOUND")
     failure.reason = .notStored
     return failure

@@ -115,6 +115,7 @@ private struct ConsentChange {
     }
     if counts.files > 0 { return .success }
     output.remark("\(name): this site has no file of that patient; check the id")
+    if IDPrefix(target) != nil { output.remark(Targets.idAdvice) }
     return .notFound
   }
 }

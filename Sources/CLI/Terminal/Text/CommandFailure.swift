@@ -46,7 +46,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
 
   /// - Parameter action: What failed, as a clause: "storing scan.dcm".
   package init(_ error: RPCError, during action: String) {
-    message = "\(action): \(error.message)"
+    message = action.isEmpty ? error.message : "\(action): \(error.message)"
     advice = Self.advice(for: error)
     // Retrying does not help: the file stays too large.
     status = error.reason == .fileTooLarge ? .badInput : ExitStatus(error.code)
@@ -81,13 +81,13 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
   package init(_ error: any Error, during action: String = "") {
     switch error {
     case let error as CommandFailure: self = error
-    case let error as RPCError: self.init(error, during: action.isEmpty ? "the call" : action)
+    case let error as RPCError: self.init(error, during: action)
     case let error as DiskError:
       self.init(
         error.commandStatus, action.isEmpty ? error.description : "\(action): \(error.description)",
         advice: error.advice)
     case let error as any RPCErrorConvertible:
-      self.init(error.rpcError, during: action.isEmpty ? "the call" : action)
+      self.init(error.rpcError, during: action)
     case let error as BucketError:
       self.init(
         error.exitStatus, action.isEmpty ? error.description : "\(action): \(error.description)",

@@ -68,7 +68,9 @@ struct ListService {
           files.append(central)
         }
       }
-      guard files.count > count else { throw CaseAccess.unavailable }
+      guard files.count > count else {
+        throw RPCError(.notStored, "this case is removed, withheld or not shared with this site")
+      }
     }
     return files
   }
