@@ -43,7 +43,7 @@ public struct FileListing: Sendable {
         guard record.site == site, isNamed,
           (reply.files.last?.position ?? request.after).lexicographicallyPrecedes(entry.position)
         else { throw RPCError(.internalError, "the master has listed other files") }
-        room -= entry.encoded().count
+        room -= entry.encodedByteCount
         guard reply.files.isEmpty || reply.files.count < limit && room >= 0 else {
           return ListEntriesReply(files: reply.files, more: true)
         }

@@ -276,8 +276,13 @@ void sfm_tls_keep_buffers(sfm_tls *self, int keep) {
 
 void sfm_tls_socket_is_readable(sfm_tls *self) { self->drained = 0; }
 
+// ERR_clear_error visits all 16 slots, even if the queue is empty.
+static void clear_errors(void) {
+  if (ERR_peek_error()) ERR_clear_error();
+}
+
 long sfm_tls_read(sfm_tls *self, void *buffer, size_t capacity) {
-  ERR_clear_error();
+  clear_errors();
   size_t got = 0;
   int value = SSL_read_ex(self->ssl, buffer, capacity, &got);
   if (value == 1) return (long)got;
@@ -286,7 +291,7 @@ long sfm_tls_read(sfm_tls *self, void *buffer, size_t capacity) {
 }
 
 int sfm_tls_encrypt(sfm_tls *self, const void *buffer, size_t count, int more) {
-  ERR_clear_error();
+  clear_errors();
   size_t taken = 0;
   self->records_left = (count + SSL3_RT_MAX_PLAIN_LENGTH - 1) / SSL3_RT_MAX_PLAIN_LENGTH;
   self->more = more;

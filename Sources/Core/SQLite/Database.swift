@@ -21,7 +21,14 @@ package enum DatabaseValue: Equatable, Sendable {
 /// One SQLite connection with its prepared statements. Only one thread may use it.
 package final class Database {
   private var connection: OpaquePointer?
-  private var statements: [String: OpaquePointer] = [:]
+  private var statements: [StatementKey: OpaquePointer] = [:]
+
+  /// Hashing a statement's whole text would take as long as a lookup in a table.
+  private struct StatementKey: Hashable {
+    let sql: String
+
+    func hash(into hasher: inout Hasher) { hasher.combine(sql.utf8.count) }
+  }
 
   private init(name: String, vfs: UnsafePointer<CChar>?) throws(DatabaseError) {
     assertMayBlock("SQLite")
@@ -37,7 +44,9 @@ package final class Database {
   /// A database that writes no file, not even to sort. It cannot roll back.
   package static func inMemory() throws(DatabaseError) -> Database {
     let database = try Database(name: ":memory:", vfs: nil)
-    try database.execute("PRAGMA temp_store = MEMORY; PRAGMA journal_mode = OFF")
+    // Each page wastes half a row, and rows may have a kilobyte.
+    try database.execute(
+      "PRAGMA page_size = 16384; PRAGMA temp_store = MEMORY; PRAGMA journal_mode = OFF")
     return database
   }
 
@@ -126,7 +135,9 @@ package final class Database {
   package func first<Value>(_ sql: String, _ values: [DatabaseValue], _ read: (Row) -> Value)
     throws(DatabaseError) -> Value?
   {
-    try all(sql, values, read).first
+    var found: Value?
+    try query(sql, values) { if found == nil { found = read($0) } }
+    return found
   }
 
   /// Runs one statement and calls `row` for each row until it returns false.
@@ -226,11 +237,11 @@ package final class Database {
   }
 
   private func prepared(_ sql: String) throws(DatabaseError) -> OpaquePointer {
-    if let known = statements[sql] { return known }
+    if let known = statements[StatementKey(sql: sql)] { return known }
     var statement: OpaquePointer?
     guard sqlite3_prepare_v2(connection, sql, -1, &statement, nil) == SQLITE_OK, let statement
     else { throw failure(sql) }
-    statements[sql] = statement
+    statements[StatementKey(sql: sql)] = statement
     return statement
   }
 

@@ -198,7 +198,7 @@ extension Campaign {
     var entry = entry
     entry.modelDigest = Order.digest(of: model.values.parameters)
     history.append(entry)
-    if StoredHistory(rounds: history).encoded().count > Self.maximumHistoryBytes {
+    if StoredHistory(rounds: history).encodedByteCount > Self.maximumHistoryBytes {
       // Closing orders stay, because they have the figures of the stages' results.
       let oldest = history[history.count / 4].round
       history.removeAll { $0.round < oldest && $0.result != .checked }

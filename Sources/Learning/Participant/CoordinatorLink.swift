@@ -19,7 +19,7 @@ final class CoordinatorLink: Sendable {
     _ method: Method<Request, Reply>, _ request: Request, timeout: Duration = .seconds(60)
   ) async throws -> Reply {
     let reply = try await channel.unary(method, request, CallOptions(timeout: timeout))
-    count(sent: request.encoded().count, received: reply.encoded().count)
+    count(sent: request.encodedByteCount, received: reply.encodedByteCount)
     return reply
   }
 
@@ -32,7 +32,7 @@ final class CoordinatorLink: Sendable {
     }
     let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: sizeBytes)
     _ = try await call.receive()
-    count(sent: request.encoded().count, received: header.encoded().count + bytes.count)
+    count(sent: request.encodedByteCount, received: header.encodedByteCount + bytes.count)
     return bytes
   }
 
@@ -41,7 +41,7 @@ final class CoordinatorLink: Sendable {
     let call = try await channel.open(FederationMethods.upload, Self.options(bytes.count))
     try await call.send(header)
     try await call.send(bulk: bytes)
-    count(sent: header.encoded().count + bytes.count, received: 0)
+    count(sent: header.encodedByteCount + bytes.count, received: 0)
     try await call.finishSending()
     _ = try await call.receiveOnly()
   }

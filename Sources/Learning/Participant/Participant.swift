@@ -150,10 +150,10 @@ actor Participant {
   func follow(after sequence: UInt64) async throws -> CampaignView {
     let view = try await link.call(
       FederationMethods.follow, FollowRequest(campaign: consent.campaign, sequence: sequence))
-    if let summary = view.summary, summary.encoded().count <= 4096 { record.summary = summary }
+    if let summary = view.summary, summary.encodedByteCount <= 4096 { record.summary = summary }
     let news = view.rounds.suffix(8).filter { ended in
       record.rounds.last { $0.round == ended.round }?.record != ended
-        && ended.encoded().count <= 20 << 10
+        && ended.encodedByteCount <= 20 << 10
     }
     for ended in news { update(round: ended.round) { $0.record = ended } }
     if !news.isEmpty { try save() }
@@ -225,7 +225,7 @@ actor Participant {
   func save() throws {
     chargeTraffic()
     record.rounds = record.rounds.suffix(2000)
-    while !record.rounds.isEmpty, record.encoded().count > Self.maximumHistoryBytes {
+    while !record.rounds.isEmpty, record.encodedByteCount > Self.maximumHistoryBytes {
       record.rounds.removeFirst(1 + record.rounds.count / 8)
     }
     try files.save(

@@ -81,12 +81,9 @@ extension WireMessage {
   public init(
     decoding bytes: [UInt8], memoryLimitBytes: Int = messageMemoryLimitBytes
   ) throws(WireError) {
-    let decoded = bytes.withUnsafeBytes { view in
-      Result { () throws(WireError) in
-        try Self(decoding: view, memoryLimitBytes: memoryLimitBytes)
-      }
+    self = try bytes.withUnsafeBufferPointer { (view) throws(WireError) in
+      try Self(decoding: UnsafeRawBufferPointer(view), memoryLimitBytes: memoryLimitBytes)
     }
-    self = try decoded.get()
   }
 
   /// Decodes protobuf bytes in place. The result does not refer to them.
@@ -115,6 +112,9 @@ extension WireMessage {
       }
     }
   }
+
+  /// The length of ``encoded()``.
+  public var encodedByteCount: Int { withCMessage { $1 } }
 
   /// Encodes into the memory that `room` returns. It receives the exact size; if it returns nil,
   /// nothing is encoded.

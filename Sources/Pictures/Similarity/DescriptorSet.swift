@@ -47,6 +47,15 @@ public struct DescriptorSet: Sendable {
     static let entryCount = 4096
     private static let block = SFMEDIR_DESCRIPTOR_BLOCK
 
+    /// Arrays that grow would end with twice the room.
+    init() {
+      objects.reserveCapacity(Self.entryCount)
+      files.reserveCapacity(Self.entryCount)
+      frames.reserveCapacity(Self.entryCount)
+      patients.reserveCapacity(Self.entryCount)
+      places.reserveCapacity(Self.entryCount)
+    }
+
     private static func position(_ entry: Int, _ value: Int) -> Int {
       (entry / block * Descriptor.byteCount + value & ~1) * block + entry % block * 2 + value % 2
     }
@@ -134,5 +143,4 @@ public struct DescriptorSet: Sendable {
     chunks[chunks.count - 1].removeLast()
     if count % Chunk.entryCount == 0 { chunks.removeLast() }
   }
-
 }

@@ -36,7 +36,7 @@ package struct Condition: Sendable {
     var filter = filter
     filter.ids = []
     try require(
-      filter.encoded().count <= Self.maximumBytes, "a filter may have \(Self.maximumBytes) bytes")
+      filter.encodedByteCount <= Self.maximumBytes, "a filter may have \(Self.maximumBytes) bytes")
     try require(
       !filter.labels.contains { $0.key == Label.report && !$0.value.isEmpty },
       "a report can be found only by its words")

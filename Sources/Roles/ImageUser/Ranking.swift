@@ -258,7 +258,7 @@ extension ImageUser {
           throw RPCError(.internalError, "the master sent more than \(count) results")
         }
         // A thousand records of the largest size could take a gigabyte.
-        bytes += result.encoded().count
+        bytes += result.encodedByteCount
         if bytes > Self.maximumResultBytes { break }
         results.append(result)
       }

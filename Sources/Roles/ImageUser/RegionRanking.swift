@@ -34,7 +34,8 @@ struct RegionRanking: Sendable {
           if wanted.contains(Place(regions)) { sealed[Place(regions)] = regions }
         }
         for record in message.keys
-        where objects.contains(record.objectID) && record.encoded().count <= RowLimits.sealedBytes {
+        where objects.contains(record.objectID) && record.encodedByteCount <= RowLimits.sealedBytes
+        {
           keys[record.objectID] = record
         }
       }

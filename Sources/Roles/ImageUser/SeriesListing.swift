@@ -99,7 +99,7 @@ struct SeriesListing {
     }
     let listed = ListedItem(item: item)
     reply.items.append(listed)
-    replyBytes += listed.encoded().count
+    replyBytes += listed.encodedByteCount
     if let file { call.context.audit(files: [file.fileID]) }
   }
 }

@@ -79,7 +79,7 @@ package enum RecordRules {
   }
 
   package static func check(_ set: SetCodes) throws(RPCError) {
-    guard set.objects.count <= maximumRecoded, set.encoded().count <= maximumRecodedBytes else {
+    guard set.objects.count <= maximumRecoded, set.encodedByteCount <= maximumRecodedBytes else {
       throw RPCError(
         .invalidArgument,
         "a call may re-code \(maximumRecoded) objects, with \(maximumRecodedBytes) bytes")

@@ -338,7 +338,7 @@ public final class SlaveService: Sendable {
       for order in try await trash.parts.orders(of: name)
       where orderBytes < 2 * Self.maximumOrderBytes && !reply.orders.contains(order) {
         reply.orders.append(order)
-        orderBytes += order.encoded().count
+        orderBytes += order.encodedByteCount
       }
     }
     reply.more = reply.names.count < names.count

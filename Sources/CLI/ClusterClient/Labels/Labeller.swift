@@ -186,7 +186,7 @@ package struct Labeller: Sendable {
       let changes = steps.enumerated().filter { rows[$1.row].isVerbatim == verbatim }.map {
         (index: $0, change: LabelChange(target: $1.target, labels: rows[$1.row].labels))
       }
-      for part in changes.calls(sizeBytes: { $0.change.encoded().count }) {
+      for part in changes.calls(sizeBytes: { $0.change.encodedByteCount }) {
         let answers = try await call(LabelRequest(changes: part.map(\.change), verbatim: verbatim))
         for (sent, answer) in zip(part, answers) { outcomes[sent.index] = answer }
       }

@@ -101,7 +101,8 @@ struct ImportCommand: ClusterCommand {
     -> [CommandFailure]
   {
     var failures: [ItemFailure] = []
-    for targets in names.map({ SubjectTarget(name: $0) }).calls(sizeBytes: { $0.encoded().count }) {
+    for targets in names.map({ SubjectTarget(name: $0) }).calls(sizeBytes: { $0.encodedByteCount })
+    {
       let request = WithholdRequest(
         command: owner.cluster.command.bytes, targets: targets, withheld: true)
       failures += try await owner.change(ImageOwnerMethods.withhold, request, count: targets.count)

@@ -160,7 +160,7 @@ struct AuditShowCommand: ClusterCommand {
         }
         if reply.damaged { addProblem("the journal is damaged") }
         entries += accepted
-        bytes += reply.encoded().count + accepted.reduce(0) { $0 + 300 + 64 * $1.files.count }
+        bytes += reply.encodedByteCount + accepted.reduce(0) { $0 + 300 + 64 * $1.files.count }
         guard bytes < Self.maximumAnswerBytes else {
           addProblem("too many entries; older ones are missing", advice: "use --id or --person")
           break

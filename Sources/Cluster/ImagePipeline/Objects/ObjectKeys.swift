@@ -42,7 +42,7 @@ package struct PartCipher {
   }
 
   package func seal(_ message: some WireMessage) -> [UInt8] {
-    let size = message.encoded().count.roundedUp(to: Self.step)
+    let size = message.encodedByteCount.roundedUp(to: Self.step)
     return PaddedText(message).sealed(to: size, under: key, Self.ofMessage)
   }
 

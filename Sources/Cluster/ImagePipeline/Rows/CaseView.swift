@@ -182,9 +182,17 @@ extension FileEntry {
 extension KeySource {
   /// The keys, fetched again if rows need newer ones.
   public func ring(opening rows: [SealedRow], at site: String) async -> KeyRing {
-    let needs = Set(rows.flatMap { $0.keys(at: site) }).map {
-      KeyNeed.key($0.name, version: $0.version)
+    let known = ring
+    var needs: [KeyNeed] = []
+    var last: KeyID?
+    for row in rows {
+      // Most rows have the same key.
+      for key in row.keys(at: site) where key != exchange(&last, with: key) {
+        if known.key(key.name, version: key.version) != nil { continue }
+        needs.append(.key(key.name, version: key.version))
+      }
     }
+    if needs.isEmpty { return known }
     return (try? await ring(meeting: Set(needs))) ?? ring
   }
 }

@@ -73,7 +73,7 @@ public struct RowCipher: Sendable {
   /// An upper bound for the size of a row in a commit.
   public static func maximumBytes(of row: PlainRow) -> Int {
     let diagnoses = row.content.labels.count { $0.key == Label.diagnosis }
-    return paddedBytes(of: row) + row.facts.encoded().count + 48 * diagnoses + 340
+    return paddedBytes(of: row) + row.facts.encodedByteCount + 48 * diagnoses + 340
   }
 
   /// Opens a row of this daemon's own site.
@@ -155,7 +155,7 @@ public struct RowCipher: Sendable {
     var content = row.content
     let labels = exchange(&content.labels, with: [])
     content.namesPatient = true
-    let needed = labels.reduce(content.encoded().count) {
+    let needed = labels.reduce(content.encodedByteCount) {
       $0 + ($1.hasPlace ? 48 : 12) + $1.key.utf8.count + $1.value.utf8.count.roundedUp(to: 64)
     }
     guard [.labels, .list].contains(row.name.kind) else { return needed.roundedUp(to: 32) }

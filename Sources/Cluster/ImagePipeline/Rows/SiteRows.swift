@@ -56,7 +56,7 @@ public struct SiteRows: Sendable {
       var bytes = 0
       while var reply = try await call.receiveMessage() {
         try await reduce(&reply)
-        bytes += reply.encoded().count + MemoryLayout<Reply>.stride
+        bytes += reply.encodedByteCount + MemoryLayout<Reply>.stride
         guard bytes <= Self.maximumBytes else {
           throw RPCError(.outOfRange, "this selects too much for one command; select a part")
         }

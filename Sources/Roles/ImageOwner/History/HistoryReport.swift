@@ -119,7 +119,7 @@ struct HistoryReport {
 
   /// Sends the entries in at least one message, each with the other fields of `template`.
   func send(_ template: HistoryReply, by send: (HistoryReply) async throws -> Void) async throws {
-    let parts = entries.parts(ofBytes: 256 << 10) { $0.encoded().count }
+    let parts = entries.parts(ofBytes: 256 << 10) { $0.encodedByteCount }
     for part in parts.isEmpty ? [[]] : parts {
       var reply = template
       reply.entries = part

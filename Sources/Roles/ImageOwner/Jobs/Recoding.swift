@@ -148,7 +148,7 @@ extension ImageOwner {
   func setCodes(_ objects: [RecodedObject]) async throws -> Int {
     var done = 0
     for batch in objects.parts(
-      ofBytes: Self.batchBytes, sizeBytes: { max(200, $0.encoded().count) })
+      ofBytes: Self.batchBytes, sizeBytes: { max(200, $0.encodedByteCount) })
     {
       done += try await send(batch)
     }

@@ -108,7 +108,7 @@ struct CaseLists: Sendable {
   private func checkRoom(for list: CaseList, replacing old: CaseList?, _ context: CallContext)
     async throws
   {
-    let growsLarge = list.encoded().count > max(Self.smallBytes, old?.encoded().count ?? 0)
+    let growsLarge = list.encodedByteCount > max(Self.smallBytes, old?.encodedByteCount ?? 0)
     guard old == nil || growsLarge else { return }
     let lists = try await all(context)
     let ofAuthor = lists.count { $0.author == list.author }
@@ -117,7 +117,7 @@ struct CaseLists: Sendable {
         .listFull,
         "a person can have \(Self.maximumOfAuthor) lists, and a site \(Self.maximumLists)")
     }
-    if growsLarge, lists.reduce(0, { $0 + $1.encoded().count }) >= Self.maximumTotalBytes {
+    if growsLarge, lists.reduce(0, { $0 + $1.encodedByteCount }) >= Self.maximumTotalBytes {
       throw RPCError(.listFull, "the lists of a site can have \(Self.maximumTotalBytes >> 20) MiB")
     }
   }
@@ -141,7 +141,7 @@ struct CaseLists: Sendable {
         .invalidArgument,
         "a label may have \(maximumNameBytes) bytes, and a note \(maximumNoteBytes)")
     }
-    guard list.entries.count <= maximumEntries, list.encoded().count <= maximumBytes else {
+    guard list.entries.count <= maximumEntries, list.encodedByteCount <= maximumBytes else {
       throw RPCError(
         .listFull, "a list may have \(maximumEntries) cases and \(maximumBytes >> 10) KiB of notes")
     }

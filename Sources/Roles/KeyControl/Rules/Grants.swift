@@ -82,7 +82,7 @@ extension KeyStoreContents {
     guard
       state.grants.count(where: { Identity.site(of: $0.grantedBy) == caller.site })
         < Self.maximumGrantsOfSite,
-      ListGrantsReply(grants: state.grants).encoded().count < Self.maximumGrantsBytes
+      ListGrantsReply(grants: state.grants).encodedByteCount < Self.maximumGrantsBytes
     else {
       throw RPCError(.tooManyKeys, "there are too many grants; withdraw some first")
     }

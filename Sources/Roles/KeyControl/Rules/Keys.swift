@@ -81,7 +81,7 @@ extension KeyStoreContents {
         .tooManyVersions,
         "key \(name) has \(Self.maximumLiveVersions) versions; rewrap and retire old ones first")
     }
-    guard inventory.encoded().count < Self.maximumInventoryBytes * (isUrgent ? 4 : 3) / 4 else {
+    guard inventory.encodedByteCount < Self.maximumInventoryBytes * (isUrgent ? 4 : 3) / 4 else {
       throw RPCError(.tooManyKeys, "the key store is full: it lists \(state.keys.count) keys")
     }
     guard

@@ -45,7 +45,7 @@ struct CodeCalls: Sendable {
           try $0.record($1, pictures: request.withoutRegions ? .withoutRegions : .whole)
         }
         for record in batch {
-          room -= record.encoded().count
+          room -= record.encodedByteCount
           guard records.isEmpty || room >= 0 && records.count < CallLimits.pageLimit(request.limit)
           else { return ListFilesReply(records: records, more: true) }
           records.append(record)

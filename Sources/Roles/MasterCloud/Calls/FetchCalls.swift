@@ -106,7 +106,7 @@ struct FetchCalls: Sendable {
       }
       let record = try known?.record ?? reader.bareRecord(of: entry, object)
       let requested = try reader.requested(file, of: object, entry)
-      recordBytes += requested.recordBytes + (known == nil ? record.encoded().count : 0)
+      recordBytes += requested.recordBytes + (known == nil ? record.encodedByteCount : 0)
       if !request.withoutContent { contentBytes += requested.file.sealedBytes }
       let fits = recordBytes <= FetchBatch.recordBytes && contentBytes <= FetchBatch.contentBytes
       guard fits || found.isEmpty else { break }

@@ -33,7 +33,7 @@ struct FileListing: Sendable {
       guard let (bare, all) = try await files(of: id, among: selection?[id] ?? [nil]) else {
         continue
       }
-      room -= bare.encoded().count
+      room -= bare.encodedByteCount
       let files = Array(all.first(fitting: room).prefix(left))
       room -= files.reduce(0) { $0 + $1.recordBytes }
       left -= files.count

@@ -101,7 +101,7 @@ struct NameLookup: Sendable {
     context.audit(files: rest.map(\.file.fileID))
     repeat {
       var part = record
-      var files = rest.first(fitting: CallLimits.replyBytes - record.encoded().count)
+      var files = rest.first(fitting: CallLimits.replyBytes - record.encodedByteCount)
       rest.removeFirst(files.count)
       try await fetches.describeIfReadable(&files, mayBeOld: false, within: context)
       for file in files.map(\.file) {
@@ -123,7 +123,7 @@ private struct Output {
   var bytes = 0
 
   mutating func add(_ part: LookupReply) async throws {
-    let size = part.encoded().count
+    let size = part.encodedByteCount
     if bytes > 0, bytes + size > CallLimits.replyBytes {
       try await call.send(exchange(&reply, with: LookupReply()))
       bytes = 0

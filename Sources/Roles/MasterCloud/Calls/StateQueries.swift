@@ -71,7 +71,7 @@ struct StateQueries: Sendable {
       var bytes = 0
       for item in items.prefix(Self.itemsAtOnce) {
         let value = try query(reader, item)
-        bytes += value?.encoded().count ?? 0
+        bytes += value?.encodedByteCount ?? 0
         guard bytes <= Self.batchBytes || results.isEmpty else { break }
         results.append(value)
       }

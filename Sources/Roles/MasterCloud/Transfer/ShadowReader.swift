@@ -116,12 +116,13 @@ struct ShadowReader: Sendable {
       let hasOutage = slaves.bucket(of: placement.slave)?.problem.isEmpty == false
       return hasOutage || slaves.isLate(placement.slave) ? 1 : 0
     }
-    return placements.map { placement in
+    let keys = placements.map { placement in
       var hasher = Hasher()
       hasher.combine(seed)
       hasher.combine(placement.slave)
-      return (key: (rank(placement), hasher.finalize()), placement: placement)
-    }.sorted { $0.key < $1.key }.map(\.placement)
+      return (rank(placement), hasher.finalize())
+    }
+    return placements.indices.sorted { keys[$0] < keys[$1] }.map { placements[$0] }
   }
 
   /// Reads a window of one shadow. A corrupt one is recorded for repair.

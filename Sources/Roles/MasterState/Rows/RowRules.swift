@@ -19,7 +19,7 @@ package enum RowRules {
     try require(
       [0, ObjectLimits.tokenBytes].contains(commit.caller.count), "a token as its caller")
     try require(
-      commit.rows.reduce(0) { $0 + $1.encoded().count } <= limit, "rows of at most \(limit) bytes")
+      commit.rows.reduce(0) { $0 + $1.encodedByteCount } <= limit, "rows of at most \(limit) bytes")
     try require(Set(commit.rows.map(\.name)).count == commit.rows.count, "each row only once")
     try require(
       commit.conditions.allSatisfy { $0.id.count == ObjectLimits.tokenBytes },

@@ -9,6 +9,7 @@ package struct RowTable: StateTable {
   let site: String
 
   private static let named = "rows WHERE site = ? AND kind = ? AND id = ?"
+  private static let latest = "SELECT body FROM \(named) ORDER BY version DESC LIMIT 1"
 
   private func key(_ name: RowName) -> [DatabaseValue] {
     [.text(site), .number(name.kind.rawValue), .blob(name.id)]
@@ -17,7 +18,7 @@ package struct RowTable: StateTable {
   // MARK: Reads
 
   package func present(_ name: RowName) throws -> SealedRow? {
-    try database.message("SELECT body FROM \(Self.named) ORDER BY version DESC LIMIT 1", key(name))
+    try database.message(Self.latest, key(name))
   }
 
   /// Returns 0 if the row does not exist.

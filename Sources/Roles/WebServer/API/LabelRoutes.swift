@@ -25,7 +25,7 @@ struct LabelRoutes {
     while !rest.isEmpty {
       var sizeBytes = 0
       let changes = rest.prefix(RowLimits.targets).prefix { change in
-        defer { sizeBytes += change.encoded().count }
+        defer { sizeBytes += change.encodedByteCount }
         return sizeBytes < Self.callBytes
       }
       rest = rest.dropFirst(changes.count)
