@@ -49,6 +49,26 @@ import Testing
         == [.withhold, .store])
   }
 
+  @Test func aSoleRemovedInstanceIsNamedInsteadOfItsSeries() async throws {
+    for id in [first.fileID, first.seriesID] {
+      let removal = try await fixture.remove(id)
+      #expect(try await fixture.history().last?.subject == id)
+      let undo = try await fixture.undo(removal.command)
+      #expect(undo.entries.map(\.subject) == [id])
+      #expect(try await fixture.history().last?.subject == id)
+    }
+  }
+
+  @Test func anEditedNoteIsCountedButNotShown() {
+    func row(_ notes: String...) -> PlainRow {
+      var row = PlainRow(RowName(.list, first.fileID))
+      row.content.value = CaseList(name: "t", entries: notes.map { .init(note: $0) }).encoded()
+      return row
+    }
+    #expect(RowField.list.text(from: row("a", "b"), to: row("a", "c")) == "list: t, edited 1 case")
+    #expect(RowField.list.text(from: row("a"), to: row("a", "c")) == "list: t (1) -> t (2)")
+  }
+
   @Test func anotherOwnerTakesBackEachKindOfChange() async throws {
     let second = try OwnerFixture(beside: fixture)
     let changes: [() async throws -> Void] = [

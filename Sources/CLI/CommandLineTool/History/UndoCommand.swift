@@ -14,7 +14,8 @@ struct UndoCommand: ClusterCommand {
       --yes. An undo is a command too, and can be taken back.
 
       What was changed again by another command stays, and is named. An undo never ends the \
-      withholding of a patient. New series are removed only if you name their upload's command.
+      withholding of a patient. New series are removed only if you name their upload's command. \
+      The plan omits what has its former value already.
 
       EXAMPLE
         sfmedir undo a41f09c2b7d3

@@ -25,7 +25,7 @@ struct HistoryReport {
   }
 
   private var single: [HistoryEntry] = []
-  private var groups: [Group: (entry: HistoryEntry, files: Int)] = [:]
+  private var groups: [Group: (entry: HistoryEntry, files: Int, first: [UInt8]?)] = [:]
 
   /// Answers `History`.
   static func answer(_ call: ServerCall<ChangeSelection, HistoryReply>, at owner: ImageOwner)
@@ -50,10 +50,12 @@ struct HistoryReport {
         report.add(field, of: step)
       }
       guard let object = draft.found.object(step.after.name.id) else { continue }
-      let wanted = draft.found.files(of: object).filter { named.contains($0.file.fileID) }
+      let files = draft.found.files(of: object)
+      let wanted = files.filter { named.contains($0.file.fileID) }
       for (change, numbers) in step.fileChanges(of: object) {
         let shown = named.isEmpty ? numbers : numbers.intersection(wanted.map(\.file.number))
-        report.add(change, files: shown.count, of: step)
+        let first = files.first { shown.contains($0.file.number) }
+        report.add(change, files: shown.count, first: first, of: step)
       }
     }
     try await report.send(HistoryReply(undoDays: undoDays)) { try await call.send($0) }
@@ -78,15 +80,19 @@ struct HistoryReport {
     single.append(entry("the row '\(step.after.name)' became unreadable", step, obstacle))
   }
 
+  /// - Parameter first: one of the files. A sole instance that has gone or returned is named
+  ///   instead of its series.
   mutating func add(
-    _ change: FileChange, files: Int, of step: RowHistory.Step, _ obstacle: Obstacle = Obstacle()
+    _ change: FileChange, files: Int, first: FileCopy? = nil, of step: RowHistory.Step,
+    _ obstacle: Obstacle = Obstacle()
   ) {
     guard files > 0 else { return }
     let group = Group(
       command: step.after.command, series: step.after.facts.parent, change: change,
       obstacle: obstacle)
-    let first = entry("", step, obstacle)
-    groups[group, default: (first, 0)].files += files
+    let entry = entry("", step, obstacle)
+    let isNamed = change != .stored && first?.object.common.dicom != nil
+    groups[group, default: (entry, 0, isNamed ? first?.file.fileID : nil)].files += files
   }
 
   private func entry(_ change: String, _ step: RowHistory.Step, _ obstacle: Obstacle)
@@ -109,6 +115,7 @@ struct HistoryReport {
   var entries: [HistoryEntry] {
     let counted = groups.map { group, sum in
       var entry = sum.entry
+      if sum.files == 1, let file = sum.first { entry.subject = file }
       entry.change = "\(group.change.rawValue) \(SubjectLevel.file.text(count: sum.files))"
       return entry
     }

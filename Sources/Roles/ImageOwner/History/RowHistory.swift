@@ -180,14 +180,22 @@ enum RowField: Hashable {
     case .consents: return "released from the objection of a former patient"
     case .objectKey: return "the key of some files was replaced"
     case .list:
-      return change("list") { row in
-        guard !row.content.value.isEmpty, let list = try? CaseList(decoding: row.content.value)
-        else {
-          return ""
-        }
-        return "\(list.name.cut(to: 60)) (\(list.entries.count))"
+      if let old = before?.list, let new = after.list, old.name == new.name,
+        old.entries.count == new.entries.count
+      {
+        // Notes are not shown, because the caller may not be their author.
+        let kept = Set(old.entries.map { $0.encoded() })
+        let count = new.entries.count { !kept.contains($0.encoded()) }
+        return "list: \(new.name.cut(to: 60)), edited \(count) \(count == 1 ? "case" : "cases")"
       }
+      return change("list") { $0.list.map { "\($0.name.cut(to: 60)) (\($0.entries.count))" } ?? "" }
     }
+  }
+}
+
+extension PlainRow {
+  fileprivate var list: CaseList? {
+    content.value.isEmpty ? nil : try? CaseList(decoding: content.value)
   }
 }
 

@@ -210,7 +210,8 @@ struct UndoPlan {
             text: "only the undo of its command removes a new series", isKept: true)
           report.add(change, files: numbers.count, of: step, rule)
         } else {
-          report.add(change, files: numbers.subtracting(removed).count, of: step)
+          let going = numbers.subtracting(removed)
+          report.add(change, files: going.count, first: going.first.flatMap { files[$0] }, of: step)
           removed.formUnion(numbers)
           for number in numbers { back[number] = nil }
         }
@@ -242,13 +243,15 @@ struct UndoPlan {
       if let present, present.file.fileID == copy.file.fileID {
         // The former copy of the same bytes may be lost.
         restored.append(present)
-        if !draft.isVisible(present) { report.add(.removed, files: 1, of: step) }
+        if !draft.isVisible(present) { report.add(.removed, files: 1, first: copy, of: step) }
         continue
       }
       if let rival = draft.rival(of: copy) {
         if rival.file.fileID == copy.file.fileID { continue }
         guard let upload = uploads[rival.object.row] else {
-          report.add(.removed, files: 1, of: step, Obstacle(text: "another copy was stored since"))
+          report.add(
+            .removed, files: 1, first: copy, of: step,
+            Obstacle(text: "another copy was stored since"))
           continue
         }
         displaced.append(rival)
@@ -259,7 +262,7 @@ struct UndoPlan {
         try draft.passLabels(from: present, to: copy)
       }
       restored.append(copy)
-      report.add(.removed, files: 1, of: step)
+      report.add(.removed, files: 1, first: copy, of: step)
     }
     draft.set(displaced, removed: true)
     draft.set(restored, removed: false)
