@@ -121,6 +121,17 @@ import Testing
       #expect(try await admin.status("rm", "--erase", series) == 66)
       #expect(try await olga.status("rm", "--erase", "--wait", ids[1]) == 1)
       #expect(try await admin.ids("ls") == kept)
+
+      // An order erases all copies of a file, so it must omit one that another patient has now.
+      let pictures = try cluster.files(in: await cluster.phantoms(2, seed: 2))
+      try await admin.lines("upload", pictures[0], pictures[1], "--label", "patient=wrong")
+      let misfiled = try await admin.ids("upload", pictures[0], "--label", "patient=wrong")
+      let id = try #require(misfiled.first)
+      try await admin.lines("rm", id)
+      try await admin.lines("upload", pictures[0], "--label", "patient=right")
+      let ofPatient = try await admin.lines("rm", "--erase", "--wait", "--patient", "wrong").last
+      #expect(ofPatient?["erased"]?.number == 1)
+      #expect(try await cluster.get(id, like: pictures[0]).isIdentical)
     }
   }
 

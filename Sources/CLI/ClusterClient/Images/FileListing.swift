@@ -49,7 +49,7 @@ extension Remote {
     }
   }
 
-  /// The sorted ids of a target's files, also of the removed ones.
+  /// The sorted ids of a target's files, also of removed ones that were not stored again elsewhere.
   package func fileIDs(of target: SubjectTarget) async throws -> [[UInt8]] {
     var ids: Set<FileID> = []
     for removed in [false, true] {
