@@ -51,16 +51,23 @@ struct SearchIndex {
 
   /// Adds an object. If the fill has not reached the object yet, it reads the current record later.
   mutating func insert(_ id: ObjectID, codes: [MaskedCode], in collection: CollectionName) {
-    var counts: [Space: Int] = [:]
-    for code in codes {
-      let space = Space(code, in: collection)
-      let number = counts[space, default: 0]
-      counts[space] = number + 1
-      if number == indices[space, default: []].count {
-        indices[space, default: []].append(HammingIndex(bitCount: Int(code.bits)))
-      }
+    // Most objects have one space, and hashing it takes as long as inserting a code.
+    var rest = codes[...]
+    while let first = rest.first {
+      let space = Space(first, in: collection)
+      let end = rest.partition { Space($0, in: collection) != space }
+      Self.insert(id, codes: rest[..<end], into: &indices[space, default: []])
+      rest = rest[end...]
+    }
+  }
+
+  private static func insert(
+    _ id: ObjectID, codes: ArraySlice<MaskedCode>, into indices: inout [HammingIndex<ObjectID>]
+  ) {
+    for (number, code) in codes.enumerated() {
+      if number == indices.count { indices.append(HammingIndex(bitCount: Int(code.bits))) }
       do {
-        try indices[space, default: []][number].insert(id, code: code.code)
+        try indices[number].insert(id, code: code.code)
       } catch {
         preconditionFailure("a committed code does not fit \(code.bits) bits: \(error)")
       }

@@ -156,7 +156,7 @@ import Testing
     let (master, id) = (harness.master, object.record.objectID)
     let placements = try #require(try await master.state.object(id)).placements
     func lastSlaves() -> Set<String?> {
-      Set((0..<100).map { _ in master.reader.order(placements).last?.slave })
+      Set((0..<100).map { _ in master.reader.order([placements])[0].last?.slave })
     }
     // Each read asks three of the four slaves at random.
     for _ in 0..<50 where !master.slaves.isLate("scs-9") {

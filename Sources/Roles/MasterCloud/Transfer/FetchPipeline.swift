@@ -136,16 +136,17 @@ struct FetchPipeline: Sendable {
     let objects = pieces.map(\.object)
     var opened = [try await OpenedSharing(objects[0], keys: keys)]
     for object in objects.dropFirst() {
-      var sharing = opened.last { $0.id.bytes == object.record.objectID }
+      let id = ObjectID(object.record.objectID)
+      var sharing = opened.last { $0.id == id }
       if sharing == nil { sharing = try? await OpenedSharing(object, keys: keys) }
       guard let sharing else { break }
       opened.append(sharing)
     }
-    let (sharings, seed) = (opened, Int.random(in: 0 ... .max, using: &Runtime.random))
-    let collections = zip(pieces, sharings).map {
+    let sharings = opened
+    let orders = reader.order(objects.map(\.placements))
+    let collections = sharings.enumerated().map { at, sharing in
       ShadowCollection(
-        $0.object, $1, stripes: $0.stripes($1.layout),
-        order: reader.order($0.object.placements, seed: seed))
+        objects[at], sharing, stripes: pieces[at].stripes(sharing.layout), order: orders[at])
     }
     let shadows = try await reader.collect(collections, recordsFaults: !mayBeOld, within: context)
     return try await compute(sizeBytes: shadows.joined().reduce(0) { $0 + $1.body.count }) {

@@ -6,8 +6,8 @@ import Messages
 import RPC
 import Shadows
 
-/// How an object was split, with the decrypted threshold.
-struct OpenedSharing: Sendable {
+/// How an object was split, with the decrypted threshold. All reads of its shadows share one.
+final class OpenedSharing: Sendable {
   let id: ObjectID
   let codec: ShadowCodec
 

@@ -5,7 +5,7 @@ import Shadows
 
 /// The search for r verified shadows of one object. ``ShadowReader`` does the reads for it.
 struct ShadowCollection: Sendable {
-  private let object: StoredObject
+  private let shadowCount: Int
   private let sharing: OpenedSharing
   private let stripes: Range<Int>
   private let order: [ShadowPlacement]
@@ -24,8 +24,12 @@ struct ShadowCollection: Sendable {
   init(
     _ object: StoredObject, _ sharing: OpenedSharing, stripes: Range<Int>, order: [ShadowPlacement]
   ) {
-    (self.object, self.sharing, self.stripes, self.order) = (object, sharing, stripes, order)
-    (remaining, due) = (order.indices, sharing.threshold)
+    shadowCount = object.placements.count
+    self.sharing = sharing
+    self.stripes = stripes
+    self.order = order
+    remaining = order.indices
+    due = sharing.threshold
   }
 
   var isComplete: Bool { shadows.count == sharing.threshold }
@@ -69,7 +73,7 @@ struct ShadowCollection: Sendable {
     let causes = problems.sorted().prefix(3 - others.count) + others
     // Slaves that do not answer may come back, but corrupt shadows stay corrupt.
     return RPCError(
-      object.placements.count - corrupt < sharing.threshold ? .dataLoss : .unavailable,
+      shadowCount - corrupt < sharing.threshold ? .dataLoss : .unavailable,
       "object \(sharing.id) has \(shadows.count) of the \(sharing.threshold) shadows that it needs"
         + " (\(causes.joined(separator: "; ")))",
       reason: .notEnoughShadows)

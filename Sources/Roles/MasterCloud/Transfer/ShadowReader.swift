@@ -43,7 +43,7 @@ struct ShadowReader: Sendable {
     within context: CallContext
   ) async throws -> [Shadow] {
     let usable = object.placements.filter { !excluded.contains($0.index) }
-    let collection = ShadowCollection(object, sharing, stripes: stripes, order: order(usable))
+    let collection = ShadowCollection(object, sharing, stripes: stripes, order: order([usable])[0])
     return try await collect([collection], recordsFaults: true, within: context)[0]
   }
 
@@ -103,26 +103,26 @@ struct ShadowReader: Sendable {
 
   /// Puts reachable slaves with good shadows first, and among them those that answer in time.
   ///
-  /// - Parameter seed: Orders equals at random, which spreads the load. Objects with the same seed
-  ///   prefer the same slaves, which saves calls.
-  func order(
-    _ placements: [ShadowPlacement], seed: Int = .random(in: 0 ... .max, using: &Runtime.random)
-  )
-    -> [ShadowPlacement]
-  {
-    func rank(_ placement: ShadowPlacement) -> Int {
-      if !slaves.isReachable(placement.slave) { return 3 }
-      if bad.contains(placement.name, on: placement.slave) { return 2 }
-      let hasOutage = slaves.bucket(of: placement.slave)?.problem.isEmpty == false
-      return hasOutage || slaves.isLate(placement.slave) ? 1 : 0
+  /// Equals are in a random order, which spreads the load. All lists prefer the same slaves, which
+  /// saves calls.
+  func order(_ lists: [[ShadowPlacement]]) -> [[ShadowPlacement]] {
+    var known: [String: (rank: Int, lot: UInt64)] = [:]
+    var lots = SplitMix64(seed: Runtime.random.next())
+    func rank(of slave: String) -> Int {
+      if !slaves.isReachable(slave) { return 3 }
+      return slaves.bucket(of: slave)?.problem.isEmpty == false || slaves.isLate(slave) ? 1 : 0
     }
-    let keys = placements.map { placement in
-      var hasher = Hasher()
-      hasher.combine(seed)
-      hasher.combine(placement.slave)
-      return (rank(placement), hasher.finalize())
+    func key(_ placement: ShadowPlacement) -> (rank: Int, lot: UInt64) {
+      let slave = placement.slave
+      var key = known[slave] ?? (rank(of: slave), lots.next())
+      known[slave] = key
+      if bad.contains(placement.name, on: slave) { key.rank = max(2, key.rank) }
+      return key
     }
-    return placements.indices.sorted { keys[$0] < keys[$1] }.map { placements[$0] }
+    return lists.map { placements in
+      let keys = placements.map(key)
+      return placements.indices.sorted { keys[$0] < keys[$1] }.map { placements[$0] }
+    }
   }
 
   /// Reads a window of one shadow. A corrupt one is recorded for repair.

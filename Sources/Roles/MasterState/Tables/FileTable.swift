@@ -29,6 +29,15 @@ package struct FileTable: StateTable {
   static let maximumAlike = 64
   private static let columns = "f.number, file_id, removed_at, erased, instance, salt"
   private static let byNumber = "SELECT \(columns) FROM files f WHERE object = ? AND number = ?"
+  private static let byID = selection(by: .id)
+  private static let byInstance = selection(by: .instance)
+
+  private static func selection(by key: Key) -> String {
+    """
+    SELECT \(columns), object_id, site FROM files f CROSS JOIN objects o ON o.number = object
+    WHERE substr(\(key.rawValue), 1, \(indexedBytes)) = ? ORDER BY object, f.number
+    """
+  }
 
   // MARK: Reads
 
@@ -60,10 +69,7 @@ package struct FileTable: StateTable {
   func copies(_ key: Key, startingLike name: [UInt8]) throws -> [Copy] {
     if name.isEmpty { return [] }
     return try database.all(
-      """
-      SELECT \(Self.columns), object_id, site FROM files f CROSS JOIN objects o ON o.number = object
-      WHERE substr(\(key.rawValue), 1, \(Self.indexedBytes)) = ? ORDER BY object, f.number
-      """, [.blob(Array(name.prefix(Self.indexedBytes)))]
+      key == .id ? Self.byID : Self.byInstance, [.blob(Array(name.prefix(Self.indexedBytes)))]
     ) { Copy(objectID: $0.blob(6), site: $0.text(7), file: Self.file($0)) }
   }
 
