@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import ImagePipeline
 import Keys
 import Messages
 import SQLite
@@ -65,8 +66,7 @@ package struct IndexProgress: Codable, Sendable {
   }
 
   mutating func noteKeys(of record: ObjectRecord, missingIn keys: KeyRing) {
-    for key in record.rows.flatMap({ $0.keys(at: record.site) })
-    where keys.key(key.name, version: key.version) == nil {
+    for key in keys.missingKeys(for: record.rows, at: record.site) {
       guard missing.count < 1000, let name = key.name.collection,
         name.site.utf8.count + name.name.utf8.count < 200
       else { continue }

@@ -18,6 +18,8 @@ public final class CaseView: Sendable {
   /// The numbers of the files that are removed or gone.
   public let hidden: Set<UInt32>
   private let joined: JoinedRows
+  /// The study's Patient ID as a label, if the files state none.
+  private let patientLabels: [Label]
 
   /// Opens the record. This is fast enough for an event loop.
   public init(_ record: ObjectRecord, keys ring: KeyRing) throws(PipelineError) {
@@ -30,6 +32,8 @@ public final class CaseView: Sendable {
     self.id = id
     self.joined = joined
     lineage = joined.lineage
+    let isUnstated = !joined.patient.isEmpty && summary.common?.patientIDs.isEmpty == true
+    patientLabels = isUnstated ? [Label(key: Label.patient, value: joined.patient)] : []
     let numbers = joined.object.removed + record.files.filter(\.isGone).map(\.number)
     hidden = Set(numbers.filter { $0 < record.fileCount })
   }
@@ -105,12 +109,9 @@ public final class CaseView: Sendable {
   /// level counts.
   public func labels(of file: FileID? = nil) -> [Label] {
     var levels = levels(of: file)
-    if summary.common?.patientIDs.isEmpty == true, !joined.patient.isEmpty {
-      levels.insert([Label(key: Label.patient, value: joined.patient)], at: 0)
-    }
     // A report of the whole study must not hide the text of a file that is a report itself.
     levels.insert(summary.common?.labels ?? [], at: levels.count - (file == nil ? 0 : 1))
-    return levels.reduce([]) { $0.overridden(by: $1) }
+    return levels.reduce(patientLabels) { $0.overridden(by: $1) }
   }
 
   private func levels(of file: FileID?) -> [[Label]] {
@@ -183,16 +184,24 @@ extension KeySource {
   /// The keys, fetched again if rows need newer ones.
   public func ring(opening rows: [SealedRow], at site: String) async -> KeyRing {
     let known = ring
-    var needs: [KeyNeed] = []
+    let needs = known.missingKeys(for: rows, at: site).map {
+      KeyNeed.key($0.name, version: $0.version)
+    }
+    return needs.isEmpty ? known : (try? await ring(meeting: Set(needs))) ?? ring
+  }
+}
+
+extension KeyRing {
+  /// The keys that a site's rows need, and that this ring lacks.
+  package func missingKeys(for rows: [SealedRow], at site: String) -> Set<KeyID> {
+    var missing: Set<KeyID> = []
     var last: KeyID?
     for row in rows {
       // Most rows have the same key.
-      for key in row.keys(at: site) where key != exchange(&last, with: key) {
-        if known.key(key.name, version: key.version) != nil { continue }
-        needs.append(.key(key.name, version: key.version))
+      for id in row.keys(at: site) where id != exchange(&last, with: id) {
+        if key(id.name, version: id.version) == nil { missing.insert(id) }
       }
     }
-    if needs.isEmpty { return known }
-    return (try? await ring(meeting: Set(needs))) ?? ring
+    return missing
   }
 }
