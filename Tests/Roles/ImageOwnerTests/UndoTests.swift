@@ -57,6 +57,8 @@ import Testing
       #expect(undo.entries.map(\.subject) == [id])
       #expect(try await fixture.history().last?.subject == id)
     }
+    let ofFile = try await fixture.history(.init(target: .init(name: .id(first.fileID))))
+    #expect(ofFile.last?.subject == first.seriesID)
   }
 
   @Test func anEditedNoteIsCountedButNotShown() {

@@ -15,7 +15,7 @@ struct UndoCommand: ClusterCommand {
 
       What was changed again by another command stays, and is named. An undo never ends the \
       withholding of a patient. New series are removed only if you name their upload's command. \
-      The plan omits what has its former value already.
+      The plan omits values that are already restored.
 
       EXAMPLE
         sfmedir undo a41f09c2b7d3

@@ -54,7 +54,8 @@ struct HistoryReport {
       let wanted = files.filter { named.contains($0.file.fileID) }
       for (change, numbers) in step.fileChanges(of: object) {
         let shown = named.isEmpty ? numbers : numbers.intersection(wanted.map(\.file.number))
-        let first = files.first { shown.contains($0.file.number) }
+        // The history of one file does not show whether its command has changed others.
+        let first = named.isEmpty ? files.first { shown.contains($0.file.number) } : nil
         report.add(change, files: shown.count, first: first, of: step)
       }
     }
@@ -80,7 +81,7 @@ struct HistoryReport {
     single.append(entry("the row '\(step.after.name)' became unreadable", step, obstacle))
   }
 
-  /// - Parameter first: one of the files. A sole instance that has gone or returned is named
+  /// - Parameter first: one of the files. A sole instance that was removed or restored is named
   ///   instead of its series.
   mutating func add(
     _ change: FileChange, files: Int, first: FileCopy? = nil, of step: RowHistory.Step,
@@ -109,6 +110,11 @@ struct HistoryReport {
       command: row.command, person: row.content.person,
       timeMilliseconds: row.content.writtenAtMilliseconds, action: row.content.action,
       subject: subject, change: change, obstacle: obstacle.text, isKept: obstacle.isKept)
+  }
+
+  /// The subjects of all entries, and the series of named instances.
+  var subjects: Set<[UInt8]> {
+    Set(entries.map(\.subject) + groups.keys.map(\.series)).subtracting([[]])
   }
 
   /// The oldest first.

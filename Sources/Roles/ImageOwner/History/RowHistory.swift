@@ -181,11 +181,10 @@ enum RowField: Hashable {
     case .objectKey: return "the key of some files was replaced"
     case .list:
       if let old = before?.list, let new = after.list, old.name == new.name,
-        old.entries.count == new.entries.count
+        old.entries.map(\.fileID) == new.entries.map(\.fileID), old.entries != new.entries
       {
         // Notes are not shown, because the caller may not be their author.
-        let kept = Set(old.entries.map { $0.encoded() })
-        let count = new.entries.count { !kept.contains($0.encoded()) }
+        let count = zip(old.entries, new.entries).count { $0 != $1 }
         return "list: \(new.name.cut(to: 60)), edited \(count) \(count == 1 ? "case" : "cases")"
       }
       return change("list") { $0.list.map { "\($0.name.cut(to: 60)) (\($0.entries.count))" } ?? "" }

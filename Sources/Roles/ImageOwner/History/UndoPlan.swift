@@ -50,7 +50,7 @@ struct UndoPlan {
       let ids = changes.filter { [.series, .object].contains($0.name.kind) }
         .map { $0.name.kind == .series ? $0.name.id : $0.facts.parent }
       series.formUnion(ids.compactMap { SeriesID($0) })
-      call.context.audit(files: Array(Set(plan.report.entries.map(\.subject)).subtracting([[]])))
+      call.context.audit(files: Array(plan.report.subjects))
       try await committer.commit(draft)
       if !changes.isEmpty { reply.command = committer.command.id.bytes }
       return plan.report
@@ -218,7 +218,9 @@ struct UndoPlan {
       }
     }
     draft[object.row].facts.removed = removed.sorted()
-    returning += back.compactMap { number, step in files[number].map { ($0, step) } }
+    returning += back.sorted { $0.key < $1.key }.compactMap { number, step in
+      files[number].map { ($0, step) }
+    }
   }
 
   /// A rejection note is a new series too, but it would keep its instances out.
