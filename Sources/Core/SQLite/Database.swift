@@ -44,7 +44,7 @@ package final class Database {
   /// A database that writes no file, not even to sort. It cannot roll back.
   package static func inMemory() throws(DatabaseError) -> Database {
     let database = try Database(name: ":memory:", vfs: nil)
-    // Each page wastes half a row, and rows may have a kilobyte.
+    // Use large pages, because each page wastes about half a row.
     try database.execute(
       "PRAGMA page_size = 16384; PRAGMA temp_store = MEMORY; PRAGMA journal_mode = OFF")
     return database

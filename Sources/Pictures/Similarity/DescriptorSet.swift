@@ -47,7 +47,7 @@ public struct DescriptorSet: Sendable {
     static let entryCount = 4096
     private static let block = SFMEDIR_DESCRIPTOR_BLOCK
 
-    /// Arrays that grow would end with twice the room.
+    /// Reserves the full capacity, because arrays that grow can take twice the memory.
     init() {
       objects.reserveCapacity(Self.entryCount)
       files.reserveCapacity(Self.entryCount)

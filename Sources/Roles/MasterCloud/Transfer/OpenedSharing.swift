@@ -6,7 +6,9 @@ import Messages
 import RPC
 import Shadows
 
-/// How an object was split, with the decrypted threshold. All reads of its shadows share one.
+/// How an object was split, with the decrypted threshold.
+///
+/// This is a class so that reads do not copy it.
 final class OpenedSharing: Sendable {
   let id: ObjectID
   let codec: ShadowCodec

@@ -106,15 +106,15 @@ struct ShadowReader: Sendable {
   /// Equals are in a random order, which spreads the load. All lists prefer the same slaves, which
   /// saves calls.
   func order(_ lists: [[ShadowPlacement]]) -> [[ShadowPlacement]] {
-    var known: [String: (rank: Int, lot: UInt64)] = [:]
-    var lots = SplitMix64(seed: Runtime.random.next())
+    var known: [String: (rank: Int, tieBreaker: UInt64)] = [:]
+    var random = SplitMix64(seed: Runtime.random.next())
     func rank(of slave: String) -> Int {
       if !slaves.isReachable(slave) { return 3 }
       return slaves.bucket(of: slave)?.problem.isEmpty == false || slaves.isLate(slave) ? 1 : 0
     }
-    func key(_ placement: ShadowPlacement) -> (rank: Int, lot: UInt64) {
+    func key(_ placement: ShadowPlacement) -> (rank: Int, tieBreaker: UInt64) {
       let slave = placement.slave
-      var key = known[slave] ?? (rank(of: slave), lots.next())
+      var key = known[slave] ?? (rank(of: slave), random.next())
       known[slave] = key
       if bad.contains(placement.name, on: slave) { key.rank = max(2, key.rank) }
       return key
