@@ -23,7 +23,7 @@ package final class Database {
   private var connection: OpaquePointer?
   private var statements: [StatementKey: OpaquePointer] = [:]
 
-  /// Hashing a statement's whole text would take as long as a lookup in a table.
+  /// Hashes only the length, because statements are long and few.
   private struct StatementKey: Hashable {
     let sql: String
 

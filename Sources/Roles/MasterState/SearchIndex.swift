@@ -51,7 +51,7 @@ struct SearchIndex {
 
   /// Adds an object. If the fill has not reached the object yet, it reads the current record later.
   mutating func insert(_ id: ObjectID, codes: [MaskedCode], in collection: CollectionName) {
-    // Most objects have one space, and hashing it takes as long as inserting a code.
+    // Look up each space once. Most objects have only one.
     var rest = codes[...]
     while let first = rest.first {
       let space = Space(first, in: collection)
