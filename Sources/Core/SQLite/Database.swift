@@ -46,7 +46,7 @@ package final class Database {
     let database = try Database(name: ":memory:", vfs: nil)
     // Use large pages, because each page wastes about half a row.
     try database.execute(
-      "PRAGMA page_size = 16384; PRAGMA temp_store = MEMORY; PRAGMA journal_mode = OFF")
+      "PRAGMA page_size = 32768; PRAGMA temp_store = MEMORY; PRAGMA journal_mode = OFF")
     return database
   }
 
