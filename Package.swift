@@ -205,7 +205,7 @@ package.targets += layer(
 package.targets += layer(
   "Roles",
   .target(name: "KeyControl", dependencies: ["Base", "DaemonSupport", "Enrollment",
-    "Keys", "Messages", "Monitoring", "RPC", "Shadows", logging]),
+    "Keys", "Messages", "RPC", "Shadows", logging]),
   .target(name: "MasterState", dependencies: ["Base", "Consensus", "Enrollment", "HammingIndex",
     "Keys", "Messages", "RPC", "Raft", "SQLite"]),
   .target(name: "MasterCloud", dependencies: ["Audit", "Base", "Consensus", "DaemonSupport",
@@ -235,8 +235,9 @@ package.targets += layer(
     "ImageOwner", "ImagePipeline", "ImageTestSupport", "Imaging", "Keys", "Messages", "RPC",
     "Similarity", "TestScheduling", "TestSupport"]),
   .testTarget(name: "ImageUserTests", dependencies: ["Base", "Catalogue", "DaemonSupport", "Dicom",
-    "Enrollment", "ImageEncoder", "ImagePipeline", "ImageTestSupport", "ImageUser",
-    "Imaging", "Keys", "Messages", "RPC", "Similarity", "TestScheduling", "TestSupport"]),
+    "Enrollment", "ImageEncoder", "ImagePipeline", "ImageTestSupport", "ImageUser", "ImageOwner",
+    "Imaging", "Keys", "MasterCloud", "MasterState",
+    "Messages", "RPC", "Similarity", "TestScheduling", "TestSupport"]),
   .testTarget(name: "KeyControlTests", dependencies: ["Audit", "Base", "DaemonSupport",
     "Enrollment", "KeyControl", "Keys", "Messages", "RPC", "Simulator", "SlaveCloud",
     "TestScheduling", "TestSupport", "Transport",
@@ -253,14 +254,18 @@ package.targets += layer(
   .target(name: "Terminal", dependencies: ["Base", "Messages", "RPC", argumentParser],
     swiftSettings: cold),
   .target(name: "ClusterClient", dependencies: ["Base", "CWire", "DaemonSupport", "Dicom",
-    "Enrollment", "ImagePipeline", "Imaging", "Messages", "RPC", "Secrets", "Terminal",
+    "Enrollment", "ImagePipeline", "Imaging", "Messages", "RPC", "Terminal",
     argumentParser, logging], swiftSettings: cold),
   .target(name: "DevCluster", dependencies: ["Base", "ClusterClient", "DaemonSupport", "Enrollment",
     "HTTPClient", "ImageEncoder", "KeyControl", "Messages", "Processes", "RPC", "Similarity",
     "Terminal", logging], swiftSettings: cold),
-  .target(name: "CommandLineTool", dependencies: ["Audit", "Base", "Buckets", "ClusterClient",
+  .target(name: "ArchiveReader", dependencies: ["Base", "Buckets", "ClusterClient", "DaemonSupport",
+    "Enrollment", "ImagePipeline", "KeyControl", "Keys", "MasterState", "Messages", "RPC", "SQLite",
+    "SegmentStore", "Shadows", "SlaveCloud", "Terminal"], swiftSettings: cold),
+  .target(name: "CommandLineTool", dependencies: ["ArchiveReader", "Audit", "Base", "ClusterClient",
+    "DaemonSupport",
     "DevCluster", "Dicom", "Enrollment", "ImagePipeline", "Imaging", "KeyControl", "Keys",
-    "MasterCloud", "Messages", "RPC", "SegmentStore", "Terminal", argumentParser, logging],
+    "MasterCloud", "MasterState", "Messages", "RPC", "SegmentStore", "Terminal", argumentParser],
     swiftSettings: cold),
   .testTarget(name: "CommandLineToolTests", dependencies: ["Base", "ClusterClient",
     "CommandLineTool", "DaemonSupport", "DevCluster", "Enrollment", "ImagePipeline", "Messages",
@@ -293,8 +298,8 @@ package.targets += layer(
   .testTarget(name: "ClusterTests", dependencies: ["Base", "ClusterClient", "Consensus",
     "DevCluster", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline",
     "ImageTestSupport", "Imaging", "KeyControl", "Keys", "LearningMessages", "LearningPolicy",
-    "Messages", "RPC", "Raft", "SQLite", "Similarity", "TestScheduling", "TestSupport", logging],
-    exclude: ["hub.py"]))
+    "Messages", "RPC", "Raft", "SQLite", "SegmentStore", "Similarity", "TestScheduling",
+    "TestSupport", logging], exclude: ["hub.py"]))
 
 // Training and federation, with their own programs. No program of the archive links them.
 package.targets += layer(

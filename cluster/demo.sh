@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Demonstrates SFMedIR with a cluster of real daemons on this machine: stores files while a slave
 # and the leading master crash, finds similar cases, compares every original, takes back two
-# mistakes, and erases a file.
+# mistakes, and erases a file. Then it destroys the masters and the keys, and restores the archive.
 #
 # Usage: cluster/demo.sh             with a synthetic archive
 #        IMAGES=DIR cluster/demo.sh  with the files in DIR
@@ -252,10 +252,29 @@ remove_one() {
   # The audit and the erasure need all nodes.
   "$sfmedir" dev restart --dir "$work/cluster" "$victim" >/dev/null
   "$sfmedir" admin audit --id "$id"
-  step 'Erasing it from all disks'
+  step 'Erasing it for good'
   "$sfmedir" rm --erase --receipt receipt.txt "$id" >/dev/null
   [ -s receipt.txt ] || fail 'the receipt is missing'
-  printf 'all nodes have confirmed; the signed receipt is receipt.txt\n'
+  printf 'the signed receipt.txt names the day on which the slaves destroy its last byte\n'
+}
+
+destroy_and_restore() {
+  step 'Destroying both masters, the witness and the key control entity, with their disks'
+  local node sheet=cluster/secrets/recovery-sheet.txt
+  "$sfmedir" export before --all >/dev/null
+  for node in mcs-1 mcs-2 witness-1 kce-1; do
+    "$sfmedir" dev kill --dir "$work/cluster" "$node"
+    rm -r "cluster/state/$node"
+  done
+  rm cluster/secrets/kce-1.seal
+  step 'Restoring the archive from the slaves, with the key on the recovery sheet'
+  "$sfmedir" restore cluster/state/scs-* --key "$sheet" \
+    --kce cluster/config/kce-1.toml --master cluster/config/mcs-1.toml
+  "$sfmedir" dev up --dir "$work/cluster" >/dev/null
+  "$sfmedir" export after --all >/dev/null
+  diff -r before after >&2 || fail 'the restored archive differs'
+  rm -r before after
+  printf 'the cluster runs again; all files and labels are as before, without the erased file\n'
 }
 
 # On a terminal, serve the page until Ctrl-C. Each link works once, so Enter prints a new one.
@@ -285,6 +304,7 @@ get_all
 bring_back
 undo_mistakes
 remove_one
+destroy_and_restore
 
 step 'Done'
 printf '%s files were stored, and all originals are identical to their files\n' "$identical"
@@ -293,6 +313,7 @@ printf 'leading master %s was killed %s; the other master took over\n' "$master"
 printf '%s queries were answered; montage: %s\n' "$answered" "$work/montage-1.png"
 printf 'a wrong label and a removal were taken back\n'
 printf 'one file was erased, with a signed receipt\n'
+printf 'the masters and the key store were destroyed; the recovery sheet restored everything\n'
 show_page
 "$sfmedir" dev down --dir "$work/cluster" --wipe
 up=no

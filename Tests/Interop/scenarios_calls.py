@@ -31,7 +31,7 @@ def refused_headers(environment):
             connection.unary(UNKNOWN, empty)
         refusal = "role mcs may not call " + FORBIDDEN
         with failure("PERMISSION_DENIED", message=refusal):
-            connection.unary(FORBIDDEN, environment.message("DeleteShadowsRequest"))
+            connection.unary(FORBIDDEN, environment.message("ShadowNames"))
         with failure("INVALID_ARGUMENT"):
             connection.unary(ECHO, request, timeout=0, patience=60)
         # The method is checked before the deadline.

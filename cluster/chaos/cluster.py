@@ -49,10 +49,6 @@ class Template:
         self.folder = pathlib.Path(folder)
         programs.run("sfmedir", "dev", "up", "--dir", self.folder, "--no-web", "--slaves", slaves,
                      *options)
-        key, config = self.folder / "safe.key", ("--config", self.folder / "cli.toml")
-        programs.run("sfmedir", "admin", "backup", "--make-key", key)
-        programs.run("sfmedir", "admin", "backup", "--folder", self.folder / "backups",
-                     "--to", f"{key}.pub", *config)
         programs.run("sfmedir", "dev", "down", "--dir", self.folder)
         plan = json.loads((self.folder / "cluster.json").read_text())
         self.nodes = [(node["node"], node["role"], node["port"]) for node in plan["nodes"]]
@@ -131,9 +127,10 @@ class Cluster:
             file.write_text("undo_days = 0\n" + file.read_text())
 
     def wipe(self, node):
-        """Deletes the state of a stopped voter."""
+        """Deletes the state of a stopped node."""
         forget(self.disks[node].folder)
-        self._initialise(*self.daemons[node].program)
+        if self.roles[node] in VOTERS:
+            self._initialise(*self.daemons[node].program)
 
     def remove(self):
         for daemon in self.daemons.values():
@@ -208,12 +205,6 @@ class Cluster:
 
         wait_for(f"{node} to lead", transfer, until=lambda leader: leader == node, seconds=seconds)
 
-    def accept_state(self, seconds):
-        """Accepts the masters' state although slaves know of newer entries."""
-        wait_for("the masters to accept their state",
-                 lambda: self._attempt("node", "accept-state", "--yes", "--timeout", 2),
-                 until=lambda done: done.returncode == 0, seconds=seconds, pause=0.2)
-
     def other_master(self):
         leader = self.leader()
         return next(node for node in self.of_role("mcs") if node != leader)
@@ -227,7 +218,8 @@ class Cluster:
 
     def _problem(self, lines):
         """Returns why the cluster is not healthy yet, or None."""
-        voters = [line for line in lines if line.get("role") in VOTERS]
+        voters = [line for line in lines if line.get("role") in VOTERS
+                  and line["state"] != "unused"]
         expected = self.of_role(*VOTERS)
         for node in expected:
             line = next((line for line in voters if line.get("node") == node), None)
@@ -252,6 +244,6 @@ class Cluster:
         if silent or len([line for line in lines if line["type"] == "slave"]) == 0:
             return f"unreachable or read-only slaves: {silent or 'all'}"
         for line in lines:
-            if line["type"] == "daemon" and line["state"] != "ok":
+            if line["type"] == "daemon" and line["state"] not in ("ok", "unused"):
                 return f"{line['role']}: {line['problem'] or line['state']}"
         return None

@@ -301,9 +301,10 @@ class Play:
             join("a restart", thread)
         self.restarts = []
 
-    def wipe(self, nodes):
-        """Deletes the state of voters, to test that the checks detect the loss."""
-        daemons = self._daemons(nodes)
+    def wipe(self):
+        """Deletes the archive, to test that the checks detect the loss."""
+        nodes = self.cluster.of_role("mcs", "witness", "scs")
+        daemons = [self.cluster.daemons[node] for node in nodes]
         # Stop all of them first: a running voter would restore the state of the others.
         for daemon in daemons:
             daemon.kill()
@@ -311,9 +312,6 @@ class Play:
             self.cluster.wipe(daemon.node)
         for daemon in daemons:
             daemon.start()
-
-    def accept(self):
-        self.cluster.accept_state(self._patience(START_SECONDS))
 
     def pause(self, nodes):
         for daemon in self._daemons(nodes):

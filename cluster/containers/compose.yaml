@@ -99,6 +99,8 @@ services:
     command: [bash, /first-day.sh]
     volumes:
       - ./first-day.sh:/first-day.sh:ro
+      # For the recovery sheet. The output of a container would go into a log.
+      - ./sheet:/sheet
       - ./nodes:/etc/sfmedir:ro
       - seal-key:/etc/credstore
       - kce-1:/nodes/kce-1

@@ -8,7 +8,8 @@ for node in *; do
 done
 
 # This fails if there are keys, so that nothing below is ever repeated.
-sfmedir-kce init --config /tmp/kce-1.toml
+sfmedir-kce init --config /tmp/kce-1.toml --sheet /sheet/recovery-sheet.txt
+chown --reference=/sheet /sheet/recovery-sheet.txt
 for node in *; do
   role=${node%-*}
   case $node in

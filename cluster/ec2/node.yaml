@@ -45,9 +45,7 @@ Conditions:
   HasType: !Not [!Equals [!Ref InstanceType, ""]]
   IsHeavy: !Or [!Equals [!Ref Role, mcs], !Equals [!Ref Role, mo], !Equals [!Ref Role, mu]]
   IsSlave: !Equals [!Ref Role, scs]
-  # For shadows, or for backups.
-  HasBucket: !Or [{Condition: IsSlave}, !Equals [!Ref Role, operator]]
-  NeedsBucket: !And [{Condition: HasBucket}, !Equals [!Ref KeptBucket, none]]
+  NeedsBucket: !And [{Condition: IsSlave}, !Equals [!Ref KeptBucket, none]]
   NeedsVolume: !Equals [!Ref KeptVolume, ""]
 
 Resources:
@@ -99,9 +97,10 @@ Resources:
               - "arn:${AWS::Partition}:s3:::${Bucket}/*"
               - {Bucket: !ImportValue sfmedir-packages}
           - !If
-            - HasBucket
+            - IsSlave
             - Effect: Allow
-              Action: [s3:ListBucket*, s3:GetObject*, s3:PutObject, s3:DeleteObject*]
+              Action: [s3:ListBucket*, s3:GetObject*, s3:PutObject, s3:PutObjectRetention,
+                s3:DeleteObject*]
               Resource:
               - !Sub
                 - "arn:${AWS::Partition}:s3:::${Own}"
@@ -202,7 +201,7 @@ Resources:
                   printf '[[slaves]]\nnode = "%s"\naddress = "%s"\nzone = "%s"\n' \
                     scs-$number scs-$number.hospital.internal:7431 "$zone"
                 done
-                [[ $1 != scs && $1 != backup ]] ||
+                [ "$1" != scs ] ||
                   printf '[bucket]\nurl = "%s"\nregion = "%s"\n' \
                     "https://$bucket.s3.${AWS::Region}.${AWS::URLSuffix}" ${AWS::Region}
               }
@@ -211,10 +210,7 @@ Resources:
               # The others need keys, a log or settings first, which a person provides once.
               case $role in
                 scs | mo | mu | coordinator) systemctl start --no-block sfmedir-$role ;;
-                operator)
-                  chown admin: $join $file
-                  configure backup >~admin/backup.toml
-                  ;;
+                operator) chown admin: $join $file ;;
               esac
           runcmd: [/root/join.sh]
         - Packages: !ImportValue sfmedir-packages
@@ -247,4 +243,4 @@ Resources:
 Outputs:
   Machine: {Value: !Ref Machine}
   Volume: {Value: !If [NeedsVolume, !Ref Volume, !Ref KeptVolume]}
-  Bucket: {Condition: HasBucket, Value: !If [NeedsBucket, !Ref Bucket, !Ref KeptBucket]}
+  Bucket: {Condition: IsSlave, Value: !If [NeedsBucket, !Ref Bucket, !Ref KeptBucket]}

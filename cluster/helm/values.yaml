@@ -75,14 +75,6 @@ gateway:
   ports: [104, 2762, 4242, 11112]
   serviceType: LoadBalancer
 
-# It runs each hour. Its `tables` can have a [bucket].
-backup:
-  storage: 100Gi
-  memory: [64Mi, 1Gi]
-  ports: [443]
-  # The text of safe.key.pub, from `sfmedir admin backup --make-key safe.key`.
-  publicKey: ""
-
 networkPolicy:
   enabled: true
   # The namespace of Prometheus.

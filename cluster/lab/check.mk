@@ -74,6 +74,12 @@ archive: python ## test undo, alarms, leaving and all doors; ARGUMENTS=--vendors
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/archive
 
+restore: python ## test the restore after a workload with kills; ARGUMENTS=--seeds=20
+	@cluster/install-dependencies.sh
+	@cluster/lab/conda-environment.sh .build-servers/s3 seaweedfs
+	@$(PROGRAMS)
+	@PATH="$(CURDIR)/.build-servers/s3/bin:$$PATH" $(PYTEST) cluster/lab/restore
+
 buckets: python ## test slaves with real S3 servers; DATA=folder with pictures, STEPS=short
 	@cluster/install-dependencies.sh
 	@cluster/lab/conda-environment.sh .build-servers/s3 seaweedfs \
@@ -122,7 +128,7 @@ safety: ## attack and misoperate real daemons, and print the figures; SEED=1 SEQ
 	@cluster/install-dependencies.sh
 	@$(PROGRAMS)
 	swift build --build-tests $(BUILD_OPTIONS)
-	$(SAFETY_TEST) 'ClusterTests.(StolenKey|SiteIsolation)|anErasedImageLeavesNoByte'
+	$(SAFETY_TEST) 'ClusterTests.(StolenKey|SiteIsolation|DamagedArchive)|anErasedPatientAnd'
 	first=$(or $(SEED),$$(date +%s)); end=$$((first + $(or $(SEQUENCES),200))); \
 	echo "random sequences with the seeds $$first to $$((end - 1))"; \
 	for seed in $$(seq $$first 20 $$((end - 1))); do \

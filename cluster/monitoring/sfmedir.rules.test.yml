@@ -99,7 +99,7 @@ tests:
       - eval_time: 6m
         alertname: SfmedirMastersRestored
         exp_alerts:
-          - exp_labels: { cluster: h, severity: critical, runbook: masters-restored }
+          - exp_labels: { cluster: h, severity: critical, runbook: restore }
             exp_annotations:
               summary: "The masters were restored from an older copy: newer files are missing."
       - eval_time: 6m
@@ -110,9 +110,9 @@ tests:
       - eval_time: 6m
         alertname: SfmedirKeyStoreOutdated
         exp_alerts:
-          - exp_labels: { cluster: h, severity: critical, runbook: key-store-old }
+          - exp_labels: { cluster: h, severity: critical, runbook: restore }
             exp_annotations:
-              summary: "The KCE's key store is an older copy: restore the newest one."
+              summary: "The KCE's key store is an older copy: restore it from the slaves."
       - eval_time: 12m
         alertname: SfmedirTermTooHigh
         exp_alerts:
@@ -206,27 +206,12 @@ tests:
             exp_annotations:
               summary: "scs-5 is away, stores nothing, or cannot read some shadows."
 
-  - name: keys without a copy, an old copy, and a certificate that is not renewed
+  - name: a certificate that is not renewed
     interval: 1m
     input_series:
-      - { series: 'sfmedir_key_store_changed_timestamp_seconds{cluster="copied",node="kce"}', values: "100x90" }
-      - { series: 'sfmedir_key_store_backup_timestamp_seconds{cluster="copied",node="kce"}', values: "150x90" }
-      - { series: 'sfmedir_key_store_changed_timestamp_seconds{cluster="never",node="kce"}', values: "100x90" }
-      - { series: 'sfmedir_key_store_changed_timestamp_seconds{cluster="old",node="kce"}', values: "100x90" }
-      - { series: 'sfmedir_key_store_backup_timestamp_seconds{cluster="old",node="kce"}', values: "50x90" }
       - { series: 'sfmedir_certificate_expires_timestamp_seconds{cluster="h",node="scs-1"}', values: "90000x90" }
       - { series: 'sfmedir_certificate_expires_timestamp_seconds{cluster="h",node="scs-2"}', values: "181440x90" }
     alert_rule_test:
-      - { eval_time: 59m, alertname: SfmedirKeyStoreNotCopied }
-      - eval_time: 61m
-        alertname: SfmedirKeyStoreNotCopied
-        exp_alerts:
-          - exp_labels: { cluster: never, node: kce, severity: critical, runbook: key-store-copy }
-            exp_annotations:
-              summary: "The newest keys are on one disk only. Without them all files are lost."
-          - exp_labels: { cluster: old, node: kce, severity: critical, runbook: key-store-copy }
-            exp_annotations:
-              summary: "The newest keys are on one disk only. Without them all files are lost."
       - eval_time: 60m
         alertname: SfmedirCertificateExpires
         exp_alerts:
@@ -247,18 +232,39 @@ tests:
           - exp_labels: { campaign: a, severity: warning, runbook: campaign-halted }
             exp_annotations: { summary: "The campaign a cannot continue." }
 
-  - name: backups have stopped, and a user's daemon is down
+  - name: an alarm stays open for hours, a daemon fails, and the journal lacks a copy
+    interval: 1m
+    input_series:
+      - { series: 'sfmedir_audit_alarm_open{node="mu-1",alarm="erased"}', values: "1x180 0x9" }
+      - { series: 'sfmedir_daemon_failing{node="web-1"}', values: "1x10" }
+      - { series: 'sfmedir_daemon_failing{node="mo-1"}', values: "1 1 0x8" }
+      - { series: 'sfmedir_journal_copies{cluster="h",node="mcs-1"}', values: "2x9 1x9" }
+      - { series: 'sfmedir_journal_needed_copies{cluster="h",node="mcs-1"}', values: "2x19" }
+    alert_rule_test:
+      - eval_time: 3h
+        alertname: SfmedirAuditAlarm
+        exp_alerts:
+          - exp_labels: { node: mu-1, alarm: erased, severity: critical, runbook: audit-alarm }
+            exp_annotations: { summary: "mu-1 has raised the alarm 'erased'." }
+      - { eval_time: 185m, alertname: SfmedirAuditAlarm }
+      - eval_time: 6m
+        alertname: SfmedirDaemonFails
+        exp_alerts:
+          - exp_labels: { node: web-1, severity: critical, runbook: daemon-down }
+            exp_annotations: { summary: "web-1 cannot do its work: 'sfmedir status' says why." }
+      - { eval_time: 14m, alertname: SfmedirJournalBehind }
+      - eval_time: 16m
+        alertname: SfmedirJournalBehind
+        exp_alerts:
+          - exp_labels: { cluster: h, severity: critical, runbook: images-endangered }
+            exp_annotations:
+              summary: "Too few slaves have the whole journal: bring back slaves that are away."
+
+  - name: a user's daemon is down
     interval: 5m
     input_series:
-      - { series: 'sfmedir_key_store_backup_timestamp_seconds{cluster="h"}', values: "1x600" }
       - { series: 'up{job="sfmedir",role="mu",node="mu-1"}', values: "1 0x5" }
     alert_rule_test:
-      - { eval_time: 2h, alertname: SfmedirBackupOld }
-      - eval_time: 4h
-        alertname: SfmedirBackupOld
-        exp_alerts:
-          - exp_labels: { cluster: h, severity: warning, runbook: backup }
-            exp_annotations: { summary: "The last backup is more than three hours old." }
       - { eval_time: 9m, alertname: SfmedirDaemonDown }
       - eval_time: 11m
         alertname: SfmedirDaemonDown
@@ -286,7 +292,7 @@ tests:
       - eval_time: 4m
         alertname: SfmedirKeysMissing
         exp_alerts:
-          - exp_labels: { cluster: h, severity: critical, runbook: keys-missing }
+          - exp_labels: { cluster: h, severity: critical, runbook: restore }
             exp_annotations:
               summary: "Files cannot be opened, because their keys are lost or retired."
 

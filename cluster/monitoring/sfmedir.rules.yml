@@ -57,7 +57,7 @@ groups:
           summary: "{{ $labels.node }} lacks {{ $value }} entries that it acknowledged: its disk is an older copy."
       - alert: SfmedirMastersRestored
         expr: max by (cluster) (sfmedir_state_outdated) == 1
-        labels: { severity: critical, runbook: masters-restored }
+        labels: { severity: critical, runbook: restore }
         annotations:
           summary: "The masters were restored from an older copy: newer files are missing."
       - alert: SfmedirStatesDiffer
@@ -113,6 +113,12 @@ groups:
         labels: { severity: critical, runbook: images-endangered }
         annotations:
           summary: "Files survive no further loss, or their shadows wait for a slave."
+      - alert: SfmedirJournalBehind
+        expr: max by (cluster) (sfmedir_journal_needed_copies - sfmedir_journal_copies) > 0
+        for: 5m
+        labels: { severity: critical, runbook: images-endangered }
+        annotations:
+          summary: "Too few slaves have the whole journal: bring back slaves that are away."
       - alert: SfmedirSlaveUnhealthy
         expr: |
           min by (cluster, slave) (sfmedir_slave_reachable) == 0
@@ -128,29 +134,15 @@ groups:
     rules:
       - alert: SfmedirKeyStoreOutdated
         expr: max by (cluster) (sfmedir_key_store_outdated) == 1
-        labels: { severity: critical, runbook: key-store-old }
+        labels: { severity: critical, runbook: restore }
         annotations:
-          summary: "The KCE's key store is an older copy: restore the newest one."
+          summary: "The KCE's key store is an older copy: restore it from the slaves."
       - alert: SfmedirKeysMissing
         expr: max by (cluster) (sfmedir_missing_keys) > 0
         for: 1m
-        labels: { severity: critical, runbook: keys-missing }
+        labels: { severity: critical, runbook: restore }
         annotations:
           summary: "Files cannot be opened, because their keys are lost or retired."
-      - alert: SfmedirKeyStoreNotCopied
-        # Also if there is no copy at all.
-        expr: |
-          sfmedir_key_store_changed_timestamp_seconds unless
-            sfmedir_key_store_changed_timestamp_seconds <= sfmedir_key_store_backup_timestamp_seconds
-        for: 1h
-        labels: { severity: critical, runbook: key-store-copy }
-        annotations:
-          summary: "The newest keys are on one disk only. Without them all files are lost."
-      - alert: SfmedirBackupOld
-        expr: time() - sfmedir_key_store_backup_timestamp_seconds > 3 * 3600
-        labels: { severity: warning, runbook: backup }
-        annotations:
-          summary: "The last backup is more than three hours old."
       - alert: SfmedirCampaignHalted
         expr: sfmedir_campaign_halted == 1
         for: 5m
@@ -159,11 +151,17 @@ groups:
           summary: "The campaign {{ $labels.campaign }} cannot continue."
       - alert: SfmedirDaemonDown
         # Voters and slaves have alerts of their own.
-        expr: up{job="sfmedir", role=~"kce|mo|mu|gateway|coordinator|participant"} == 0
+        expr: up{job="sfmedir", role=~"kce|mo|mu|gateway|web|coordinator|participant"} == 0
         for: 5m
         labels: { severity: critical, runbook: daemon-down }
         annotations:
           summary: "{{ $labels.node }} does not answer."
+      - alert: SfmedirDaemonFails
+        expr: sfmedir_daemon_failing == 1
+        for: 5m
+        labels: { severity: critical, runbook: daemon-down }
+        annotations:
+          summary: "{{ $labels.node }} cannot do its work: 'sfmedir status' says why."
       - alert: SfmedirJobFails
         expr: max by (cluster, node) (sfmedir_worker_failing_seconds) > 0
         for: 15m
@@ -187,8 +185,10 @@ groups:
   - name: sfmedir-audit
     rules:
       - alert: SfmedirAuditAlarm
-        # The window outlasts a daemon that the attacker stops.
-        expr: time() - max_over_time(sfmedir_audit_alarm_timestamp_seconds[1h]) < 3600
+        # The window outlasts a daemon that the attacker stops, and a hasty acknowledgement.
+        expr: |
+          sfmedir_audit_alarm_open == 1
+            or time() - max_over_time(sfmedir_audit_alarm_timestamp_seconds[1h]) < 3600
         labels: { severity: critical, runbook: audit-alarm }
         annotations:
           summary: "{{ $labels.node }} has raised the alarm '{{ $labels.alarm }}'."

@@ -83,12 +83,10 @@ install_program() {
 
 # install_unit PACKAGE ROLE: the unit, its user and folders, and an example of the configuration.
 install_unit() {
-  local root=debian/$1 role=$2 common=p
+  local root=debian/$1 role=$2
   install -d "$root/lib/systemd/system" "$root/etc/sfmedir"
-  # The backup is no daemon, so it gets only the confinement.
-  [ "$role" = backup ] && common='/^# Keys are in memory/,/^SystemCallErrorNumber/p'
-  sed -n "$common" "$packaging/units/common.conf" |
-    cat "$packaging/units/sfmedir-$role.service" - >"$root/lib/systemd/system/sfmedir-$role.service"
+  cat "$packaging/units/sfmedir-$role.service" "$packaging/units/common.conf" \
+    >"$root/lib/systemd/system/sfmedir-$role.service"
   install -D -m 644 "$repository/cluster/config/$role.toml" \
     "$root/usr/share/doc/$1/examples/$role.toml"
   echo "u sfmedir-$role - \"SFMedIR $role\" /var/lib/sfmedir/$role" >>"debian/$1.sysusers"
@@ -117,8 +115,6 @@ install_files() {
   done
   install_program sfmedir-reader 8
   install_unit sfmedir-mcs witness
-  install_unit sfmedir backup
-  install -m 644 "$packaging/units/sfmedir-backup.timer" debian/sfmedir/lib/systemd/system
   install -m 644 "$repository"/docs/{pacs,intended-use}.md \
     debian/sfmedir-pacs/usr/share/doc/sfmedir-pacs
   install -m 644 "$repository"/docs/{page,web-server}.md \
@@ -162,8 +158,7 @@ dh_installtmpfiles
 # An upgrade leaves running voters alone: if two machines upgraded at the same time, the cluster
 # would stop. The administrator restarts one after the other.
 dh_installsystemd --package=sfmedir-mcs --no-stop-on-upgrade --no-restart-after-upgrade
-dh_installsystemd --package=sfmedir sfmedir-backup.timer
-dh_installsystemd --no-package=sfmedir-mcs --no-package=sfmedir
+dh_installsystemd --no-package=sfmedir-mcs
 dh_compress --exclude=.toml --exclude=.md
 dh_fixperms
 dh_strip --no-automatic-dbgsym

@@ -6,13 +6,14 @@ public struct SFMedIR: AsyncParsableCommand {
   public static let configuration = CommandConfiguration(
     commandName: "sfmedir",
     abstract: "Store medical images on untrusted clouds, and find similar cases.",
-    discussion: "For training and campaigns, use the program sfmedir-learn.",
+    discussion: "After a disaster, use 'sfmedir restore'. For training, use sfmedir-learn.",
     version: "sfmedir \(Build.version) (\(Build.kind))",
     subcommands: [
       UploadCommand.self, QueryCommand.self, ListCommand.self, GetCommand.self, RemoveCommand.self,
       LabelCommand.self, ListsCommand.self, HistoryCommand.self, UndoCommand.self,
       ExportCommand.self, ImportCommand.self, LoginCommand.self,
-      LogoutCommand.self, StatusCommand.self, DevCommand.self, AdminCommand.self,
+      LogoutCommand.self, StatusCommand.self,
+      DevCommand.self, AdminCommand.self,
     ])
 
   public init() {}
@@ -28,6 +29,7 @@ struct AdminCommand: AsyncParsableCommand {
         name: "Archive",
         subcommands: [
           StudyCommand.self, CollectionCommand.self, GrantCommand.self, PacsCommand.self,
+          CheckCommand.self, RestoreCommand.self,
         ]),
       CommandGroup(
         name: "Trust",
@@ -38,8 +40,9 @@ struct AdminCommand: AsyncParsableCommand {
       CommandGroup(
         name: "Cluster",
         subcommands: [
-          NodeCommand.self, WhyCommand.self, EndangeredCommand.self, QuotaCommand.self,
-          BackupCommand.self, TestBackupCommand.self, RestoreCommand.self, UpgradeCommand.self,
+          AcknowledgeCommand.self, NodeCommand.self, WhyCommand.self, EndangeredCommand.self,
+          QuotaCommand.self,
+          UpgradeCommand.self,
           SegmentsCommand.self,
           RPCCommand.self,
         ]),

@@ -91,7 +91,9 @@ package struct DevCluster: Sendable {
     try folder.writeConfigurations(plan)
     if !plan.isInitialised {
       remark("creating keys and certificates")
-      try run("init", of: plan.nodes(.keyControl)[0], processes)
+      // An interrupted attempt may have left a sheet.
+      try Runtime.disk.removeTree(folder.recoverySheet)
+      try run("init", ["--sheet", folder.recoverySheet], of: plan.nodes(.keyControl)[0], processes)
       plan.isInitialised = true
       try folder.save(plan)
     }
@@ -243,7 +245,11 @@ package struct DevCluster: Sendable {
     let others = nodes.filter { $0.role != .keyControl }
     for node in others { try makeToken(roles: [node.role], name: node.name) }
     try makeToken(roles: Role.people, name: DevPlan.operatorNode)
-    for node in others { try initializeLog(of: node) }
+    // After 'sfmedir restore --master' one master has a state, and the other voters join it.
+    let joins = plan.nodes(.master).contains {
+      Runtime.disk.exists("\(folder.state($0.name))/state.sqlite")
+    }
+    for node in others { try initializeLog(of: node, joins: joins) }
     if !others.isEmpty { remark("starting \(others.map(\.name).joined(separator: " "))") }
     for node in others {
       try Task.checkCancellation()
@@ -254,11 +260,11 @@ package struct DevCluster: Sendable {
   }
 
   /// A voter's log is initialized once, before its first start.
-  private func initializeLog(of node: DevNode) throws {
+  private func initializeLog(of node: DevNode, joins: Bool) throws {
     guard node.role == .witness || (node.role == .master && plan.nodes(.master).count > 1),
       !Runtime.disk.exists("\(folder.state(node.name))/raft")
     else { return }
-    try Self.run("--initialize", node.arguments, of: node, processes)
+    try Self.run("--initialize", node.arguments + (joins ? ["--join"] : []), of: node, processes)
   }
 
   /// A token is needed only until the node has a certificate.

@@ -10,6 +10,7 @@ package struct DevFolder: Sendable, Equatable {
   package init(_ path: String) { self.path = path.absolutePath }
 
   var planFile: String { "\(path)/cluster.json" }
+  var recoverySheet: String { "\(path)/secrets/recovery-sheet.txt" }
   var sealKeyFile: String { "\(path)/secrets/kce-1.seal" }
   package func configuration(_ node: String) -> String { "\(path)/config/\(node).toml" }
   /// Settings that a person adds to the configuration of all nodes of a role.

@@ -36,6 +36,9 @@ enum JournalEvent: String {
   static let expiryPrefix = "up to entry "
 
   var isAlarm: Bool { [.disabled, .damaged, .lost, .counted].contains(self) }
+
+  /// Strangers and overload cause refusals, so their count needs no acknowledgement.
+  var staysOpen: Bool { isAlarm && self != .counted }
 }
 
 extension AuditFilter {

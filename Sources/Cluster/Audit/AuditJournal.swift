@@ -15,8 +15,6 @@ final class AuditJournal: Sendable {
     var flushed = JournalPosition()
     /// Why entries cannot be recorded now.
     var problem: String?
-    /// The last alarm of each action.
-    var alarms: [String: RecentAlarm] = [:]
   }
 
   private struct Waiter {
@@ -62,6 +60,7 @@ final class AuditJournal: Sendable {
   private static let maximumPendingBytes = 64 << 20
 
   let folder: AuditFolder
+  let alarms: AlarmBoard
   private let node: String
   private let clock: any Clock
   private let state: Locked<State>
@@ -73,6 +72,7 @@ final class AuditJournal: Sendable {
     self.folder = folder
     self.node = node
     self.clock = clock
+    alarms = AlarmBoard(folder, clock: clock)
     state = Locked(State(writer: AuditWriter(folder, segmentBytes: segmentBytes)))
   }
 
@@ -83,14 +83,6 @@ final class AuditJournal: Sendable {
   @discardableResult
   func append(_ entry: AuditEntry, _ durability: Durability) async -> Bool {
     let item = Pending(entry: stamped(entry), durability: durability)
-    if entry.alarm {
-      let action = entry.caller.isEmpty ? entry.action : "forbidden call"
-      let alarm = RecentAlarm(
-        action: action,
-        detail: (entry.caller.isEmpty ? entry.detail : "\(entry.caller): \(entry.detail)")
-          .shortened(toBytes: 300), atMilliseconds: item.entry.timeMilliseconds)
-      state.withLock { $0.status.alarms[action] = alarm }
-    }
     if durability == .written, let isWritten = writeDirectly(item) { return isWritten }
     return await withCheckedContinuation { continuation in
       if !enqueue(item, continuation) { continuation.resume(returning: false) }
@@ -121,6 +113,9 @@ final class AuditJournal: Sendable {
   }
 
   private func stamped(_ entry: AuditEntry) -> AuditEntry {
+    if entry.alarm, JournalEvent(rawValue: entry.action)?.staysOpen == true {
+      alarms.raise(entry.action, detail: entry.detail)
+    }
     var entry = entry
     (entry.node, entry.timeMilliseconds) = (node, clock.wallMilliseconds())
     return entry

@@ -45,20 +45,24 @@ extension AuditLog: CallAuditor {
   }
 
   public func recordRefusal(_ context: CallContext, _ error: RPCError) async {
+    // No daemon calls a method that its role forbids, so somebody else has its key. Refusals with a
+    // reason, such as a revoked key, happen to honest daemons too. The web server passes on the
+    // mistakes of people.
+    let isDaemon = context.caller.map { !$0.role.isPerson && $0.role != .web } ?? false
+    let isForbidden = isDaemon && error.code == .permissionDenied && error.reason == nil
+    if isForbidden { raiseAlarm(about: context, error.message) }
     guard error.deniesPermission || !settings.exemptMethods.contains(context.method),
       error.notLeader == nil, takeRefusal(context)
     else { return }
     var entry = makeEntry(context, detail: "", error: error)
     entry.refused = true
-    // No daemon calls a method that its role forbids, so somebody else has its key. Refusals with a
-    // reason, such as a revoked key, happen to honest daemons too. The web server passes on the
-    // mistakes of people.
-    if let role = context.caller?.role, !role.isPerson, role != .web,
-      error.code == .permissionDenied, error.reason == nil
-    {
-      entry.alarm = true
-    }
+    if isForbidden { entry.alarm = true }
     await journal.append(entry, .written)
+  }
+
+  private func raiseAlarm(about context: CallContext, _ text: String) {
+    guard let caller = context.caller else { return }
+    alarms.raise("forbidden call", detail: "\(caller.uri): \(text.harmless(200))")
   }
 
   private func takeCall(_ context: CallContext) -> Bool {
@@ -76,7 +80,11 @@ extension AuditLog: CallAuditor {
     let names = callers.names(of: context)
     var details = detail.isEmpty ? [] : [detail.harmless(2000)]
     if let error { details.append(error.message.harmless(200)) }
-    if let claim = names.falseClaim { details.append("falsely claimed to act for \(claim)") }
+    if let claim = names.falseClaim {
+      let text = "falsely claimed to act for \(claim)"
+      details.append(text)
+      raiseAlarm(about: context, text)
+    }
     return AuditEntry(
       caller: names.caller, person: names.person, site: names.site,
       purpose: context.purpose?.harmless(Attribution.maximumPurposeBytes) ?? "",

@@ -42,6 +42,12 @@ public final class AuditLog: AuditTrail {
   /// Records the start, and begins export and expiry. A failing disk does not stop the daemon.
   public func start() async {
     await journal.append(AuditEntry(settings.isEnabled ? .started : .disabled), .flushed)
+    // The worker reports a failure, and retries.
+    try? await alarms.save()
+    workers.start(Worker("alarms", every: .seconds(1), severity: .error)) {
+      try await self.alarms.save()
+      return .idle
+    }
     workers.start(Worker("audit of refusals", every: .seconds(10), after: .seconds(10))) {
       await self.summarizeRefusals()
       return .idle
@@ -61,13 +67,30 @@ public final class AuditLog: AuditTrail {
   public func stop() async {
     await summarizeRefusals()
     if settings.isEnabled { await journal.append(AuditEntry(.stopped), .flushed) }
+    try? await alarms.save()
     journal.close()
     // A syslog daemon that hangs must not delay the stop.
     Task { [exporting] in await exporting.stop() }
     await workers.stop()
   }
 
+  public var alarms: AlarmBoard { journal.alarms }
+  public var holdsExpiry: Bool { alarms.holdsExpiry }
+
+  /// Why entries cannot be recorded now.
+  public var problem: String? { journal.status.problem }
+
   public func record(_ event: AuditEvent) async throws {
+    if event.isAlarm {
+      alarms.raise(
+        event.action.harmless(100), detail: event.detail.harmless(300), isLoss: event.isLoss)
+      try? await alarms.save()
+    }
+    try await recordWithoutOpening(event)
+  }
+
+  /// Records an event. An alarm needs no acknowledgement at this daemon.
+  public func recordWithoutOpening(_ event: AuditEvent) async throws {
     let entry = AuditEntry(
       person: event.person.harmless(300), site: Identity(uri: event.person)?.site ?? "",
       action: event.action.harmless(100), detail: event.detail.harmless(2000), outcome: "OK",
@@ -75,20 +98,31 @@ public final class AuditLog: AuditTrail {
     guard await append(entry, files: event.files, .flushed) else { throw Self.unavailable }
   }
 
-  /// The last alarm of each kind within a day.
-  public var recentAlarms: [RecentAlarm] {
-    journal.status.alarms.values.filter {
-      $0.atMilliseconds + 86_400_000 > clock.wallMilliseconds()
+  /// Closes the alarms that a person has seen, and returns these.
+  ///
+  /// This works on a full disk too, because an open alarm may keep the disk from being freed.
+  public func acknowledge(_ seen: [RaisedAlarm], by person: Identity) async -> [RaisedAlarm] {
+    let closed = alarms.close(seen, by: person.node)
+    for alarm in closed {
+      // After a failure the entry waits in memory.
+      try? await record(
+        AuditEvent(
+          action: "acknowledged", person: person.uri, detail: "\(alarm.action): \(alarm.detail)"))
     }
-    .sorted { $0.atMilliseconds < $1.atMilliseconds }
+    try? await alarms.save()
+    return closed
   }
 
   public func collect(into page: inout MetricsPage) {
-    for alarm in recentAlarms {
+    for (action, kind) in Dictionary(grouping: alarms.shown, by: \.action) {
       page.time(
         "sfmedir_audit_alarm_timestamp_seconds", "The last audit alarm of a kind.",
-        milliseconds: alarm.atMilliseconds, [("alarm", alarm.action)])
+        milliseconds: kind.map(\.atMilliseconds).max() ?? 0, [("alarm", action)])
+      page.flag(
+        "sfmedir_audit_alarm_open", "Whether an alarm waits for its acknowledgement.",
+        kind.contains(where: \.isOpen), [("alarm", action)])
     }
+    page.flag("sfmedir_expiry_held", "Whether an alarm about loss stops all expiry.", holdsExpiry)
     let status = journal.status
     page.counter("sfmedir_audit_entries_total", "Audit entries written.", status.entries)
     page.counter(
@@ -130,8 +164,11 @@ public final class AuditLog: AuditTrail {
 
   private func expire() async throws {
     let now = clock.wallMilliseconds()
+    let date = SteadyDate(folder: journal.folder.path, disk: journal.folder.disk)
+    // A daemon with a wrong date cannot call others, so nobody overlooks it for a week.
+    guard await blocking({ date.observe(now) }) >= 7 * 86_400_000 else { return }
     try await journal.expire(
       beforeMilliseconds: now - min(now, UInt64(settings.retentionDays) * 86_400_000),
-      keeping: export?.cursor.segment ?? .max)
+      at: now, keeping: export?.cursor.segment ?? .max)
   }
 }

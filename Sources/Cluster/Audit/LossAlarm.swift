@@ -24,6 +24,7 @@ public final class LossAlarm: Sendable {
     }
     guard isDue else { return }
     try await audit?.record(
-      AuditEvent(action: action, detail: "\(count) of \(total) \(what)", isAlarm: true))
+      AuditEvent(
+        action: action, detail: "\(count) of \(total) \(what)", isAlarm: true, isLoss: true))
   }
 }

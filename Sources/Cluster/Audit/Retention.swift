@@ -4,17 +4,22 @@ import Messages
 extension AuditJournal {
   /// Deletes the oldest segments if all their entries are older than a time, and records that.
   ///
-  /// - Parameter kept: the first segment that must stay.
+  /// - Parameters:
+  ///   - now: later entries have a wrong date. They expire with the entries that follow them.
+  ///   - kept: the first segment that must stay.
   func expire(
-    beforeMilliseconds limit: UInt64, keeping kept: UInt64
+    beforeMilliseconds limit: UInt64, at now: UInt64 = .max, keeping kept: UInt64
   ) async throws {
     let kept = min(kept, status.flushed.segment)
     let last = try await blocking { [folder] in
       var last: (segment: UInt64, sequence: UInt64)?
       for number in try folder.numbers() where number < kept {
         let entries = try folder.read(number).records().compactMap(\.entry)
-        guard entries.allSatisfy({ $0.timeMilliseconds < limit }) else { break }
-        if let entry = entries.last { last = (number, entry.sequence) }
+        guard entries.allSatisfy({ $0.timeMilliseconds < limit || $0.timeMilliseconds > now })
+        else { break }
+        if let entry = entries.last, entry.timeMilliseconds < limit {
+          last = (number, entry.sequence)
+        }
       }
       return last
     }

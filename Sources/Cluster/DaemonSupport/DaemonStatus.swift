@@ -17,6 +17,9 @@ extension DaemonStatusReply {
       })
   }
 
+  /// A job that has failed for five minutes. Until then it may wait for a failover or a restart.
+  public var stuckWorker: WorkerStatus? { workers.first { $0.failingSeconds >= 300 } }
+
   func collect(into page: inout MetricsPage) {
     for worker in workers {
       let labels = [("worker", worker.name)]

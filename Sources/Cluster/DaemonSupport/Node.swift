@@ -11,6 +11,7 @@ import RPC
 public final class Node: Sendable {
   public let settings: CommonConfiguration
   public let certificates: CertificateKeeper
+  public let selfCheck: SelfCheck
   let auditLog: AuditLog
   private let context: DaemonContext
   private let tls: TLSContext
@@ -32,6 +33,8 @@ public final class Node: Sendable {
     auditLog = AuditLog(
       AuditFolder("\(settings.stateDirectory)/audit"), node: certificates.identity.identity,
       settings: settings.audit, workers: context.workers.group())
+    selfCheck = SelfCheck(
+      stateDirectory: settings.stateDirectory, audit: auditLog, workers: context.workers)
   }
 
   public var identity: Identity { certificates.identity.identity }
@@ -51,6 +54,9 @@ public final class Node: Sendable {
       page.histogram("sfmedir_fsync_seconds", "Flushes of the journal or of shadows.", flushes)
     }
     auditLog.collect(into: &page)
+    page.flag(
+      "sfmedir_daemon_failing", "Whether the daemon finds that it cannot do its work.",
+      !selfCheck.verdict.problem.isEmpty)
     page.flag(
       "sfmedir_build_info", "The version and kind of this program.", true,
       [("version", Build.version), ("build", Build.kind)])
@@ -172,11 +178,12 @@ public final class Node: Sendable {
     let anyMaster = ServiceClient.anyMaster(
       configured, tls: tls, cluster: settings.cluster, group: group, logger: logger)
     for client in [leader, anyMaster] { client.add(known.learned()) }
-    workers.start(Worker("list of masters", every: Self.mastersRefreshInterval)) {
+    workers.start(Worker("list of masters", every: Self.mastersRefreshInterval)) { [selfCheck] in
       // The node's status reports masters that do not answer.
       let options = CallOptions(timeout: Self.mastersRefreshInterval)
-      guard let list = try? await leader.unary(MasterCloudMethods.listMasters, Empty(), options)
-      else { return .idle }
+      let list = try? await leader.unary(MasterCloudMethods.listMasters, Empty(), options)
+      selfCheck.mastersProblem.withLock { $0 = list == nil ? "no leading master answers" : "" }
+      guard let list else { return .after(.seconds(1)) }
       for client in [leader, anyMaster] { client.add(known.additions(in: list)) }
       try await blocking { try known.store(list) }
       return .idle

@@ -33,7 +33,7 @@ public protocol NodeService: Sendable {
   /// What the leading master reports to the key control entity; nil for all other nodes.
   ///
   /// - Parameter erasure: the order in the last reply, which the leader carries out.
-  func leaderReport(erasure: ErasureOrder?) async -> LeaderReport?
+  func leaderReport(erasure: Erasure?) async -> LeaderReport?
   /// Removes deleted bytes from the node's files, and returns sentences about what is left.
   ///
   /// - Parameter logIndex: voters purge their log up to this entry; 0: all that is committed.
@@ -49,7 +49,7 @@ extension NodeService {
   public func stop() async {}
   public func voters() async -> [String] { [] }
   public func follow(_ bulletin: Bulletin) {}
-  public func leaderReport(erasure: ErasureOrder?) async -> LeaderReport? { nil }
+  public func leaderReport(erasure: Erasure?) async -> LeaderReport? { nil }
   public func purge(through logIndex: UInt64) async throws -> [String] { [] }
   public func collect(into page: inout MetricsPage) async {}
   public func obstacle() async -> String? { nil }
@@ -185,14 +185,7 @@ public final class RunningNode: RunningDaemon {
     var router = Router()
     let service = try await setUp(node, &router)
     node.auditLog.register(on: &router)
-    router.unary(DaemonMethods.daemonStatus) { _, context in
-      guard node.identity.role.servesOneSite || context.identity.roles.contains(.operator) else {
-        throw RPCError(.otherSite, "\(node.identity.node) serves all sites; ask an operator")
-      }
-      var reply = DaemonStatusReply(node.workers)
-      reply.alarms = node.auditLog.recentAlarms
-      return reply
-    }
+    registerStatus(of: node, on: &router)
     let health = router.addHealth()
     let settings = node.settings
     var configuration = settings.serverConfiguration(logger: node.logger)
@@ -204,19 +197,41 @@ public final class RunningNode: RunningDaemon {
       router: router,
       group: node.group, logger: node.logger)
     let metrics = try await listenForMetrics(node, service, server)
-    await node.auditLog.start()
+    // Expiry is held until the audit starts, so the stored bulletin must be known by then.
     let watch = await blocking { TrustWatch(node, service) }
+    await node.auditLog.start()
     await service.start()
     // The lookup of the host name may block.
     try await blocking { try server.start() }
     metrics?.start()
     node.certificates.start()
+    node.selfCheck.start()
     health.setAll(.serving)
     let address = Address(host: settings.listen.host, port: server.port)
     node.logger.notice(
       "serving", metadata: service.facts.merging(["address": "\(address)"]) { $1 })
     watch?.start(at: settings.publicAddress ?? address)
     return RunningNode(node, service, server, health, metrics)
+  }
+
+  private static func registerStatus(of node: Node, on router: inout Router) {
+    @Sendable func admit(_ context: CallContext) throws {
+      if node.identity.role.servesOneSite || context.identity.roles.contains(.operator) { return }
+      throw RPCError(.otherSite, "\(node.identity.node) serves all sites; ask an operator")
+    }
+    router.unary(DaemonMethods.daemonStatus) { _, context in
+      try admit(context)
+      var reply = DaemonStatusReply(node.workers)
+      reply.node = node.identity.node
+      reply.problem = await node.selfCheck.problem()
+      reply.alarms = node.auditLog.alarms.shown
+      return reply
+    }
+    router.unary(DaemonMethods.acknowledgeAlarms) { seen, context in
+      try admit(context)
+      return RaisedAlarms(
+        alarms: await node.auditLog.acknowledge(seen.alarms, by: context.identity))
+    }
   }
 
   /// Nil if the configuration has no address for it.

@@ -21,7 +21,7 @@ actor TrustWatch {
   private var keysSequence: UInt64 = 0
   private var lastAlarm: UInt64
   private var lostRevocations: [Revocation] = []
-  private var erasure: ErasureOrder?
+  private var erasure: Erasure?
   private var isRevoked = false
 
   private static let returnedAtOnce = 100
@@ -40,6 +40,7 @@ actor TrustWatch {
     purges = PurgeSchedule(
       stateDirectory: settings.stateDirectory, clock: node.workers.clock, logger: node.logger,
       purge: service.purge(through:))
+    node.auditLog.alarms.follow(stored)
     service.follow(stored)
   }
 
@@ -92,7 +93,7 @@ actor TrustWatch {
       lostRevocations: Array(lostRevocations.prefix(Self.returnedAtOnce)),
       address: "\(address.reachable)", purge: purged,
       purgeProblem: purgeProblem, leader: await service.leaderReport(erasure: erasure),
-      voters: await service.voters())
+      voters: await service.voters(), verdict: node.selfCheck.verdict)
     let reply = try await channel.unary(
       TrustMethods.report, report, CallOptions(timeout: .seconds(10)))
     lostRevocations.removeFirst(report.lostRevocations.count)
@@ -108,6 +109,7 @@ actor TrustWatch {
     lostRevocations = bulletin.revocations(missingIn: new, at: now)
     bulletin = bulletin.followed(by: new, at: now)
     try node.certificates.follow(bulletin)
+    node.auditLog.alarms.follow(bulletin)
     service.follow(bulletin)
     // A full disk must not keep new keys from the node, and missing keys no bulletin from the disk.
     async let stored: Void = store()
@@ -125,9 +127,20 @@ actor TrustWatch {
     sequence = new.sequence
   }
 
+  /// A new node gets old alarms too, and a site does not answer for the officers of another.
+  private func mustAcknowledge(_ alarm: Alarm) -> Bool {
+    let isOwn = Identity(uri: alarm.person)?.site == node.identity.site
+    return (isOwn || !node.identity.role.servesOneSite)
+      && alarm.atMilliseconds.addingClamped(86_400_000) > node.workers.clock.wallMilliseconds()
+  }
+
   private func store() async throws {
     for alarm in bulletin.alarms where alarm.atMilliseconds > lastAlarm {
-      try await node.audit.record(AuditEvent(alarm))
+      if mustAcknowledge(alarm) {
+        try await node.audit.record(AuditEvent(alarm))
+      } else {
+        try await node.auditLog.recordWithoutOpening(AuditEvent(alarm))
+      }
       lastAlarm = alarm.atMilliseconds
     }
     try await blocking { [file, bulletin] in if file.load() != bulletin { try file.store(bulletin) }
@@ -138,7 +151,7 @@ actor TrustWatch {
 extension AuditEvent {
   public init(_ alarm: Alarm) {
     self.init(
-      action: "emergency access", person: alarm.person,
+      action: alarm.isAppointment ? "officer appointed" : "emergency access", person: alarm.person,
       detail: "since \(timeText(milliseconds: alarm.atMilliseconds)): \(alarm.reason)",
       isAlarm: true)
   }

@@ -120,9 +120,7 @@ public struct FileListing: Sendable {
       record.files.map { file in
         var entry = view.entry(of: file)
         if withStoredLabels {
-          // Only its study may know the patient of a file without DICOM attributes.
-          let patient = view.labels().filter { $0.key == Label.patient && $0.level == .unspecified }
-          entry.metadata?.labels = patient + view.storedLabels(of: FileID(file.fileID))
+          entry.metadata?.labels = view.exportedLabels(of: FileID(file.fileID))
         }
         return entry
       }

@@ -68,7 +68,7 @@ public enum KeyDelivery {
   /// Fetches all versions of the keys of `identity`.
   ///
   /// - Parameters:
-  ///   - known: the keys of earlier deliveries. If the key store has lost some, they are returned.
+  ///   - known: the keys of earlier deliveries.
   ///   - inventory: the inventory of an earlier delivery, if its keys are not in memory any more.
   ///     If the key store has lost some of them, the KCE delivers nothing.
   public static func fetch(
@@ -86,29 +86,7 @@ public enum KeyDelivery {
     } catch {
       throw .refused(operation: "deliver the keys", error)
     }
-    if !reply.returnKey.isEmpty {
-      try await returnKeys(known?.held ?? [:], to: reply.returnKey, channel, identity, options)
-      throw .refused(
-        operation: "deliver the keys",
-        RPCError(
-          .keyStoreBehind,
-          "its key store is an older copy; if no node returns the keys, see runbook key-store-old"))
-    }
     return try open(reply, recipient, identity)
-  }
-
-  /// Returns keys to a KCE whose key store has lost them.
-  private static func returnKeys(
-    _ keys: [KeyID: SecretBytes], to returnKey: [UInt8],
-    _ channel: Channel, _ identity: Identity, _ options: CallOptions
-  ) async throws(EnrollmentError) {
-    guard !keys.isEmpty else { return }
-    let request = try seal(keys, to: returnKey, identity: identity)
-    do {
-      _ = try await channel.unary(KeyControlMethods.returnKeys, request, options)
-    } catch {
-      throw .refused(operation: "accept returned keys", error)
-    }
   }
 
   /// Fetches the keys and retries until the KCE can be reached, with a warning for each attempt.

@@ -13,6 +13,7 @@ public struct KeyName: Hashable, Sendable, CustomStringConvertible {
   public static let threshold = KeyName(.threshold)
   public static let index = KeyName(.index)
   public static let authority = KeyName(.authority)
+  public static let root = KeyName(.root)
 
   public static func image(_ collection: CollectionName) -> KeyName {
     KeyName(.image, scope: "\(collection)")
@@ -134,7 +135,7 @@ extension [KeyUsage] {
     let texts = counts.map { "\($0?.description ?? "?") (\($1) records)" }.sorted()
     return
       "files cannot be opened, because keys are missing: "
-      + texts.prefix(8).joined(separator: ", ") + "; see the runbook keys-missing"
+      + texts.prefix(8).joined(separator: ", ") + "; see the runbook restore"
   }
 }
 

@@ -94,7 +94,7 @@ public final class KeySource: Sendable {
     let (contradictions, storeProblem) = state.withLock { ($0.contradictions, $0.storeProblem) }
     guard !contradictions.isEmpty else { return storeProblem }
     return "the key control entity \(contradictions.joined(separator: ", ")), unlike this node:"
-      + " its key store is an older copy; restore the newest copy"
+      + " its key store is an older copy; see the runbook restore"
   }
 
   /// Fetches the keys now. Keeps those that the key store has lost.

@@ -65,6 +65,18 @@ static int trust(SSL_CTX *context, const char *pem, int server) {
   return count > 0;
 }
 
+// After a long downtime a member knows only an authority that has expired. The member needs it to
+// recognize the successor, and to get a new certificate. All other certificates must be valid.
+static int accept_expired_anchor(int is_valid, X509_STORE_CTX *store) {
+  int depth = X509_STORE_CTX_get_error_depth(store);
+  if (is_valid || X509_STORE_CTX_get_error(store) != X509_V_ERR_CERT_HAS_EXPIRED || depth != 2 ||
+      depth < X509_STORE_CTX_get_num_untrusted(store)) {
+    return is_valid;
+  }
+  X509_STORE_CTX_set_error(store, X509_V_OK);
+  return 1;
+}
+
 sfm_tls_context *sfm_tls_context_new(int server, const char *certificate_pem, const char *key_pem,
                                      const char *authority_pem, int verify, char *error,
                                      size_t error_capacity) {
@@ -99,7 +111,7 @@ sfm_tls_context *sfm_tls_context_new(int server, const char *certificate_pem, co
   }
   int mode = SSL_VERIFY_PEER;
   if (server && verify == SFM_TLS_VERIFY_REQUIRED) mode |= SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
-  SSL_CTX_set_verify(context, mode, NULL);
+  SSL_CTX_set_verify(context, mode, server || certificate_pem ? NULL : accept_expired_anchor);
   SSL_CTX_set_verify_depth(context, 2);
   // socket_write keeps what the socket does not accept, so no write is partial.
   SSL_CTX_set_mode(context, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);

@@ -86,6 +86,12 @@ private struct SyntheticState: StateTable {
     for series in 1..<count {
       try Task.checkCancellation()
       try insert(object(series))
+      // The journal is like one after checkpoints. The master sends it at its next start.
+      if series % 1000 == 0 || series == count - 1 {
+        let command = LogCommand(
+          proposedAtMilliseconds: model.record.storedAtMilliseconds, copies: 2)
+        try blockTable.recordChanges(of: command, as: .part)
+      }
     }
     for index in indexes { try database.execute(index.definition) }
     // With a full list of changes, a reader without a position gets a listing.

@@ -17,7 +17,9 @@ extension NodeDaemon {
     let settings = try TrainingSettings(file, stateDirectory: common.stateDirectory)
     try file.finish()
     return NodeDaemon(.participant, common) { node, router in
-      let link = OwnerLink(channel: owner.channel(node.followingDialer))
+      let channel = owner.channel(node.followingDialer)
+      node.selfCheck.need(.imageOwner, at: channel)
+      let link = OwnerLink(channel: channel)
       let training = SiteTraining(try TrainingSite(node, settings, owner: link))
       training.register(on: &router)
       return ParticipantService(training: training, interceptors: [SiteGate(node.identity)])

@@ -1222,7 +1222,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__object_file__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__object_file__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__object_record__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__object_record__field_descriptors[15] =
 {
   {
     "object_id",
@@ -1392,9 +1392,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__object_record__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "file_delays",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__ObjectRecord, n_file_delays),
+    offsetof(Sfmedir__V1__ObjectRecord, file_delays),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__object_record__field_indices_by_name[] = {
   8,   /* field[8] = file_count */
+  14,   /* field[14] = file_delays */
   10,   /* field[10] = files */
   6,   /* field[6] = last_mac */
   0,   /* field[0] = object_id */
@@ -1412,7 +1425,7 @@ static const unsigned sfmedir__v1__object_record__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__object_record__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 14 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__object_record__descriptor =
 {
@@ -1422,7 +1435,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__object_record__descriptor =
   "Sfmedir__V1__ObjectRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ObjectRecord),
-  14,
+  15,
   sfmedir__v1__object_record__field_descriptors,
   sfmedir__v1__object_record__field_indices_by_name,
   1,  sfmedir__v1__object_record__number_ranges,

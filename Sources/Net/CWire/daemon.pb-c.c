@@ -13,10 +13,16 @@ void   sfmedir__v1__worker_status__init
   static const Sfmedir__V1__WorkerStatus init_value = SFMEDIR__V1__WORKER_STATUS__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__recent_alarm__init
-                     (Sfmedir__V1__RecentAlarm         *message)
+void   sfmedir__v1__raised_alarm__init
+                     (Sfmedir__V1__RaisedAlarm         *message)
 {
-  static const Sfmedir__V1__RecentAlarm init_value = SFMEDIR__V1__RECENT_ALARM__INIT;
+  static const Sfmedir__V1__RaisedAlarm init_value = SFMEDIR__V1__RAISED_ALARM__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__raised_alarms__init
+                     (Sfmedir__V1__RaisedAlarms         *message)
+{
+  static const Sfmedir__V1__RaisedAlarms init_value = SFMEDIR__V1__RAISED_ALARMS__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__daemon_status_reply__init
@@ -128,7 +134,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__worker_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__worker_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__recent_alarm__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__raised_alarm__field_descriptors[8] =
 {
   {
     "action",
@@ -136,7 +142,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__recent_alarm__field_descripto
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RecentAlarm, action),
+    offsetof(Sfmedir__V1__RaisedAlarm, action),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -148,7 +154,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__recent_alarm__field_descripto
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RecentAlarm, detail),
+    offsetof(Sfmedir__V1__RaisedAlarm, detail),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -160,39 +166,142 @@ static const ProtobufCFieldDescriptor sfmedir__v1__recent_alarm__field_descripto
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RecentAlarm, at_milliseconds),
+    offsetof(Sfmedir__V1__RaisedAlarm, at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "first_at_milliseconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RaisedAlarm, first_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "count",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RaisedAlarm, count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_loss",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RaisedAlarm, is_loss),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "acknowledged_by",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RaisedAlarm, acknowledged_by),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "acknowledged_at_milliseconds",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RaisedAlarm, acknowledged_at_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__recent_alarm__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__raised_alarm__field_indices_by_name[] = {
+  7,   /* field[7] = acknowledged_at_milliseconds */
+  6,   /* field[6] = acknowledged_by */
   0,   /* field[0] = action */
   2,   /* field[2] = at_milliseconds */
+  4,   /* field[4] = count */
   1,   /* field[1] = detail */
+  3,   /* field[3] = first_at_milliseconds */
+  5,   /* field[5] = is_loss */
 };
-static const ProtobufCIntRange sfmedir__v1__recent_alarm__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__raised_alarm__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 8 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__recent_alarm__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__raised_alarm__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RecentAlarm",
-  "RecentAlarm",
-  "Sfmedir__V1__RecentAlarm",
+  "sfmedir.v1.RaisedAlarm",
+  "RaisedAlarm",
+  "Sfmedir__V1__RaisedAlarm",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__RecentAlarm),
-  3,
-  sfmedir__v1__recent_alarm__field_descriptors,
-  sfmedir__v1__recent_alarm__field_indices_by_name,
-  1,  sfmedir__v1__recent_alarm__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__recent_alarm__init,
+  sizeof(Sfmedir__V1__RaisedAlarm),
+  8,
+  sfmedir__v1__raised_alarm__field_descriptors,
+  sfmedir__v1__raised_alarm__field_indices_by_name,
+  1,  sfmedir__v1__raised_alarm__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__raised_alarm__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__daemon_status_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__raised_alarms__field_descriptors[1] =
+{
+  {
+    "alarms",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RaisedAlarms, n_alarms),
+    offsetof(Sfmedir__V1__RaisedAlarms, alarms),
+    &sfmedir__v1__raised_alarm__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__raised_alarms__field_indices_by_name[] = {
+  0,   /* field[0] = alarms */
+};
+static const ProtobufCIntRange sfmedir__v1__raised_alarms__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__raised_alarms__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RaisedAlarms",
+  "RaisedAlarms",
+  "Sfmedir__V1__RaisedAlarms",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RaisedAlarms),
+  1,
+  sfmedir__v1__raised_alarms__field_descriptors,
+  sfmedir__v1__raised_alarms__field_indices_by_name,
+  1,  sfmedir__v1__raised_alarms__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__raised_alarms__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__daemon_status_reply__field_descriptors[5] =
 {
   {
     "version",
@@ -225,21 +334,47 @@ static const ProtobufCFieldDescriptor sfmedir__v1__daemon_status_reply__field_de
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__DaemonStatusReply, n_alarms),
     offsetof(Sfmedir__V1__DaemonStatusReply, alarms),
-    &sfmedir__v1__recent_alarm__descriptor,
+    &sfmedir__v1__raised_alarm__descriptor,
     NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "problem",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DaemonStatusReply, problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "node",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DaemonStatusReply, node),
+    NULL,
+    &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__daemon_status_reply__field_indices_by_name[] = {
   2,   /* field[2] = alarms */
+  4,   /* field[4] = node */
+  3,   /* field[3] = problem */
   0,   /* field[0] = version */
   1,   /* field[1] = workers */
 };
 static const ProtobufCIntRange sfmedir__v1__daemon_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__daemon_status_reply__descriptor =
 {
@@ -249,18 +384,20 @@ const ProtobufCMessageDescriptor sfmedir__v1__daemon_status_reply__descriptor =
   "Sfmedir__V1__DaemonStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DaemonStatusReply),
-  3,
+  5,
   sfmedir__v1__daemon_status_reply__field_descriptors,
   sfmedir__v1__daemon_status_reply__field_indices_by_name,
   1,  sfmedir__v1__daemon_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__daemon_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__daemon__method_descriptors[1] =
+static const ProtobufCMethodDescriptor sfmedir__v1__daemon__method_descriptors[2] =
 {
   { "DaemonStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__daemon_status_reply__descriptor },
+  { "AcknowledgeAlarms", &sfmedir__v1__raised_alarms__descriptor, &sfmedir__v1__raised_alarms__descriptor },
 };
 const unsigned sfmedir__v1__daemon__method_indices_by_name[] = {
+  1,        /* AcknowledgeAlarms */
   0         /* DaemonStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__daemon__descriptor =
@@ -270,7 +407,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__daemon__descriptor =
   "Daemon",
   "Sfmedir__V1__Daemon",
   "sfmedir.v1",
-  1,
+  2,
   sfmedir__v1__daemon__method_descriptors,
   sfmedir__v1__daemon__method_indices_by_name
 };

@@ -79,18 +79,6 @@ void   sfmedir__v1__list_grants_reply__init
   static const Sfmedir__V1__ListGrantsReply init_value = SFMEDIR__V1__LIST_GRANTS_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__key_store_header__init
-                     (Sfmedir__V1__KeyStoreHeader         *message)
-{
-  static const Sfmedir__V1__KeyStoreHeader init_value = SFMEDIR__V1__KEY_STORE_HEADER__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__backup_record__init
-                     (Sfmedir__V1__BackupRecord         *message)
-{
-  static const Sfmedir__V1__BackupRecord init_value = SFMEDIR__V1__BACKUP_RECORD__INIT;
-  *message = init_value;
-}
 void   sfmedir__v1__answer_grant_request__init
                      (Sfmedir__V1__AnswerGrantRequest         *message)
 {
@@ -351,7 +339,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__sealed_keys__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__sealed_keys__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__fetch_keys_reply__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__fetch_keys_reply__field_descriptors[4] =
 {
   {
     "keys",
@@ -390,18 +378,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_keys_reply__field_descr
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "return_key",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FetchKeysReply, return_key),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "grants",
     5,
     PROTOBUF_C_LABEL_REPEATED,
@@ -416,15 +392,15 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_keys_reply__field_descr
 };
 static const unsigned sfmedir__v1__fetch_keys_reply__field_indices_by_name[] = {
   1,   /* field[1] = code_spaces */
-  4,   /* field[4] = grants */
+  3,   /* field[3] = grants */
   2,   /* field[2] = inventory */
   0,   /* field[0] = keys */
-  3,   /* field[3] = return_key */
 };
-static const ProtobufCIntRange sfmedir__v1__fetch_keys_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__fetch_keys_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 5, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__fetch_keys_reply__descriptor =
 {
@@ -434,10 +410,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_keys_reply__descriptor =
   "Sfmedir__V1__FetchKeysReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FetchKeysReply),
-  5,
+  4,
   sfmedir__v1__fetch_keys_reply__field_descriptors,
   sfmedir__v1__fetch_keys_reply__field_indices_by_name,
-  1,  sfmedir__v1__fetch_keys_reply__number_ranges,
+  2,  sfmedir__v1__fetch_keys_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__fetch_keys_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -492,7 +468,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_summary__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__key_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descriptors[2] =
 {
   {
     "keys",
@@ -507,24 +483,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descri
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "backup_at_milliseconds",
+    "has_sheet_on_disk",
     2,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
+    PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListKeysReply, backup_at_milliseconds),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "changed_at_milliseconds",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListKeysReply, changed_at_milliseconds),
+    offsetof(Sfmedir__V1__ListKeysReply, has_sheet_on_disk),
     NULL,
     NULL,
     0,             /* flags */
@@ -532,14 +496,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descri
   },
 };
 static const unsigned sfmedir__v1__list_keys_reply__field_indices_by_name[] = {
-  1,   /* field[1] = backup_at_milliseconds */
-  2,   /* field[2] = changed_at_milliseconds */
+  1,   /* field[1] = has_sheet_on_disk */
   0,   /* field[0] = keys */
 };
 static const ProtobufCIntRange sfmedir__v1__list_keys_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_keys_reply__descriptor =
 {
@@ -549,7 +512,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_keys_reply__descriptor =
   "Sfmedir__V1__ListKeysReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListKeysReply),
-  3,
+  2,
   sfmedir__v1__list_keys_reply__field_descriptors,
   sfmedir__v1__list_keys_reply__field_indices_by_name,
   1,  sfmedir__v1__list_keys_reply__number_ranges,
@@ -760,95 +723,6 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_grants_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_grants_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__key_store_header__field_descriptors[1] =
-{
-  {
-    "size_bytes",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeyStoreHeader, size_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__key_store_header__field_indices_by_name[] = {
-  0,   /* field[0] = size_bytes */
-};
-static const ProtobufCIntRange sfmedir__v1__key_store_header__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__key_store_header__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.KeyStoreHeader",
-  "KeyStoreHeader",
-  "Sfmedir__V1__KeyStoreHeader",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__KeyStoreHeader),
-  1,
-  sfmedir__v1__key_store_header__field_descriptors,
-  sfmedir__v1__key_store_header__field_indices_by_name,
-  1,  sfmedir__v1__key_store_header__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__key_store_header__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__backup_record__field_descriptors[2] =
-{
-  {
-    "at_milliseconds",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__BackupRecord, at_milliseconds),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "unneeded_keys",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__BackupRecord, n_unneeded_keys),
-    offsetof(Sfmedir__V1__BackupRecord, unneeded_keys),
-    &sfmedir__v1__known_key__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__backup_record__field_indices_by_name[] = {
-  0,   /* field[0] = at_milliseconds */
-  1,   /* field[1] = unneeded_keys */
-};
-static const ProtobufCIntRange sfmedir__v1__backup_record__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__backup_record__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.BackupRecord",
-  "BackupRecord",
-  "Sfmedir__V1__BackupRecord",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__BackupRecord),
-  2,
-  sfmedir__v1__backup_record__field_descriptors,
-  sfmedir__v1__backup_record__field_indices_by_name,
-  1,  sfmedir__v1__backup_record__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__backup_record__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCFieldDescriptor sfmedir__v1__answer_grant_request__field_descriptors[2] =
 {
   {
@@ -979,12 +853,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "changed_at_milliseconds",
+    "root_serial",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeyStoreState, changed_at_milliseconds),
+    offsetof(Sfmedir__V1__KeyStoreState, root_serial),
     NULL,
     NULL,
     0,             /* flags */
@@ -1111,18 +985,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "last_backup",
-    15,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeyStoreState, last_backup),
-    &sfmedir__v1__backup_record__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "releases",
     16,
     PROTOBUF_C_LABEL_REPEATED,
@@ -1134,27 +996,40 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "holding",
+    20,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__KeyStoreState, n_holding),
+    offsetof(Sfmedir__V1__KeyStoreState, holding),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   8,   /* field[8] = alarms */
   2,   /* field[2] = authorities */
-  1,   /* field[1] = changed_at_milliseconds */
   0,   /* field[0] = cluster */
   7,   /* field[7] = decisions */
   10,   /* field[10] = erasures */
   4,   /* field[4] = grants */
+  13,   /* field[13] = holding */
   3,   /* field[3] = keys */
-  12,   /* field[12] = last_backup */
   5,   /* field[5] = members */
   11,   /* field[11] = purge */
-  13,   /* field[13] = releases */
+  12,   /* field[12] = releases */
   6,   /* field[6] = revocations */
+  1,   /* field[1] = root_serial */
   9,   /* field[9] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 15, 12 },
+  { 16, 12 },
+  { 20, 13 },
   { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
@@ -1168,19 +1043,17 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
   14,
   sfmedir__v1__key_store_state__field_descriptors,
   sfmedir__v1__key_store_state__field_indices_by_name,
-  2,  sfmedir__v1__key_store_state__number_ranges,
+  3,  sfmedir__v1__key_store_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__key_store_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__key_control__method_descriptors[15] =
+static const ProtobufCMethodDescriptor sfmedir__v1__key_control__method_descriptors[13] =
 {
   { "Join", &sfmedir__v1__join_request__descriptor, &sfmedir__v1__join_reply__descriptor },
   { "Renew", &sfmedir__v1__renew_request__descriptor, &sfmedir__v1__join_reply__descriptor },
   { "FetchKeys", &sfmedir__v1__fetch_keys_request__descriptor, &sfmedir__v1__fetch_keys_reply__descriptor },
-  { "ReturnKeys", &sfmedir__v1__sealed_keys__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListKeys", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_keys_reply__descriptor },
-  { "CopyKeyStore", &sfmedir__v1__empty__descriptor, &sfmedir__v1__key_store_header__descriptor },
-  { "RecordBackup", &sfmedir__v1__backup_record__descriptor, &sfmedir__v1__empty__descriptor },
+  { "FetchRoot", &sfmedir__v1__empty__descriptor, &sfmedir__v1__block_header__descriptor },
   { "RotateKeys", &sfmedir__v1__keys_request__descriptor, &sfmedir__v1__changed_keys__descriptor },
   { "RewrapKeys", &sfmedir__v1__keys_request__descriptor, &sfmedir__v1__changed_keys__descriptor },
   { "RetireKeys", &sfmedir__v1__keys_request__descriptor, &sfmedir__v1__changed_keys__descriptor },
@@ -1191,21 +1064,19 @@ static const ProtobufCMethodDescriptor sfmedir__v1__key_control__method_descript
   { "ListGrants", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_grants_reply__descriptor },
 };
 const unsigned sfmedir__v1__key_control__method_indices_by_name[] = {
-  10,        /* AddCollection */
-  11,        /* AddGrant */
-  12,        /* AnswerGrant */
-  5,        /* CopyKeyStore */
+  8,        /* AddCollection */
+  9,        /* AddGrant */
+  10,        /* AnswerGrant */
   2,        /* FetchKeys */
+  4,        /* FetchRoot */
   0,        /* Join */
-  14,        /* ListGrants */
-  4,        /* ListKeys */
-  6,        /* RecordBackup */
+  12,        /* ListGrants */
+  3,        /* ListKeys */
   1,        /* Renew */
-  9,        /* RetireKeys */
-  3,        /* ReturnKeys */
-  8,        /* RewrapKeys */
-  7,        /* RotateKeys */
-  13         /* WithdrawGrant */
+  7,        /* RetireKeys */
+  6,        /* RewrapKeys */
+  5,        /* RotateKeys */
+  11         /* WithdrawGrant */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__key_control__descriptor =
 {
@@ -1214,7 +1085,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__key_control__descriptor =
   "KeyControl",
   "Sfmedir__V1__KeyControl",
   "sfmedir.v1",
-  15,
+  13,
   sfmedir__v1__key_control__method_descriptors,
   sfmedir__v1__key_control__method_indices_by_name
 };

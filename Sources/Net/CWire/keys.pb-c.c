@@ -422,7 +422,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_usage__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__key_usage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__key_kind__enum_values_by_number[6] =
+static const ProtobufCEnumValue sfmedir__v1__key_kind__enum_values_by_number[7] =
 {
   { "KEY_KIND_UNSPECIFIED", "SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED", 0 },
   { "KEY_KIND_IMAGE", "SFMEDIR__V1__KEY_KIND__KEY_KIND_IMAGE", 1 },
@@ -430,16 +430,18 @@ static const ProtobufCEnumValue sfmedir__v1__key_kind__enum_values_by_number[6] 
   { "KEY_KIND_INDEX", "SFMEDIR__V1__KEY_KIND__KEY_KIND_INDEX", 3 },
   { "KEY_KIND_IDENTITY", "SFMEDIR__V1__KEY_KIND__KEY_KIND_IDENTITY", 4 },
   { "KEY_KIND_AUTHORITY", "SFMEDIR__V1__KEY_KIND__KEY_KIND_AUTHORITY", 5 },
+  { "KEY_KIND_ROOT", "SFMEDIR__V1__KEY_KIND__KEY_KIND_ROOT", 6 },
 };
 static const ProtobufCIntRange sfmedir__v1__key_kind__value_ranges[] = {
-{0, 0},{0, 6}
+{0, 0},{0, 7}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__key_kind__enum_values_by_name[6] =
+static const ProtobufCEnumValueIndex sfmedir__v1__key_kind__enum_values_by_name[7] =
 {
   { "KEY_KIND_AUTHORITY", 5 },
   { "KEY_KIND_IDENTITY", 4 },
   { "KEY_KIND_IMAGE", 1 },
   { "KEY_KIND_INDEX", 3 },
+  { "KEY_KIND_ROOT", 6 },
   { "KEY_KIND_THRESHOLD", 2 },
   { "KEY_KIND_UNSPECIFIED", 0 },
 };
@@ -450,9 +452,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__key_kind__descriptor =
   "KeyKind",
   "Sfmedir__V1__KeyKind",
   "sfmedir.v1",
-  6,
+  7,
   sfmedir__v1__key_kind__enum_values_by_number,
-  6,
+  7,
   sfmedir__v1__key_kind__enum_values_by_name,
   1,
   sfmedir__v1__key_kind__value_ranges,

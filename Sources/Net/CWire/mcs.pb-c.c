@@ -97,6 +97,18 @@ void   sfmedir__v1__fetch_files_header__init
   static const Sfmedir__V1__FetchFilesHeader init_value = SFMEDIR__V1__FETCH_FILES_HEADER__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__sample_objects_request__init
+                     (Sfmedir__V1__SampleObjectsRequest         *message)
+{
+  static const Sfmedir__V1__SampleObjectsRequest init_value = SFMEDIR__V1__SAMPLE_OBJECTS_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__object_sample__init
+                     (Sfmedir__V1__ObjectSample         *message)
+{
+  static const Sfmedir__V1__ObjectSample init_value = SFMEDIR__V1__OBJECT_SAMPLE__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__change_position__init
                      (Sfmedir__V1__ChangePosition         *message)
 {
@@ -149,6 +161,18 @@ void   sfmedir__v1__list_records_request__init
                      (Sfmedir__V1__ListRecordsRequest         *message)
 {
   static const Sfmedir__V1__ListRecordsRequest init_value = SFMEDIR__V1__LIST_RECORDS_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__list_rewrites_request__init
+                     (Sfmedir__V1__ListRewritesRequest         *message)
+{
+  static const Sfmedir__V1__ListRewritesRequest init_value = SFMEDIR__V1__LIST_REWRITES_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__list_rewrites_reply__init
+                     (Sfmedir__V1__ListRewritesReply         *message)
+{
+  static const Sfmedir__V1__ListRewritesReply init_value = SFMEDIR__V1__LIST_REWRITES_REPLY__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__set_codes_request__init
@@ -289,13 +313,7 @@ void   sfmedir__v1__list_sites_reply__init
   static const Sfmedir__V1__ListSitesReply init_value = SFMEDIR__V1__LIST_SITES_REPLY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__state_copy_header__init
-                     (Sfmedir__V1__StateCopyHeader         *message)
-{
-  static const Sfmedir__V1__StateCopyHeader init_value = SFMEDIR__V1__STATE_COPY_HEADER__INIT;
-  *message = init_value;
-}
-static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_descriptors[4] =
 {
   {
     "record",
@@ -333,16 +351,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_object_header__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "replaces",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PutObjectHeader, n_replaces),
+    offsetof(Sfmedir__V1__PutObjectHeader, replaces),
+    &sfmedir__v1__row_version__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__put_object_header__field_indices_by_name[] = {
   1,   /* field[1] = commit */
   2,   /* field[2] = overrides_erasure */
   0,   /* field[0] = record */
+  3,   /* field[3] = replaces */
 };
 static const ProtobufCIntRange sfmedir__v1__put_object_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor =
 {
@@ -352,7 +383,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_object_header__descriptor =
   "Sfmedir__V1__PutObjectHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PutObjectHeader),
-  3,
+  4,
   sfmedir__v1__put_object_header__field_descriptors,
   sfmedir__v1__put_object_header__field_indices_by_name,
   1,  sfmedir__v1__put_object_header__number_ranges,
@@ -1281,6 +1312,173 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_files_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__fetch_files_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__sample_objects_request__field_descriptors[3] =
+{
+  {
+    "object_ids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__SampleObjectsRequest, n_object_ids),
+    offsetof(Sfmedir__V1__SampleObjectsRequest, object_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "thorough_bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SampleObjectsRequest, thorough_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "whole_ids",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__SampleObjectsRequest, n_whole_ids),
+    offsetof(Sfmedir__V1__SampleObjectsRequest, whole_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__sample_objects_request__field_indices_by_name[] = {
+  0,   /* field[0] = object_ids */
+  1,   /* field[1] = thorough_bytes */
+  2,   /* field[2] = whole_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__sample_objects_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__sample_objects_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SampleObjectsRequest",
+  "SampleObjectsRequest",
+  "Sfmedir__V1__SampleObjectsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SampleObjectsRequest),
+  3,
+  sfmedir__v1__sample_objects_request__field_descriptors,
+  sfmedir__v1__sample_objects_request__field_indices_by_name,
+  1,  sfmedir__v1__sample_objects_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__sample_objects_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__object_sample__field_descriptors[6] =
+{
+  {
+    "object_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSample, object_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "record",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSample, record),
+    &sfmedir__v1__object_record__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "files",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ObjectSample, n_files),
+    offsetof(Sfmedir__V1__ObjectSample, files),
+    &sfmedir__v1__object_file__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "content",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSample, content),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "problem",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSample, problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_damaged",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSample, is_damaged),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__object_sample__field_indices_by_name[] = {
+  3,   /* field[3] = content */
+  2,   /* field[2] = files */
+  5,   /* field[5] = is_damaged */
+  0,   /* field[0] = object_id */
+  4,   /* field[4] = problem */
+  1,   /* field[1] = record */
+};
+static const ProtobufCIntRange sfmedir__v1__object_sample__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__object_sample__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ObjectSample",
+  "ObjectSample",
+  "Sfmedir__V1__ObjectSample",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ObjectSample),
+  6,
+  sfmedir__v1__object_sample__field_descriptors,
+  sfmedir__v1__object_sample__field_indices_by_name,
+  1,  sfmedir__v1__object_sample__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__object_sample__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__change_position__field_descriptors[4] =
 {
   {
@@ -1855,6 +2053,160 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
   sfmedir__v1__list_records_request__field_indices_by_name,
   1,  sfmedir__v1__list_records_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_records_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_rewrites_request__field_descriptors[3] =
+{
+  {
+    "after",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListRewritesRequest, after),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "scanned_until_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListRewritesRequest, scanned_until_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "quiet_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListRewritesRequest, quiet_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_rewrites_request__field_indices_by_name[] = {
+  0,   /* field[0] = after */
+  2,   /* field[2] = quiet_milliseconds */
+  1,   /* field[1] = scanned_until_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__list_rewrites_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_rewrites_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListRewritesRequest",
+  "ListRewritesRequest",
+  "Sfmedir__V1__ListRewritesRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListRewritesRequest),
+  3,
+  sfmedir__v1__list_rewrites_request__field_descriptors,
+  sfmedir__v1__list_rewrites_request__field_indices_by_name,
+  1,  sfmedir__v1__list_rewrites_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_rewrites_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_rewrites_reply__field_descriptors[5] =
+{
+  {
+    "object_ids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ListRewritesReply, n_object_ids),
+    offsetof(Sfmedir__V1__ListRewritesReply, object_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_ids",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ListRewritesReply, n_series_ids),
+    offsetof(Sfmedir__V1__ListRewritesReply, series_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "scanned_until_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListRewritesReply, scanned_until_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "oldest_milliseconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListRewritesReply, oldest_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "more",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListRewritesReply, more),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_rewrites_reply__field_indices_by_name[] = {
+  4,   /* field[4] = more */
+  0,   /* field[0] = object_ids */
+  3,   /* field[3] = oldest_milliseconds */
+  2,   /* field[2] = scanned_until_milliseconds */
+  1,   /* field[1] = series_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__list_rewrites_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_rewrites_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListRewritesReply",
+  "ListRewritesReply",
+  "Sfmedir__V1__ListRewritesReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListRewritesReply),
+  5,
+  sfmedir__v1__list_rewrites_reply__field_descriptors,
+  sfmedir__v1__list_rewrites_reply__field_indices_by_name,
+  1,  sfmedir__v1__list_rewrites_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_rewrites_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__set_codes_request__field_descriptors[1] =
@@ -2850,7 +3202,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__repair_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__repair_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[18] =
 {
   {
     "node",
@@ -3032,28 +3384,68 @@ static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "journal",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ClusterStatusReply, journal),
+    &sfmedir__v1__journal_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "placement_problem",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ClusterStatusReply, placement_problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "tolerated_slaves",
+    21,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ClusterStatusReply, tolerated_slaves),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[] = {
   6,   /* field[6] = applied_index */
   2,   /* field[2] = file_bytes */
   1,   /* field[1] = files */
+  15,   /* field[15] = journal */
   9,   /* field[9] = level */
   11,   /* field[11] = missing_keys */
   0,   /* field[0] = node */
   12,   /* field[12] = patients */
   5,   /* field[5] = pending_deletions */
   4,   /* field[4] = pending_uploads */
+  16,   /* field[16] = placement_problem */
   10,   /* field[10] = removed_files */
   8,   /* field[8] = repair */
   14,   /* field[14] = series */
   3,   /* field[3] = shadows */
   7,   /* field[7] = slaves */
   13,   /* field[13] = studies */
+  17,   /* field[17] = tolerated_slaves */
 };
-static const ProtobufCIntRange sfmedir__v1__cluster_status_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__cluster_status_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 15 }
+  { 20, 16 },
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
 {
@@ -3063,10 +3455,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
   "Sfmedir__V1__ClusterStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ClusterStatusReply),
-  15,
+  18,
   sfmedir__v1__cluster_status_reply__field_descriptors,
   sfmedir__v1__cluster_status_reply__field_indices_by_name,
-  1,  sfmedir__v1__cluster_status_reply__number_ranges,
+  2,  sfmedir__v1__cluster_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__cluster_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4175,109 +4567,6 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_sites_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_sites_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_descriptors[6] =
-{
-  {
-    "size_bytes",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StateCopyHeader, size_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "digest",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StateCopyHeader, digest),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "applied_index",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StateCopyHeader, applied_index),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "files",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__StateCopyHeader, files),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "unneeded_keys",
-    5,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__StateCopyHeader, n_unneeded_keys),
-    offsetof(Sfmedir__V1__StateCopyHeader, unneeded_keys),
-    &sfmedir__v1__known_key__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "missing_keys",
-    6,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__StateCopyHeader, n_missing_keys),
-    offsetof(Sfmedir__V1__StateCopyHeader, missing_keys),
-    &sfmedir__v1__key_usage__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__state_copy_header__field_indices_by_name[] = {
-  2,   /* field[2] = applied_index */
-  1,   /* field[1] = digest */
-  3,   /* field[3] = files */
-  5,   /* field[5] = missing_keys */
-  0,   /* field[0] = size_bytes */
-  4,   /* field[4] = unneeded_keys */
-};
-static const ProtobufCIntRange sfmedir__v1__state_copy_header__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 6 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__state_copy_header__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.StateCopyHeader",
-  "StateCopyHeader",
-  "Sfmedir__V1__StateCopyHeader",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__StateCopyHeader),
-  6,
-  sfmedir__v1__state_copy_header__field_descriptors,
-  sfmedir__v1__state_copy_header__field_indices_by_name,
-  1,  sfmedir__v1__state_copy_header__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__state_copy_header__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCEnumValue sfmedir__v1__shadow_state__enum_values_by_number[7] =
 {
   { "SHADOW_STATE_UNSPECIFIED", "SFMEDIR__V1__SHADOW_STATE__SHADOW_STATE_UNSPECIFIED", 0 },
@@ -4322,6 +4611,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "HasFiles", &sfmedir__v1__has_files_request__descriptor, &sfmedir__v1__has_files_reply__descriptor },
   { "SearchCodes", &sfmedir__v1__search_codes_request__descriptor, &sfmedir__v1__search_result__descriptor },
   { "FetchFiles", &sfmedir__v1__fetch_files_request__descriptor, &sfmedir__v1__fetch_files_header__descriptor },
+  { "SampleObjects", &sfmedir__v1__sample_objects_request__descriptor, &sfmedir__v1__object_sample__descriptor },
   { "StreamChanges", &sfmedir__v1__stream_changes_request__descriptor, &sfmedir__v1__object_changes__descriptor },
   { "FetchRegions", &sfmedir__v1__fetch_regions_request__descriptor, &sfmedir__v1__object_regions__descriptor },
   { "ReportResults", &sfmedir__v1__report_results_request__descriptor, &sfmedir__v1__empty__descriptor },
@@ -4329,6 +4619,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "Lookup", &sfmedir__v1__lookup_request__descriptor, &sfmedir__v1__lookup_reply__descriptor },
   { "ReadRows", &sfmedir__v1__read_rows_request__descriptor, &sfmedir__v1__read_rows_reply__descriptor },
   { "ListRecords", &sfmedir__v1__list_records_request__descriptor, &sfmedir__v1__list_files_reply__descriptor },
+  { "ListRewrites", &sfmedir__v1__list_rewrites_request__descriptor, &sfmedir__v1__list_rewrites_reply__descriptor },
   { "CheckExcluded", &sfmedir__v1__check_excluded_request__descriptor, &sfmedir__v1__check_excluded_reply__descriptor },
   { "SetCodes", &sfmedir__v1__set_codes_request__descriptor, &sfmedir__v1__set_codes_reply__descriptor },
   { "CountCodes", &sfmedir__v1__empty__descriptor, &sfmedir__v1__count_codes_reply__descriptor },
@@ -4341,40 +4632,38 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "AddSlave", &sfmedir__v1__slave_entry__descriptor, &sfmedir__v1__empty__descriptor },
   { "RemoveSlave", &sfmedir__v1__remove_slave_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "SetQuota", &sfmedir__v1__set_quota_request__descriptor, &sfmedir__v1__empty__descriptor },
-  { "AcceptState", &sfmedir__v1__empty__descriptor, &sfmedir__v1__empty__descriptor },
-  { "CopyState", &sfmedir__v1__empty__descriptor, &sfmedir__v1__state_copy_header__descriptor },
   { "ListMasters", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_masters_reply__descriptor },
   { "UpgradeCluster", &sfmedir__v1__empty__descriptor, &sfmedir__v1__upgrade_cluster_reply__descriptor },
   { "ListSites", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_sites_reply__descriptor },
 };
 const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
-  23,        /* AcceptState */
-  20,        /* AddSlave */
-  11,        /* CheckExcluded */
-  16,        /* ClusterStatus */
-  7,        /* Commit */
-  15,        /* CompleteID */
-  24,        /* CopyState */
-  13,        /* CountCodes */
-  17,        /* ExplainObject */
+  22,        /* AddSlave */
+  13,        /* CheckExcluded */
+  18,        /* ClusterStatus */
+  8,        /* Commit */
+  17,        /* CompleteID */
+  15,        /* CountCodes */
+  19,        /* ExplainObject */
   3,        /* FetchFiles */
-  5,        /* FetchRegions */
+  6,        /* FetchRegions */
   1,        /* HasFiles */
-  18,        /* ListEndangered */
-  14,        /* ListFiles */
+  20,        /* ListEndangered */
+  16,        /* ListFiles */
   25,        /* ListMasters */
-  10,        /* ListRecords */
+  11,        /* ListRecords */
+  12,        /* ListRewrites */
   27,        /* ListSites */
-  8,        /* Lookup */
+  9,        /* Lookup */
   0,        /* PutObject */
-  9,        /* ReadRows */
-  21,        /* RemoveSlave */
-  6,        /* ReportResults */
+  10,        /* ReadRows */
+  23,        /* RemoveSlave */
+  7,        /* ReportResults */
+  4,        /* SampleObjects */
   2,        /* SearchCodes */
-  12,        /* SetCodes */
-  22,        /* SetQuota */
-  19,        /* SetSlaveCondition */
-  4,        /* StreamChanges */
+  14,        /* SetCodes */
+  24,        /* SetQuota */
+  21,        /* SetSlaveCondition */
+  5,        /* StreamChanges */
   26         /* UpgradeCluster */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =

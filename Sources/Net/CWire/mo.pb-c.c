@@ -2625,7 +2625,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__undo_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__undo_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_descriptors[7] =
 {
   {
     "after",
@@ -2699,11 +2699,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "only_subjects",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListEntriesRequest, only_subjects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_entries_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = limit */
   2,   /* field[2] = maximum_age_milliseconds */
+  6,   /* field[6] = only_subjects */
   3,   /* field[3] = removed */
   4,   /* field[4] = target */
   5,   /* field[5] = with_stored_labels */
@@ -2711,7 +2724,7 @@ static const unsigned sfmedir__v1__list_entries_request__field_indices_by_name[]
 static const ProtobufCIntRange sfmedir__v1__list_entries_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
 {
@@ -2721,7 +2734,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_request__descriptor =
   "Sfmedir__V1__ListEntriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesRequest),
-  6,
+  7,
   sfmedir__v1__list_entries_request__field_descriptors,
   sfmedir__v1__list_entries_request__field_indices_by_name,
   1,  sfmedir__v1__list_entries_request__number_ranges,
@@ -2948,7 +2961,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_descriptors[3] =
 {
   {
     "files",
@@ -2974,15 +2987,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_entries_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "subject_ids",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ListEntriesReply, n_subject_ids),
+    offsetof(Sfmedir__V1__ListEntriesReply, subject_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_entries_reply__field_indices_by_name[] = {
   0,   /* field[0] = files */
   1,   /* field[1] = more */
+  2,   /* field[2] = subject_ids */
 };
 static const ProtobufCIntRange sfmedir__v1__list_entries_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
 {
@@ -2992,7 +3018,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_entries_reply__descriptor =
   "Sfmedir__V1__ListEntriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListEntriesReply),
-  2,
+  3,
   sfmedir__v1__list_entries_reply__field_descriptors,
   sfmedir__v1__list_entries_reply__field_indices_by_name,
   1,  sfmedir__v1__list_entries_reply__number_ranges,

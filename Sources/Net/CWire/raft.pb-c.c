@@ -7,12 +7,6 @@
 #endif
 
 #include "raft.pb-c.h"
-void   sfmedir__v1__shadow_placement__init
-                     (Sfmedir__V1__ShadowPlacement         *message)
-{
-  static const Sfmedir__V1__ShadowPlacement init_value = SFMEDIR__V1__SHADOW_PLACEMENT__INIT;
-  *message = init_value;
-}
 void   sfmedir__v1__begin_upload__init
                      (Sfmedir__V1__BeginUpload         *message)
 {
@@ -121,10 +115,16 @@ void   sfmedir__v1__keep_inventory__init
   static const Sfmedir__V1__KeepInventory init_value = SFMEDIR__V1__KEEP_INVENTORY__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__accept_state__init
-                     (Sfmedir__V1__AcceptState         *message)
+void   sfmedir__v1__continue_checkpoint__init
+                     (Sfmedir__V1__ContinueCheckpoint         *message)
 {
-  static const Sfmedir__V1__AcceptState init_value = SFMEDIR__V1__ACCEPT_STATE__INIT;
+  static const Sfmedir__V1__ContinueCheckpoint init_value = SFMEDIR__V1__CONTINUE_CHECKPOINT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__tick__init
+                     (Sfmedir__V1__Tick         *message)
+{
+  static const Sfmedir__V1__Tick init_value = SFMEDIR__V1__TICK__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__log_command__init
@@ -253,71 +253,7 @@ void   sfmedir__v1__check_join_reply__init
   static const Sfmedir__V1__CheckJoinReply init_value = SFMEDIR__V1__CHECK_JOIN_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__shadow_placement__field_descriptors[3] =
-{
-  {
-    "index",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ShadowPlacement, index),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "slave",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ShadowPlacement, slave),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "name",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ShadowPlacement, name),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__shadow_placement__field_indices_by_name[] = {
-  0,   /* field[0] = index */
-  2,   /* field[2] = name */
-  1,   /* field[1] = slave */
-};
-static const ProtobufCIntRange sfmedir__v1__shadow_placement__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__shadow_placement__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ShadowPlacement",
-  "ShadowPlacement",
-  "Sfmedir__V1__ShadowPlacement",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__ShadowPlacement),
-  3,
-  sfmedir__v1__shadow_placement__field_descriptors,
-  sfmedir__v1__shadow_placement__field_indices_by_name,
-  1,  sfmedir__v1__shadow_placement__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__shadow_placement__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descriptors[7] =
 {
   {
     "object_id",
@@ -391,10 +327,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_rewrite",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__BeginUpload, is_rewrite),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__begin_upload__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
   5,   /* field[5] = file_count */
+  6,   /* field[6] = is_rewrite */
   0,   /* field[0] = object_id */
   2,   /* field[2] = placements */
   4,   /* field[4] = sealed_bytes */
@@ -404,7 +353,7 @@ static const ProtobufCIntRange sfmedir__v1__begin_upload__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 7, 5 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
 {
@@ -414,14 +363,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
   "Sfmedir__V1__BeginUpload",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__BeginUpload),
-  6,
+  7,
   sfmedir__v1__begin_upload__field_descriptors,
   sfmedir__v1__begin_upload__field_indices_by_name,
   2,  sfmedir__v1__begin_upload__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__begin_upload__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descriptors[8] =
 {
   {
     "record",
@@ -507,6 +456,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "replaces",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CommitUpload, n_replaces),
+    offsetof(Sfmedir__V1__CommitUpload, replaces),
+    &sfmedir__v1__row_version__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__commit_upload__field_indices_by_name[] = {
   5,   /* field[5] = commit */
@@ -515,13 +476,14 @@ static const unsigned sfmedir__v1__commit_upload__field_indices_by_name[] = {
   6,   /* field[6] = overrides_erasure */
   4,   /* field[4] = placements */
   0,   /* field[0] = record */
+  7,   /* field[7] = replaces */
   3,   /* field[3] = threshold_key_version */
 };
 static const ProtobufCIntRange sfmedir__v1__commit_upload__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 6, 4 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor =
 {
@@ -531,7 +493,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor =
   "Sfmedir__V1__CommitUpload",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CommitUpload),
-  7,
+  8,
   sfmedir__v1__commit_upload__field_descriptors,
   sfmedir__v1__commit_upload__field_indices_by_name,
   2,  sfmedir__v1__commit_upload__number_ranges,
@@ -640,7 +602,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__commit_rows__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__commit_rows__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptors[4] =
 {
   {
     "file_ids",
@@ -679,24 +641,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "completes_order",
+    "forgets_lists",
     4,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EraseFiles, completes_order),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "object_ids",
-    5,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__EraseFiles, n_object_ids),
-    offsetof(Sfmedir__V1__EraseFiles, object_ids),
+    offsetof(Sfmedir__V1__EraseFiles, forgets_lists),
     NULL,
     NULL,
     0,             /* flags */
@@ -704,16 +654,15 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erase_files__field_descriptor
   },
 };
 static const unsigned sfmedir__v1__erase_files__field_indices_by_name[] = {
-  3,   /* field[3] = completes_order */
   0,   /* field[0] = file_ids */
-  4,   /* field[4] = object_ids */
+  3,   /* field[3] = forgets_lists */
   2,   /* field[2] = order */
   1,   /* field[1] = removed_until_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__erase_files__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erase_files__descriptor =
 {
@@ -723,7 +672,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erase_files__descriptor =
   "Sfmedir__V1__EraseFiles",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__EraseFiles),
-  5,
+  4,
   sfmedir__v1__erase_files__field_descriptors,
   sfmedir__v1__erase_files__field_indices_by_name,
   1,  sfmedir__v1__erase_files__number_ranges,
@@ -1510,45 +1459,83 @@ const ProtobufCMessageDescriptor sfmedir__v1__keep_inventory__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__keep_inventory__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__accept_state__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__continue_checkpoint__field_descriptors[1] =
 {
   {
-    "generation",
+    "lost",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT64,
+    offsetof(Sfmedir__V1__ContinueCheckpoint, n_lost),
+    offsetof(Sfmedir__V1__ContinueCheckpoint, lost),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__continue_checkpoint__field_indices_by_name[] = {
+  0,   /* field[0] = lost */
+};
+static const ProtobufCIntRange sfmedir__v1__continue_checkpoint__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__continue_checkpoint__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ContinueCheckpoint",
+  "ContinueCheckpoint",
+  "Sfmedir__V1__ContinueCheckpoint",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ContinueCheckpoint),
+  1,
+  sfmedir__v1__continue_checkpoint__field_descriptors,
+  sfmedir__v1__continue_checkpoint__field_indices_by_name,
+  1,  sfmedir__v1__continue_checkpoint__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__continue_checkpoint__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__tick__field_descriptors[1] =
+{
+  {
+    "running_milliseconds",
     1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__AcceptState, generation),
+    offsetof(Sfmedir__V1__Tick, running_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__accept_state__field_indices_by_name[] = {
-  0,   /* field[0] = generation */
+static const unsigned sfmedir__v1__tick__field_indices_by_name[] = {
+  0,   /* field[0] = running_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__accept_state__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__tick__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__accept_state__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__tick__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.AcceptState",
-  "AcceptState",
-  "Sfmedir__V1__AcceptState",
+  "sfmedir.v1.Tick",
+  "Tick",
+  "Sfmedir__V1__Tick",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__AcceptState),
+  sizeof(Sfmedir__V1__Tick),
   1,
-  sfmedir__v1__accept_state__field_descriptors,
-  sfmedir__v1__accept_state__field_indices_by_name,
-  1,  sfmedir__v1__accept_state__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__accept_state__init,
+  sfmedir__v1__tick__field_descriptors,
+  sfmedir__v1__tick__field_indices_by_name,
+  1,  sfmedir__v1__tick__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__tick__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[23] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[24] =
 {
   {
     "begin_upload",
@@ -1731,13 +1718,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "accept_state",
+    "continue_checkpoint",
     16,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__LogCommand, command_case),
-    offsetof(Sfmedir__V1__LogCommand, accept_state),
-    &sfmedir__v1__accept_state__descriptor,
+    offsetof(Sfmedir__V1__LogCommand, continue_checkpoint),
+    &sfmedir__v1__continue_checkpoint__descriptor,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1821,16 +1808,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__LogCommand, command_case),
     offsetof(Sfmedir__V1__LogCommand, tick),
-    &sfmedir__v1__empty__descriptor,
+    &sfmedir__v1__tick__descriptor,
     NULL,
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "copies",
+    27,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LogCommand, copies),
+    NULL,
+    NULL,
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   8,   /* field[8] = abort_move */
   2,   /* field[2] = abort_upload */
-  15,   /* field[15] = accept_state */
   16,   /* field[16] = add_slave */
   6,   /* field[6] = begin_move */
   0,   /* field[0] = begin_upload */
@@ -1838,6 +1836,8 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   7,   /* field[7] = commit_move */
   3,   /* field[3] = commit_rows */
   1,   /* field[1] = commit_upload */
+  15,   /* field[15] = continue_checkpoint */
+  23,   /* field[23] = copies */
   18,   /* field[18] = erase_files */
   20,   /* field[20] = forget_history */
   14,   /* field[14] = keep_inventory */
@@ -1858,7 +1858,7 @@ static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[4 + 1] =
   { 20, 18 },
   { 22, 19 },
   { 24, 20 },
-  { 0, 23 }
+  { 0, 24 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
 {
@@ -1868,7 +1868,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   "Sfmedir__V1__LogCommand",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogCommand),
-  23,
+  24,
   sfmedir__v1__log_command__field_descriptors,
   sfmedir__v1__log_command__field_indices_by_name,
   4,  sfmedir__v1__log_command__number_ranges,

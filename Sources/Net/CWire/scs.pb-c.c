@@ -7,18 +7,6 @@
 #endif
 
 #include "scs.pb-c.h"
-void   sfmedir__v1__shadow_file__init
-                     (Sfmedir__V1__ShadowFile         *message)
-{
-  static const Sfmedir__V1__ShadowFile init_value = SFMEDIR__V1__SHADOW_FILE__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__shadow_contents__init
-                     (Sfmedir__V1__ShadowContents         *message)
-{
-  static const Sfmedir__V1__ShadowContents init_value = SFMEDIR__V1__SHADOW_CONTENTS__INIT;
-  *message = init_value;
-}
 void   sfmedir__v1__put_shadow_header__init
                      (Sfmedir__V1__PutShadowHeader         *message)
 {
@@ -49,18 +37,6 @@ void   sfmedir__v1__shadow_names__init
   static const Sfmedir__V1__ShadowNames init_value = SFMEDIR__V1__SHADOW_NAMES__INIT;
   *message = init_value;
 }
-void   sfmedir__v1__delete_shadows_request__init
-                     (Sfmedir__V1__DeleteShadowsRequest         *message)
-{
-  static const Sfmedir__V1__DeleteShadowsRequest init_value = SFMEDIR__V1__DELETE_SHADOWS_REQUEST__INIT;
-  *message = init_value;
-}
-void   sfmedir__v1__delete_shadows_reply__init
-                     (Sfmedir__V1__DeleteShadowsReply         *message)
-{
-  static const Sfmedir__V1__DeleteShadowsReply init_value = SFMEDIR__V1__DELETE_SHADOWS_REPLY__INIT;
-  *message = init_value;
-}
 void   sfmedir__v1__list_shadows_request__init
                      (Sfmedir__V1__ListShadowsRequest         *message)
 {
@@ -85,102 +61,31 @@ void   sfmedir__v1__stored_mark__init
   static const Sfmedir__V1__StoredMark init_value = SFMEDIR__V1__STORED_MARK__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__put_blocks_header__init
+                     (Sfmedir__V1__PutBlocksHeader         *message)
+{
+  static const Sfmedir__V1__PutBlocksHeader init_value = SFMEDIR__V1__PUT_BLOCKS_HEADER__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__block_request__init
+                     (Sfmedir__V1__BlockRequest         *message)
+{
+  static const Sfmedir__V1__BlockRequest init_value = SFMEDIR__V1__BLOCK_REQUEST__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__list_blocks_reply__init
+                     (Sfmedir__V1__ListBlocksReply         *message)
+{
+  static const Sfmedir__V1__ListBlocksReply init_value = SFMEDIR__V1__LIST_BLOCKS_REPLY__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__slave_status_reply__init
                      (Sfmedir__V1__SlaveStatusReply         *message)
 {
   static const Sfmedir__V1__SlaveStatusReply init_value = SFMEDIR__V1__SLAVE_STATUS_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__shadow_file__field_descriptors[2] =
-{
-  {
-    "name",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ShadowFile, name),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "ranges",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ShadowFile, n_ranges),
-    offsetof(Sfmedir__V1__ShadowFile, ranges),
-    &sfmedir__v1__byte_range__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__shadow_file__field_indices_by_name[] = {
-  0,   /* field[0] = name */
-  1,   /* field[1] = ranges */
-};
-static const ProtobufCIntRange sfmedir__v1__shadow_file__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__shadow_file__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ShadowFile",
-  "ShadowFile",
-  "Sfmedir__V1__ShadowFile",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__ShadowFile),
-  2,
-  sfmedir__v1__shadow_file__field_descriptors,
-  sfmedir__v1__shadow_file__field_indices_by_name,
-  1,  sfmedir__v1__shadow_file__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__shadow_file__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__shadow_contents__field_descriptors[1] =
-{
-  {
-    "files",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ShadowContents, n_files),
-    offsetof(Sfmedir__V1__ShadowContents, files),
-    &sfmedir__v1__shadow_file__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__shadow_contents__field_indices_by_name[] = {
-  0,   /* field[0] = files */
-};
-static const ProtobufCIntRange sfmedir__v1__shadow_contents__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__shadow_contents__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ShadowContents",
-  "ShadowContents",
-  "Sfmedir__V1__ShadowContents",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__ShadowContents),
-  1,
-  sfmedir__v1__shadow_contents__field_descriptors,
-  sfmedir__v1__shadow_contents__field_indices_by_name,
-  1,  sfmedir__v1__shadow_contents__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__shadow_contents__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_descriptors[3] =
 {
   {
     "name",
@@ -218,29 +123,16 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "contents",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__PutShadowHeader, contents),
-    &sfmedir__v1__shadow_contents__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__put_shadow_header__field_indices_by_name[] = {
   1,   /* field[1] = body_bytes */
-  3,   /* field[3] = contents */
   2,   /* field[2] = mark */
   0,   /* field[0] = name */
 };
 static const ProtobufCIntRange sfmedir__v1__put_shadow_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor =
 {
@@ -250,7 +142,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor =
   "Sfmedir__V1__PutShadowHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PutShadowHeader),
-  4,
+  3,
   sfmedir__v1__put_shadow_header__field_descriptors,
   sfmedir__v1__put_shadow_header__field_indices_by_name,
   1,  sfmedir__v1__put_shadow_header__number_ranges,
@@ -422,148 +314,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__shadow_names__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__shadow_names__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field_descriptors[5] =
-{
-  {
-    "names",
-    1,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_names),
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, names),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "order",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, order),
-    &sfmedir__v1__erasure_order__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "site",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, site),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "ids",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_ids),
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, ids),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "overwritten",
-    5,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_overwritten),
-    offsetof(Sfmedir__V1__DeleteShadowsRequest, overwritten),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__delete_shadows_request__field_indices_by_name[] = {
-  3,   /* field[3] = ids */
-  0,   /* field[0] = names */
-  1,   /* field[1] = order */
-  4,   /* field[4] = overwritten */
-  2,   /* field[2] = site */
-};
-static const ProtobufCIntRange sfmedir__v1__delete_shadows_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 5 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.DeleteShadowsRequest",
-  "DeleteShadowsRequest",
-  "Sfmedir__V1__DeleteShadowsRequest",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__DeleteShadowsRequest),
-  5,
-  sfmedir__v1__delete_shadows_request__field_descriptors,
-  sfmedir__v1__delete_shadows_request__field_indices_by_name,
-  1,  sfmedir__v1__delete_shadows_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__delete_shadows_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_reply__field_descriptors[2] =
-{
-  {
-    "deleted",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteShadowsReply, deleted),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "destroyed",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DeleteShadowsReply, destroyed),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__delete_shadows_reply__field_indices_by_name[] = {
-  0,   /* field[0] = deleted */
-  1,   /* field[1] = destroyed */
-};
-static const ProtobufCIntRange sfmedir__v1__delete_shadows_reply__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_reply__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.DeleteShadowsReply",
-  "DeleteShadowsReply",
-  "Sfmedir__V1__DeleteShadowsReply",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__DeleteShadowsReply),
-  2,
-  sfmedir__v1__delete_shadows_reply__field_descriptors,
-  sfmedir__v1__delete_shadows_reply__field_indices_by_name,
-  1,  sfmedir__v1__delete_shadows_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__delete_shadows_reply__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__list_shadows_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_shadows_request__field_descriptors[5] =
 {
   {
     "after",
@@ -589,15 +340,54 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_shadows_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "deleted",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListShadowsRequest, deleted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "bad",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListShadowsRequest, bad),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "prefixes",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ListShadowsRequest, n_prefixes),
+    offsetof(Sfmedir__V1__ListShadowsRequest, prefixes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_shadows_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
+  3,   /* field[3] = bad */
+  2,   /* field[2] = deleted */
   1,   /* field[1] = limit */
+  4,   /* field[4] = prefixes */
 };
 static const ProtobufCIntRange sfmedir__v1__list_shadows_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_request__descriptor =
 {
@@ -607,14 +397,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_request__descriptor =
   "Sfmedir__V1__ListShadowsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListShadowsRequest),
-  2,
+  5,
   sfmedir__v1__list_shadows_request__field_descriptors,
   sfmedir__v1__list_shadows_request__field_indices_by_name,
   1,  sfmedir__v1__list_shadows_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_shadows_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_shadows_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_shadows_reply__field_descriptors[4] =
 {
   {
     "names",
@@ -641,27 +431,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_shadows_reply__field_des
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "orders",
-    3,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ListShadowsReply, n_orders),
-    offsetof(Sfmedir__V1__ListShadowsReply, orders),
-    &sfmedir__v1__erasure_order__descriptor,
+    "position",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListShadowsReply, position),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_gap",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListShadowsReply, has_gap),
+    NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__list_shadows_reply__field_indices_by_name[] = {
+  3,   /* field[3] = has_gap */
   1,   /* field[1] = more */
   0,   /* field[0] = names */
-  2,   /* field[2] = orders */
+  2,   /* field[2] = position */
 };
-static const ProtobufCIntRange sfmedir__v1__list_shadows_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__list_shadows_reply__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 4, 2 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_reply__descriptor =
 {
@@ -671,10 +475,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_reply__descriptor =
   "Sfmedir__V1__ListShadowsReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListShadowsReply),
-  3,
+  4,
   sfmedir__v1__list_shadows_reply__field_descriptors,
   sfmedir__v1__list_shadows_reply__field_indices_by_name,
-  1,  sfmedir__v1__list_shadows_reply__number_ranges,
+  2,  sfmedir__v1__list_shadows_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_shadows_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -806,7 +610,160 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_mark__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_mark__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__put_blocks_header__field_descriptors[2] =
+{
+  {
+    "blocks",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__PutBlocksHeader, n_blocks),
+    offsetof(Sfmedir__V1__PutBlocksHeader, blocks),
+    &sfmedir__v1__block_header__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "mark",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PutBlocksHeader, mark),
+    &sfmedir__v1__master_mark__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__put_blocks_header__field_indices_by_name[] = {
+  0,   /* field[0] = blocks */
+  1,   /* field[1] = mark */
+};
+static const ProtobufCIntRange sfmedir__v1__put_blocks_header__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__put_blocks_header__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PutBlocksHeader",
+  "PutBlocksHeader",
+  "Sfmedir__V1__PutBlocksHeader",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PutBlocksHeader),
+  2,
+  sfmedir__v1__put_blocks_header__field_descriptors,
+  sfmedir__v1__put_blocks_header__field_indices_by_name,
+  1,  sfmedir__v1__put_blocks_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__put_blocks_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__block_request__field_descriptors[1] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__BlockRequest, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__block_request__field_indices_by_name[] = {
+  0,   /* field[0] = key */
+};
+static const ProtobufCIntRange sfmedir__v1__block_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__block_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.BlockRequest",
+  "BlockRequest",
+  "Sfmedir__V1__BlockRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__BlockRequest),
+  1,
+  sfmedir__v1__block_request__field_descriptors,
+  sfmedir__v1__block_request__field_indices_by_name,
+  1,  sfmedir__v1__block_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__block_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_blocks_reply__field_descriptors[3] =
+{
+  {
+    "keys",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ListBlocksReply, n_keys),
+    offsetof(Sfmedir__V1__ListBlocksReply, keys),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "more",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListBlocksReply, more),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "revision",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListBlocksReply, revision),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_blocks_reply__field_indices_by_name[] = {
+  0,   /* field[0] = keys */
+  1,   /* field[1] = more */
+  2,   /* field[2] = revision */
+};
+static const ProtobufCIntRange sfmedir__v1__list_blocks_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_blocks_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListBlocksReply",
+  "ListBlocksReply",
+  "Sfmedir__V1__ListBlocksReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListBlocksReply),
+  3,
+  sfmedir__v1__list_blocks_reply__field_descriptors,
+  sfmedir__v1__list_blocks_reply__field_indices_by_name,
+  1,  sfmedir__v1__list_blocks_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_blocks_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[22] =
 {
   {
     "node",
@@ -1036,6 +993,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "running_seconds",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveStatusReply, running_seconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "oldest_deletion_seconds",
+    21,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveStatusReply, oldest_deletion_seconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "undo_days",
+    22,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveStatusReply, undo_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] = {
   11,   /* field[11] = bad_shadows */
@@ -1049,19 +1042,22 @@ static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] =
   14,   /* field[14] = mark */
   17,   /* field[17] = mark_is_void */
   0,   /* field[0] = node */
+  20,   /* field[20] = oldest_deletion_seconds */
   5,   /* field[5] = read_only */
   6,   /* field[6] = read_only_reason */
   12,   /* field[12] = reserve_bytes */
+  19,   /* field[19] = running_seconds */
   10,   /* field[10] = scrub_findings */
   9,   /* field[9] = scrubbed_bytes */
   1,   /* field[1] = shadows */
   2,   /* field[2] = stored_bytes */
+  21,   /* field[21] = undo_days */
   15,   /* field[15] = version */
 };
 static const ProtobufCIntRange sfmedir__v1__slave_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 19 }
+  { 0, 22 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
 {
@@ -1071,37 +1067,39 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
   "Sfmedir__V1__SlaveStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveStatusReply),
-  19,
+  22,
   sfmedir__v1__slave_status_reply__field_descriptors,
   sfmedir__v1__slave_status_reply__field_indices_by_name,
   1,  sfmedir__v1__slave_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__slave_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__slave_cloud__method_descriptors[10] =
+static const ProtobufCMethodDescriptor sfmedir__v1__slave_cloud__method_descriptors[11] =
 {
   { "PutShadow", &sfmedir__v1__put_shadow_header__descriptor, &sfmedir__v1__put_shadow_reply__descriptor },
   { "GetShadow", &sfmedir__v1__get_shadow_request__descriptor, &sfmedir__v1__get_shadow_header__descriptor },
-  { "DeleteShadows", &sfmedir__v1__delete_shadows_request__descriptor, &sfmedir__v1__delete_shadows_reply__descriptor },
+  { "DeleteShadows", &sfmedir__v1__shadow_names__descriptor, &sfmedir__v1__empty__descriptor },
   { "RestoreShadows", &sfmedir__v1__shadow_names__descriptor, &sfmedir__v1__shadow_names__descriptor },
-  { "FindShadows", &sfmedir__v1__shadow_names__descriptor, &sfmedir__v1__shadow_names__descriptor },
   { "ListShadows", &sfmedir__v1__list_shadows_request__descriptor, &sfmedir__v1__list_shadows_reply__descriptor },
-  { "ListBadShadows", &sfmedir__v1__list_shadows_request__descriptor, &sfmedir__v1__list_shadows_reply__descriptor },
   { "StartScrub", &sfmedir__v1__empty__descriptor, &sfmedir__v1__empty__descriptor },
   { "SlaveStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__slave_status_reply__descriptor },
+  { "PutBlocks", &sfmedir__v1__put_blocks_header__descriptor, &sfmedir__v1__empty__descriptor },
+  { "GetBlock", &sfmedir__v1__block_request__descriptor, &sfmedir__v1__block_header__descriptor },
+  { "ListBlocks", &sfmedir__v1__block_request__descriptor, &sfmedir__v1__list_blocks_reply__descriptor },
   { "KeepMark", &sfmedir__v1__master_mark__descriptor, &sfmedir__v1__empty__descriptor },
 };
 const unsigned sfmedir__v1__slave_cloud__method_indices_by_name[] = {
   2,        /* DeleteShadows */
-  4,        /* FindShadows */
+  8,        /* GetBlock */
   1,        /* GetShadow */
-  9,        /* KeepMark */
-  6,        /* ListBadShadows */
-  5,        /* ListShadows */
+  10,        /* KeepMark */
+  9,        /* ListBlocks */
+  4,        /* ListShadows */
+  7,        /* PutBlocks */
   0,        /* PutShadow */
   3,        /* RestoreShadows */
-  8,        /* SlaveStatus */
-  7         /* StartScrub */
+  6,        /* SlaveStatus */
+  5         /* StartScrub */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__slave_cloud__descriptor =
 {
@@ -1110,7 +1108,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__slave_cloud__descriptor =
   "SlaveCloud",
   "Sfmedir__V1__SlaveCloud",
   "sfmedir.v1",
-  10,
+  11,
   sfmedir__v1__slave_cloud__method_descriptors,
   sfmedir__v1__slave_cloud__method_indices_by_name
 };

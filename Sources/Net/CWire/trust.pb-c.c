@@ -109,6 +109,12 @@ void   sfmedir__v1__erasure_order__init
   static const Sfmedir__V1__ErasureOrder init_value = SFMEDIR__V1__ERASURE_ORDER__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__slave_deletion__init
+                     (Sfmedir__V1__SlaveDeletion         *message)
+{
+  static const Sfmedir__V1__SlaveDeletion init_value = SFMEDIR__V1__SLAVE_DELETION__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__erasure_outcome__init
                      (Sfmedir__V1__ErasureOutcome         *message)
 {
@@ -137,6 +143,12 @@ void   sfmedir__v1__leader_report__init
                      (Sfmedir__V1__LeaderReport         *message)
 {
   static const Sfmedir__V1__LeaderReport init_value = SFMEDIR__V1__LEADER_REPORT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__node_verdict__init
+                     (Sfmedir__V1__NodeVerdict         *message)
+{
+  static const Sfmedir__V1__NodeVerdict init_value = SFMEDIR__V1__NODE_VERDICT__INIT;
   *message = init_value;
 }
 void   sfmedir__v1__node_report__init
@@ -855,7 +867,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__revocation__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__revocation__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__alarm__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__alarm__field_descriptors[4] =
 {
   {
     "at_milliseconds",
@@ -893,16 +905,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__alarm__field_descriptors[3] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_appointment",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Alarm, is_appointment),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__alarm__field_indices_by_name[] = {
   0,   /* field[0] = at_milliseconds */
+  3,   /* field[3] = is_appointment */
   1,   /* field[1] = person */
   2,   /* field[2] = reason */
 };
 static const ProtobufCIntRange sfmedir__v1__alarm__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__alarm__descriptor =
 {
@@ -912,7 +937,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__alarm__descriptor =
   "Sfmedir__V1__Alarm",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Alarm),
-  3,
+  4,
   sfmedir__v1__alarm__field_descriptors,
   sfmedir__v1__alarm__field_indices_by_name,
   1,  sfmedir__v1__alarm__number_ranges,
@@ -1085,7 +1110,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__purge_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[12] =
 {
   {
     "sequence",
@@ -1184,6 +1209,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[1
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "root_serial",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Bulletin, root_serial),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "holds_expiry",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Bulletin, holds_expiry),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "coordinator",
     20,
     PROTOBUF_C_LABEL_NONE,
@@ -1211,20 +1260,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[1
 static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   4,   /* field[4] = alarms */
   2,   /* field[2] = authorities */
-  8,   /* field[8] = coordinator */
+  10,   /* field[10] = coordinator */
+  9,   /* field[9] = holds_expiry */
   1,   /* field[1] = keys_sequence */
-  9,   /* field[9] = participants */
+  11,   /* field[11] = participants */
   6,   /* field[6] = purge */
   7,   /* field[7] = released */
   3,   /* field[3] = revocations */
+  8,   /* field[8] = root_serial */
   0,   /* field[0] = sequence */
   5,   /* field[5] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 20, 8 },
-  { 0, 10 }
+  { 15, 9 },
+  { 20, 10 },
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
 {
@@ -1234,10 +1286,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
   "Sfmedir__V1__Bulletin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Bulletin),
-  10,
+  12,
   sfmedir__v1__bulletin__field_descriptors,
   sfmedir__v1__bulletin__field_indices_by_name,
-  2,  sfmedir__v1__bulletin__number_ranges,
+  3,  sfmedir__v1__bulletin__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__bulletin__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1319,12 +1371,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "file_ids",
+    "subject_ids",
     3,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Sfmedir__V1__ErasureOrder, n_file_ids),
-    offsetof(Sfmedir__V1__ErasureOrder, file_ids),
+    offsetof(Sfmedir__V1__ErasureOrder, n_subject_ids),
+    offsetof(Sfmedir__V1__ErasureOrder, subject_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -1392,12 +1444,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descript
   },
 };
 static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
-  2,   /* field[2] = file_ids */
   0,   /* field[0] = number */
   5,   /* field[5] = ordered_at_milliseconds */
   7,   /* field[7] = signature */
   6,   /* field[6] = signers */
   1,   /* field[1] = site */
+  2,   /* field[2] = subject_ids */
   4,   /* field[4] = unknown_shadows */
   3,   /* field[3] = whole_site */
 };
@@ -1421,7 +1473,58 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__erasure_order__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_deletion__field_descriptors[2] =
+{
+  {
+    "slave",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveDeletion, slave),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "running_seconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveDeletion, running_seconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__slave_deletion__field_indices_by_name[] = {
+  1,   /* field[1] = running_seconds */
+  0,   /* field[0] = slave */
+};
+static const ProtobufCIntRange sfmedir__v1__slave_deletion__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__slave_deletion__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SlaveDeletion",
+  "SlaveDeletion",
+  "Sfmedir__V1__SlaveDeletion",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SlaveDeletion),
+  2,
+  sfmedir__v1__slave_deletion__field_descriptors,
+  sfmedir__v1__slave_deletion__field_indices_by_name,
+  1,  sfmedir__v1__slave_deletion__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__slave_deletion__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[10] =
 {
   {
     "number",
@@ -1472,12 +1575,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "kept_shadows",
+    "awaited_objects",
     5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ErasureOutcome, kept_shadows),
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ErasureOutcome, n_awaited_objects),
+    offsetof(Sfmedir__V1__ErasureOutcome, awaited_objects),
     NULL,
     NULL,
     0,             /* flags */
@@ -1495,19 +1598,71 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "stage",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOutcome, stage),
+    &sfmedir__v1__erasure_stage__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "undo_days",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOutcome, undo_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "deletions",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ErasureOutcome, n_deletions),
+    offsetof(Sfmedir__V1__ErasureOutcome, deletions),
+    &sfmedir__v1__slave_deletion__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "moved_studies",
+    10,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ErasureOutcome, n_moved_studies),
+    offsetof(Sfmedir__V1__ErasureOutcome, moved_studies),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
+  4,   /* field[4] = awaited_objects */
   3,   /* field[3] = awaited_slaves */
+  8,   /* field[8] = deletions */
   1,   /* field[1] = erased_files */
-  4,   /* field[4] = kept_shadows */
+  9,   /* field[9] = moved_studies */
   0,   /* field[0] = number */
+  6,   /* field[6] = stage */
+  7,   /* field[7] = undo_days */
   2,   /* field[2] = unknown_ids */
   5,   /* field[5] = unknown_shadows */
 };
 static const ProtobufCIntRange sfmedir__v1__erasure_outcome__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
 {
@@ -1517,7 +1672,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
   "Sfmedir__V1__ErasureOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOutcome),
-  6,
+  10,
   sfmedir__v1__erasure_outcome__field_descriptors,
   sfmedir__v1__erasure_outcome__field_indices_by_name,
   1,  sfmedir__v1__erasure_outcome__number_ranges,
@@ -1588,7 +1743,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__receipt__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__receipt__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[8] =
 {
   {
     "order",
@@ -1663,14 +1818,26 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[7]
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "slaves",
+    "stage",
     7,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__Erasure, n_slaves),
-    offsetof(Sfmedir__V1__Erasure, slaves),
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Erasure, stage),
+    &sfmedir__v1__erasure_stage__descriptor,
     NULL,
-    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "due_at_milliseconds",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Erasure, due_at_milliseconds),
+    NULL,
+    NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
@@ -1678,16 +1845,17 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[7]
 static const unsigned sfmedir__v1__erasure__field_indices_by_name[] = {
   5,   /* field[5] = awaited */
   1,   /* field[1] = decision */
+  7,   /* field[7] = due_at_milliseconds */
   0,   /* field[0] = order */
   2,   /* field[2] = outcome */
   3,   /* field[3] = purge_round */
   4,   /* field[4] = receipt */
-  6,   /* field[6] = slaves */
+  6,   /* field[6] = stage */
 };
 static const ProtobufCIntRange sfmedir__v1__erasure__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure__descriptor =
 {
@@ -1697,7 +1865,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure__descriptor =
   "Sfmedir__V1__Erasure",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Erasure),
-  7,
+  8,
   sfmedir__v1__erasure__field_descriptors,
   sfmedir__v1__erasure__field_indices_by_name,
   1,  sfmedir__v1__erasure__number_ranges,
@@ -1846,7 +2014,71 @@ const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__leader_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_verdict__field_descriptors[3] =
+{
+  {
+    "problem",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeVerdict, problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "alarms",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__NodeVerdict, n_alarms),
+    offsetof(Sfmedir__V1__NodeVerdict, alarms),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "has_loss",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeVerdict, has_loss),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__node_verdict__field_indices_by_name[] = {
+  1,   /* field[1] = alarms */
+  2,   /* field[2] = has_loss */
+  0,   /* field[0] = problem */
+};
+static const ProtobufCIntRange sfmedir__v1__node_verdict__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.NodeVerdict",
+  "NodeVerdict",
+  "Sfmedir__V1__NodeVerdict",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__NodeVerdict),
+  3,
+  sfmedir__v1__node_verdict__field_descriptors,
+  sfmedir__v1__node_verdict__field_indices_by_name,
+  1,  sfmedir__v1__node_verdict__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__node_verdict__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptors[9] =
 {
   {
     "sequence",
@@ -1944,6 +2176,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "verdict",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeReport, verdict),
+    &sfmedir__v1__node_verdict__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_report__field_indices_by_name[] = {
   3,   /* field[3] = address */
@@ -1953,12 +2197,14 @@ static const unsigned sfmedir__v1__node_report__field_indices_by_name[] = {
   4,   /* field[4] = purge */
   5,   /* field[5] = purge_problem */
   0,   /* field[0] = sequence */
+  8,   /* field[8] = verdict */
   7,   /* field[7] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__node_report__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__node_report__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 15, 8 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_report__descriptor =
 {
@@ -1968,10 +2214,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_report__descriptor =
   "Sfmedir__V1__NodeReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeReport),
-  8,
+  9,
   sfmedir__v1__node_report__field_descriptors,
   sfmedir__v1__node_report__field_indices_by_name,
-  1,  sfmedir__v1__node_report__number_ranges,
+  2,  sfmedir__v1__node_report__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1996,7 +2242,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__report_reply__field_descripto
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__ReportReply, erasure),
-    &sfmedir__v1__erasure_order__descriptor,
+    &sfmedir__v1__erasure__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2026,7 +2272,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__report_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_progress__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_progress__field_descriptors[6] =
 {
   {
     "node",
@@ -2088,6 +2334,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_progress__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "verdict",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeProgress, verdict),
+    &sfmedir__v1__node_verdict__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_progress__field_indices_by_name[] = {
   2,   /* field[2] = address */
@@ -2095,11 +2353,12 @@ static const unsigned sfmedir__v1__node_progress__field_indices_by_name[] = {
   0,   /* field[0] = node */
   3,   /* field[3] = reports */
   1,   /* field[1] = role */
+  5,   /* field[5] = verdict */
 };
 static const ProtobufCIntRange sfmedir__v1__node_progress__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_progress__descriptor =
 {
@@ -2109,14 +2368,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_progress__descriptor =
   "Sfmedir__V1__NodeProgress",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeProgress),
-  5,
+  6,
   sfmedir__v1__node_progress__field_descriptors,
   sfmedir__v1__node_progress__field_indices_by_name,
   1,  sfmedir__v1__node_progress__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_progress__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__progress_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__progress_reply__field_descriptors[5] =
 {
   {
     "nodes",
@@ -2154,16 +2413,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__progress_reply__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "holding",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ProgressReply, n_holding),
+    offsetof(Sfmedir__V1__ProgressReply, holding),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "delayed_erasures",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT64,
+    offsetof(Sfmedir__V1__ProgressReply, n_delayed_erasures),
+    offsetof(Sfmedir__V1__ProgressReply, delayed_erasures),
+    NULL,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__progress_reply__field_indices_by_name[] = {
   1,   /* field[1] = awaited */
+  4,   /* field[4] = delayed_erasures */
+  3,   /* field[3] = holding */
   0,   /* field[0] = nodes */
   2,   /* field[2] = usage */
 };
 static const ProtobufCIntRange sfmedir__v1__progress_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__progress_reply__descriptor =
 {
@@ -2173,12 +2458,48 @@ const ProtobufCMessageDescriptor sfmedir__v1__progress_reply__descriptor =
   "Sfmedir__V1__ProgressReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ProgressReply),
-  3,
+  5,
   sfmedir__v1__progress_reply__field_descriptors,
   sfmedir__v1__progress_reply__field_indices_by_name,
   1,  sfmedir__v1__progress_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__progress_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCEnumValue sfmedir__v1__erasure_stage__enum_values_by_number[6] =
+{
+  { "ERASURE_STAGE_HIDING", "SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING", 0 },
+  { "ERASURE_STAGE_PURGING", "SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_PURGING", 1 },
+  { "ERASURE_STAGE_DELETING", "SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_DELETING", 2 },
+  { "ERASURE_STAGE_WAITING", "SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_WAITING", 3 },
+  { "ERASURE_STAGE_DESTROYING", "SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_DESTROYING", 4 },
+  { "ERASURE_STAGE_FINISHED", "SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_FINISHED", 5 },
+};
+static const ProtobufCIntRange sfmedir__v1__erasure_stage__value_ranges[] = {
+{0, 0},{0, 6}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__erasure_stage__enum_values_by_name[6] =
+{
+  { "ERASURE_STAGE_DELETING", 2 },
+  { "ERASURE_STAGE_DESTROYING", 4 },
+  { "ERASURE_STAGE_FINISHED", 5 },
+  { "ERASURE_STAGE_HIDING", 0 },
+  { "ERASURE_STAGE_PURGING", 1 },
+  { "ERASURE_STAGE_WAITING", 3 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__erasure_stage__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ErasureStage",
+  "ErasureStage",
+  "Sfmedir__V1__ErasureStage",
+  "sfmedir.v1",
+  6,
+  sfmedir__v1__erasure_stage__enum_values_by_number,
+  6,
+  sfmedir__v1__erasure_stage__enum_values_by_name,
+  1,
+  sfmedir__v1__erasure_stage__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[11] =
 {

@@ -113,7 +113,8 @@ public final class TLSContext: Sendable {
       verify: SFM_TLS_VERIFY_REQUIRED, isForeign: true)
   }
 
-  /// A context for a client that has no certificate yet and wants to get one.
+  /// A context for a client that has no certificate yet and wants to get one. It also accepts the
+  /// successor of an authority that has expired.
   public static func stranger(authorityPEM: String) throws(TLSError) -> TLSContext {
     try TLSContext(
       server: false, credentials: nil, authorityPEM: authorityPEM, verify: SFM_TLS_VERIFY_REQUIRED)

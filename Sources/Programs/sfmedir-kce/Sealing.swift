@@ -27,10 +27,18 @@ struct SplitOptions: ParsableArguments {
     help: "Also start without officers: with seal_key_file, or with the key of seal_key_command.")
   var unattended = false
 
+  @Option(
+    name: .long,
+    help: ArgumentHelp("Write the sheet of a new recovery key here.", valueName: "file"))
+  var sheet: String?
+
   func validate() throws {
     if shares == nil, needed == nil, out == nil, !unattended { return }
     guard let shares, let needed else {
       throw ValidationError("To split the seal key, give both --shares and --needed.")
+    }
+    guard sheet == nil else {
+      throw ValidationError("With --shares, the sheets go to --out; leave out --sheet.")
     }
     guard needed >= 2, needed <= shares, shares <= SealSplit.maximumShares else {
       throw ValidationError(
@@ -46,23 +54,28 @@ struct SplitOptions: ParsableArguments {
   }
 
   /// Says where the new seal key is.
-  func report(_ what: String, _ settings: KeyControlConfiguration) {
+  func report(_ what: String, _ settings: KeyControlConfiguration, sheet: String?) {
     let file = split == nil || unattended ? ", sealed with \(settings.sealKey)" : ""
     print("\(what) the key store \(settings.storePath)\(file)")
-    guard let shares, let needed else { return }
+    guard let shares, let needed else {
+      if let sheet {
+        print("the recovery sheet is \(sheet): print it, lock it away, delete the file")
+      }
+      return
+    }
     print("any \(needed) of the \(shares) shares in \(folder) open it")
-    print("give each share to another officer, then delete the folder")
+    print("give each officer one share and one printed recovery sheet, then delete the folder")
   }
 }
 
 struct Initialize: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "init",
-    abstract: "Make the seal key, the certificate authority and the first keys.",
+    abstract: "Make the seal key, the recovery sheet, the authority and the first keys.",
     discussion: """
-      Never overwrites a key store. Keep the seal key apart from copies of the key store: together \
-      they reveal all keys, and without the seal key the store is lost. If the key is split, no \
-      single person has it, and the daemon waits for 'sfmedir-kce unseal' at each start.
+      Never overwrites a key store. The recovery sheet restores the archive from the slaves. \
+      Without --sheet it goes to the state folder: print it, and delete it there. If the keys are \
+      split, no single person has them, and the daemon waits for 'sfmedir-kce unseal' at each start.
 
       Example:
         sfmedir-kce init --config /etc/sfmedir/kce.toml
@@ -74,8 +87,8 @@ struct Initialize: ParsableCommand {
 
   func run() throws {
     let settings = try options.load()
-    try reporting { try settings.initialize(split: new.split) }
-    new.report("created", settings)
+    try reporting { try settings.initialize(split: new.split, sheet: new.sheet) }
+    new.report("created", settings, sheet: new.sheet ?? settings.sheetPath)
   }
 }
 
@@ -83,8 +96,8 @@ struct Reseal: ParsableCommand {
   static let configuration = CommandConfiguration(
     abstract: "Change the seal key, for example when an officer leaves. Stop the daemon first.",
     discussion: """
-      Older backups still need the old seal key, and its file is replaced or deleted. So make a \
-      new backup afterwards.
+      With --sheet or --shares, it also makes a new recovery key. Earlier copies of the slaves \
+      still need the old sheet.
 
       Example:
         sfmedir-kce reseal --config kce.toml --share a --share b --share c --shares 5 --needed 3
@@ -100,10 +113,12 @@ struct Reseal: ParsableCommand {
     let settings = try options.load()
     try reporting {
       let old = try oldConfig.map { try KeyControlConfiguration(path: $0) }
-      try settings.reseal(shares: present.share, split: new.split, old: old)
+      try settings.reseal(shares: present.share, split: new.split, old: old, sheet: new.sheet)
     }
-    new.report("resealed", settings)
-    print("start the daemon and make a new backup: older ones need the old seal key")
+    new.report("resealed", settings, sheet: new.sheet)
+    print("start the daemon")
+    guard new.split != nil || new.sheet != nil else { return }
+    print("keep the old sheet until 'sfmedir check' has passed with the new one")
   }
 }
 

@@ -19,7 +19,7 @@ struct MasterCommand: AsyncParsableCommand {
       node once, before its first start, with --initialize. If a node's disk is lost, never \
       initialize that node again. Replace it ('sfmedir admin node replace') with a node that has \
       another name, and initialize the new one with --initialize --join. If most voters are lost, \
-      --recover continues with what one master has.
+      'sfmedir restore' rebuilds a master from the slaves.
 
       Example:
         sfmedir-mcs --config /etc/sfmedir/mcs.toml --initialize
@@ -53,40 +53,7 @@ struct MasterCommand: AsyncParsableCommand {
       valueName: "term"))
   var setTerm: UInt64?
 
-  @Flag(
-    name: .long,
-    help: "Continue a cluster that has lost its quorum with this master, and exit.")
-  var recover = false
-
-  @Option(
-    name: .long,
-    help: ArgumentHelp(
-      "With --recover: a copy of a master's state.sqlite, such as one from 'sfmedir admin "
-        + "restore'.",
-      valueName: "file"))
-  var from: String?
-
-  @Option(
-    name: .long,
-    help: ArgumentHelp(
-      "With --recover: a copy of another voter's folder 'raft', such as the witness's.",
-      valueName: "folder"))
-  var log: String?
-
-  @Flag(name: .long, help: "With --recover: accept files that cannot be opened for lack of a key.")
-  var withoutKeys = false
-
-  @Flag(name: .long, help: "With --recover: do it. Otherwise only print what would be lost.")
-  var yes = false
-
   func validate() throws {
-    guard !recover || !(initialize || check || witness || setTerm != nil) else {
-      throw ValidationError(
-        "--recover cannot be combined with --initialize, --check, --witness or --set-term")
-    }
-    guard recover || (from == nil && log == nil && !withoutKeys && !yes) else {
-      throw ValidationError("--from, --log, --without-keys and --yes require --recover")
-    }
     guard setTerm == nil || !(initialize || check) else {
       throw ValidationError("--set-term cannot be combined with --initialize or --check")
     }
@@ -106,10 +73,6 @@ struct MasterCommand: AsyncParsableCommand {
       if initialize {
         try await settings.initialize(joins: join)
         print("\(common.node): log initialized")
-        return nil
-      }
-      if recover {
-        try await settings.recover(from: from, log: log, needsKeys: !withoutKeys, isConfirmed: yes)
         return nil
       }
       if let setTerm {

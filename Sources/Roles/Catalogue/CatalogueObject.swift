@@ -46,6 +46,8 @@ package struct CatalogueObject: Sendable {
   /// Whether names, sizes, digests and UIDs of its files are only in the shadows.
   package var isPartial: Bool { layout.instanceNumbers.count > 1 }
 
+  package var visibleFiles: Int { layout.visibleCount }
+
   /// Returns nil unless the record names the file, and it is not removed.
   package func namedFile(_ number: UInt32) -> CatalogueFile? {
     layout.id(of: number) == nil ? nil : file(number)

@@ -18,6 +18,9 @@ extension NodeDaemon {
         try GatewayService(settings, node: node, owner: owner, user: user)
       }
       gateway.register(on: &router)
+      node.selfCheck.need(.imageOwner, at: owner)
+      node.selfCheck.need(.imageUser, at: user)
+      node.selfCheck.need("its spool") { try await blocking { try gateway.checkSpool() } }
       return gateway
     }
   }

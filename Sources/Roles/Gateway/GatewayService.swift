@@ -81,6 +81,18 @@ package final class GatewayService: NodeService {
     ]
   }
 
+  /// Throws if the spool takes no object, or if one has waited for a quarter of an hour. Blocks.
+  func checkSpool() throws {
+    if context.spoolProblem.withLock({ $0 != nil }) {
+      // The cause may have ended since the last object.
+      try Spool.Draft(in: context.spool).append([UInt8](repeating: 0, count: 1 << 20))
+    }
+    let seconds = status.oldestWaitingSeconds
+    guard seconds > 900 else { return }
+    throw RPCError(
+      .unavailable, "an object has waited for \(seconds) s; see 'sfmedir admin pacs status'")
+  }
+
   var status: GatewayStatusReply {
     let counters = context.counters.withLock { $0 }
     var status = GatewayStatusReply(

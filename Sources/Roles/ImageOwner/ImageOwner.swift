@@ -24,6 +24,7 @@ public final class ImageOwner: Sendable {
   let uploads = UploadActivity()
   let rows: SiteRows
   let alarms: ChangeAlarms
+  let damage: DamageAlarm
   /// Limits the files that arrive or are prepared.
   let filesInWork: AdmissionGate
   /// Limits the deflated files that are sealed at the same time.
@@ -38,6 +39,8 @@ public final class ImageOwner: Sendable {
   let readers: ReaderPool
   /// Signalled when there may be objects to embed or slices to describe.
   let newObjects = Wakeup()
+  /// Signalled when officers may have erased files.
+  let erasures = Wakeup()
   let middles = MiddleSlices()
   /// According to the masters' last count.
   let backlog = Locked(Backlog())
@@ -67,6 +70,7 @@ public final class ImageOwner: Sendable {
     self.pseudonymises = pseudonymises
     self.headApproval = headApproval
     alarms = ChangeAlarms(audit: audit)
+    damage = DamageAlarm(audit: audit)
     self.entropy = entropy
     self.logger = logger
     var unpacker = Unpacker(spoolFolder: limits.spoolFolder, wholeFileBytes: limits.wholeFileBytes)
@@ -93,11 +97,13 @@ public final class ImageOwner: Sendable {
   public var facts: Logger.Metadata { status.facts }
 
   /// The server must use them.
-  public var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }
+  public var interceptors: [any ServerInterceptor] { [SiteGate(identity), damage] }
 
   /// Rewraps rows under closed keys and re-codes objects in the background.
   public func start(on workers: Workers) {
+    damage.start(on: workers)
     Rewrapping(owner: self).start(on: workers)
+    Rewriting(owner: self).start(on: workers)
     startRecoding(on: workers)
   }
 
@@ -166,6 +172,11 @@ public final class ImageOwner: Sendable {
   private func listEntries(_ request: ListEntriesRequest, _ context: CallContext) async throws
     -> ListEntriesReply
   {
+    if request.onlySubjects {
+      let resolver = try TargetResolver(Draft(at: self, context))
+      return ListEntriesReply(
+        subjectIDs: try await resolver.erasedIDs(of: request.target ?? SubjectTarget()))
+    }
     var names: [[UInt8]] = []
     if let target = request.target {
       switch try await TargetResolver(Draft(at: self, context)).resolve([target], .samples)[0] {
@@ -177,10 +188,7 @@ public final class ImageOwner: Sendable {
     var page = try await listing.page(request, of: names, at: identity.site, context)
     guard request.withStoredLabels else { return page }
     for (at, file) in page.files.enumerated() {
-      let named = FileMetadata(dicom: file.metadata?.dicom).patient
-      guard !named.id.isEmpty, let study = StudyID(file.studyID) else { continue }
-      page.files[at].namesFormerPatient =
-        try naming.patientID(named, in: study).bytes != file.patientID
+      page.files[at].namesFormerPatient = try naming.namesFormerPatient(file)
     }
     return page
   }

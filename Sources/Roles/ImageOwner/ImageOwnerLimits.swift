@@ -19,6 +19,9 @@ public struct ImageOwnerLimits: Sendable {
   /// Files wait this long for the next one of their series.
   var seriesPause = Duration.seconds(2)
 
+  /// The small objects of a series are merged when it has got none for this long.
+  var quietTime = Duration.seconds(600)
+
   public init() {}
 
   /// Number of uploads in progress. While some are encrypted, others are transferred.

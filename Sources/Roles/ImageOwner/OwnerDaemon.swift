@@ -63,6 +63,11 @@ private struct OwnerServices: NodeService {
     owner.start(on: workers)
   }
 
+  func purge(through logIndex: UInt64) async throws -> [String] {
+    owner.erasures.signal()
+    return []
+  }
+
   func collect(into page: inout MetricsPage) async {
     readers.collect(into: &page)
   }

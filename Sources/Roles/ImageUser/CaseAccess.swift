@@ -37,6 +37,27 @@ struct CaseAccess: Sendable {
   }
 
   func open(_ fetched: FetchedFile) async throws -> CaseFile {
+    do { return try await openCopy(fetched) } catch let error as RPCError
+      where error.reason == .notStored && fetched.wantsContent && fetched.content == nil
+    {
+      // The object may have been written anew between the description and the content.
+      let again = try await SealedBatch([fetched.description.get().id], withContents: false, self)
+        .files[0]
+      guard try again.view.get().lineage == fetched.view.get().lineage else { throw error }
+      return try await openCopy(
+        FetchedFile(
+          file: again.file, view: again.view, description: again.description, wantsContent: true))
+    }
+  }
+
+  private func openCopy(_ fetched: FetchedFile) async throws -> CaseFile {
+    do { return try await decrypt(fetched) } catch {
+      user.damage.note(error, of: "file \(fetched.file.fileID.hex)", files: [fetched.file.fileID])
+      throw error
+    }
+  }
+
+  private func decrypt(_ fetched: FetchedFile) async throws -> CaseFile {
     let view = try await admit(fetched)
     var opened = CaseFile(view: view, description: try fetched.description.get())
     guard fetched.wantsContent else { return opened }

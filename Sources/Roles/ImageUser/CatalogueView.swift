@@ -32,9 +32,12 @@ struct CatalogueView: Sendable {
     // Another site could claim the id of an own file that no record names.
     if file?.isPartial != false || file?.entry.site != access.user.site {
       do {
-        guard let (view, fetched) = try await fetch(id),
-          let object = try await index.objects([view.id])[0]
-        else { return nil }
+        guard let (view, fetched) = try await fetch(id) else { return nil }
+        if !view.record.fileDelays.isEmpty, try await index.objects([view.id])[0] == nil {
+          // The object was written anew a moment ago.
+          _ = await access.user.index.current(timeout: access.user.limits.catchUpTimeout)
+        }
+        guard let object = try await index.objects([view.id])[0] else { return nil }
         let entry = view.entry(of: fetched)
         if entry.metadata != nil || file?.object != view.id {
           file = object.file(fetched.number)
@@ -84,24 +87,42 @@ struct CatalogueView: Sendable {
     return await access.user.centralFiles.completed(rows, access)
   }
 
-  func objects(ofSeries number: UInt32) async throws -> [CatalogueObject] {
-    let ids = try await index.objects(ofSeries: number)
-    var objects: [CatalogueObject] = []
-    for start in stride(from: 0, to: ids.count, by: Self.pageRows) {
-      objects += try await index.objects(Array(ids[start...].prefix(Self.pageRows))).compactMap {
-        $0
+  /// Passes on the objects of a series. If one is written anew meanwhile, its successor follows, so
+  /// a file may come twice.
+  ///
+  /// - Parameter take: returns the number of files that it has found.
+  func forEachObject(ofSeries number: UInt32, _ take: (CatalogueObject) async throws -> Int)
+    async throws
+  {
+    var seen: Set<ObjectID> = []
+    for _ in 0..<4 {
+      let ids = try await index.objects(ofSeries: number).filter { seen.insert($0).inserted }
+      var isWhole = true
+      for start in stride(from: 0, to: ids.count, by: Self.pageRows) {
+        for object in try await index.objects(Array(ids[start...].prefix(Self.pageRows))) {
+          if let object, !access.admits(object.common) { continue }
+          if let object, try await take(object) >= object.visibleFiles { continue }
+          isWhole = false
+        }
+      }
+      if isWhole { return }
+      let current = await access.user.index.current(timeout: access.user.limits.catchUpTimeout)
+      guard current.index === index else {
+        throw RPCError(.catalogueBehind, "the series has changed during the call")
       }
     }
-    return objects.filter { access.admits($0.common) }
   }
 
   /// In anatomical order, without their reports.
   func files(ofSeries number: UInt32) async throws -> [FileEntry] {
     var files: [FileEntry] = []
-    for object in try await objects(ofSeries: number) {
-      files +=
+    var seen: Set<[UInt8]> = []
+    try await forEachObject(ofSeries: number) { object in
+      let found =
         object.isPartial
         ? try await descriptions(in: object.id).map(object.entry) : [object.file(0).entry]
+      files += found.filter { seen.insert($0.fileID).inserted }
+      return found.count
     }
     let places = files.map { $0.metadata?.filePlace ?? SlicePlace() }
     return SeriesGeometry(places).order.map { files[$0] }

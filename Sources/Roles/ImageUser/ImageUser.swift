@@ -36,6 +36,9 @@ public final class ImageUser: Sendable {
     name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)
   let index: IndexKeeper
   private let alarms: RecordAlarms
+  let damage: DamageAlarm
+  let opener: ObjectOpener
+  private let valueRows: [ValueRows]
   private let headKeeper = HeadKeeper()
   let recentFiles = Locked(RecentFiles())
   let queries: KeptQueries
@@ -78,17 +81,23 @@ public final class ImageUser: Sendable {
       name: "files in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
     alarms = RecordAlarms(audit: audit)
+    damage = DamageAlarm(audit: audit)
+    opener = ObjectOpener(site: identity.site, keys: keys, master: master, damage: damage)
     let rows = SiteRows(site: identity.site, keys: keys, master: master)
-    lists = CaseLists(rows: ValueRows(kind: .list, rows: rows, logger: logger))
-    settings = SettingRows(ValueRows(kind: .setting, rows: rows, logger: logger), alarms: alarms)
-    interceptors = [SiteGate(identity)]
+    let listRows = ValueRows(kind: .list, rows: rows, damage: damage, logger: logger)
+    let settingRows = ValueRows(kind: .setting, rows: rows, damage: damage, logger: logger)
+    valueRows = [listRows, settingRows]
+    lists = CaseLists(rows: listRows)
+    settings = SettingRows(settingRows, alarms: alarms)
+    interceptors = [SiteGate(identity), damage]
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
       models: models, keys: keys, master: master)
     listing = FileListing(masters: reads, keys: keys)
     index = IndexKeeper(
       models: models, keys: keys, path: indexPath, database: database,
-      sources: Self.sources(leader: master, any: anyMaster), alarms: alarms, logger: logger)
+      sources: Self.sources(leader: master, any: anyMaster), alarms: alarms, opener: opener,
+      logger: logger)
   }
 
   /// Reads the index from disk, and keeps it and the heads up to date between queries.
@@ -97,6 +106,12 @@ public final class ImageUser: Sendable {
       recentFiles.withLock { $0.removeExpired() }
       _ = await heads(of: index.current(timeout: .seconds(3600)))
       try await raiseAlarms()
+      return .idle
+    }
+    damage.start(on: workers)
+    opener.start(on: workers)
+    workers.start(Worker("lists", every: .seconds(45), after: .seconds(45), priority: .utility)) {
+      try await self.openValueRows()
       return .idle
     }
     workers.start(Worker("queries", every: .seconds(5))) { [self] in
@@ -115,11 +130,18 @@ public final class ImageUser: Sendable {
     }
   }
 
+  /// Opens lists and settings, which no object's record has.
+  func openValueRows() async throws {
+    let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(30).wholeNanoseconds
+    let context = CallContext(method: "health", caller: nil, deadlineNanoseconds: deadline)
+    for rows in valueRows { _ = try await rows.all(context) }
+  }
+
   func raiseAlarms() async throws { try await alarms.raise(unopened: index.unopenedText(of: site)) }
 
   /// Removes erased files and retired keys from the index, the lists and the kept queries.
   public func purge(through logIndex: UInt64) async throws -> [String] {
-    var remarks = try await index.purge()
+    let remarks = try await index.purge()
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot)
     recentFiles.withLock { $0 = RecentFiles() }
@@ -131,7 +153,7 @@ public final class ImageUser: Sendable {
     // Any kept query may be an erased picture.
     if logIndex > 0 { try await queries.removeAll() }
     let access = CaseAccess(user: self, context: context, showsWithheld: true)
-    remarks += try await lists.purge(keeping: CatalogueView(index: snapshot.index, access: access))
+    try await lists.purge(keeping: CatalogueView(index: snapshot.index, access: access))
     return remarks.map { "\(identity.node): \($0)" }
   }
 

@@ -44,6 +44,7 @@ actor IndexKeeper {
   private let file: ChangeFile?
   private let database: IndexDatabase?
   private let alarms: RecordAlarms
+  private let opener: ObjectOpener
   private let logger: Logger
 
   private var latest: Filling
@@ -76,11 +77,12 @@ actor IndexKeeper {
   ///   - sources: the first one is the leader. The others are used if it does not answer.
   init(
     models: ModelSet, keys: KeySource, path: String?, database: IndexDatabase?,
-    sources: [Source], alarms: RecordAlarms, logger: Logger
+    sources: [Source], alarms: RecordAlarms, opener: ObjectOpener, logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
     self.database = database
     self.alarms = alarms
+    self.opener = opener
     latest = Filling(index: CatalogueIndex(for: models, in: database))
     do {
       // The file of an earlier configuration would outlive erasures.
@@ -245,9 +247,22 @@ actor IndexKeeper {
       StreamChangesRequest(position: listsAgain ? ChangePosition() : position), timeout
     ) { changes in
       let hasNews = await self.hasNews(changes)
+      // A listing that this daemon has asked for follows an update, and has no news.
+      if !listsAgain { await self.queueForOpening(changes) }
       try await self.apply(changes)
       if hasNews { await self.keep(changes, replacing: listsAgain && changes.startsAgain) }
     }
+  }
+
+  private func queueForOpening(_ message: ObjectChanges) async {
+    let isListing = message.startsAgain || !position.listedThrough.isEmpty
+    var replacements: [ObjectID] = []
+    for change in message.changes where !isListing && change.record?.fileDelays.isEmpty == false {
+      guard let id = ObjectID(change.objectID) else { continue }
+      let known = (try? await latest.index.objects([id])) ?? []
+      if known.allSatisfy({ $0 == nil }) { replacements.append(id) }
+    }
+    await opener.note(message.changes, isListing: isListing, replacements: replacements)
   }
 
   /// Only messages with changes are written to the file. Others would only make it longer.

@@ -39,11 +39,14 @@ struct InstanceService {
     for subject in wider {
       try await view.forEachSeries(of: subject) { _, number in
         guard sent.insert(number).inserted else { return }
-        for object in try await view.objects(ofSeries: number)
-        where object.common.metadata?.dicom != nil {
-          for file in try await user.listing.files(of: object.id, context) {
+        var seen: Set<FileID> = []
+        try await view.forEachObject(ofSeries: number) { object in
+          guard object.common.metadata?.dicom != nil else { return object.visibleFiles }
+          let files = try await user.listing.files(of: object.id, context)
+          for file in files where seen.insert(file.id).inserted {
             try await sendHeader(of: file, in: object.id, to: call)
           }
+          return files.count
         }
       }
     }

@@ -16,7 +16,7 @@ final class RecordAlarms: Sendable {
   func noteReplay(of row: RowName, isAccepted: Bool) {
     let outcome =
       isAccepted
-      ? "accepted, as after the restore of a backup" : "the catalogue keeps the newer one"
+      ? "accepted, as after a restore" : "the catalogue keeps the newer one"
     replay.withLock { $0 = $0 ?? "a master sent an older state of '\(row)'; \(outcome)" }
   }
 
@@ -26,11 +26,12 @@ final class RecordAlarms: Sendable {
   func raise(unopened: String?) async throws {
     if let unopened, wasSound.withLock({ $0 }) {
       try await audit?.record(
-        AuditEvent(action: "records unreadable", detail: unopened, isAlarm: true))
+        AuditEvent(action: "records unreadable", detail: unopened, isAlarm: true, isLoss: true))
     }
     wasSound.withLock { $0 = unopened == nil }
     guard let detail = replay.withLock({ $0 }) else { return }
-    try await audit?.record(AuditEvent(action: "rows replayed", detail: detail, isAlarm: true))
+    try await audit?.record(
+      AuditEvent(action: "rows replayed", detail: detail, isAlarm: true, isLoss: true))
     replay.withLock { $0 = nil }
   }
 }

@@ -193,8 +193,14 @@ struct ResultRelay: Sendable {
   private func complete(
     _ found: inout FoundCase, _ candidate: Ranking.Candidate, with fetched: FetchedFile
   ) async throws {
-    guard try fetched.view.get().id == candidate.file.object,
-      fetched.file.number == candidate.file.number
+    let view = try fetched.view.get()
+    let isSuccessor =
+      view.id != candidate.file.object && !view.record.fileDelays.isEmpty
+      && view.record.site == candidate.file.entry.site
+      && view.lineage.series.bytes == candidate.file.entry.seriesID
+    guard
+      isSuccessor
+        || view.id == candidate.file.object && fetched.file.number == candidate.file.number
     else { throw CaseAccess.unavailable }
     let opened = try await access.open(fetched)
     found.result.metadata = opened.metadata

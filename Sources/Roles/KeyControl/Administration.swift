@@ -43,7 +43,7 @@ public struct SealSplit: Sendable {
 /// `shares` has the paths of officers' shares; without any, the configured seal key is used.
 extension KeyControlConfiguration {
   /// The seal key's file, and that of the new key during a reseal. Nil if a command gives the key.
-  private var sealKeyFiles: (present: String, next: String)? {
+  var sealKeyFiles: (present: String, next: String)? {
     if case .file(let path) = sealKey { (path, path + ".new") } else { nil }
   }
 
@@ -95,7 +95,7 @@ extension KeyControlConfiguration {
     return lock
   }
 
-  private func asDaemon<Value>(_ body: () throws -> Value) rethrows -> Value {
+  func asDaemon<Value>(_ body: () throws -> Value) rethrows -> Value {
     let owner = FolderOwner.act(in: common.stateDirectory)
     defer { owner.stop() }
     return try body()
@@ -114,44 +114,24 @@ extension KeyControlConfiguration {
     try openStore(shares: shares).contents.summary(at: Runtime.clock.wallMilliseconds())
   }
 
-  /// Opens a copy of the key store in another folder, such as that of a restored backup.
-  private func copy(in folder: String, shares: [String]) throws -> KeyStoreContents {
-    var copy = self
-    copy.common.stateDirectory = folder
-    return try copy.openStore(shares: shares).contents
-  }
-
-  public func keyRing(ofCopyIn folder: String, shares: [String]) throws -> KeyRing {
-    let contents = try copy(in: folder, shares: shares)
-    return KeyRing(
-      keys: contents.secrets.filter { $0.key.name != .authority }, known: contents.state.keys)
-  }
-
-  public func erasureOrders(ofCopyIn folder: String, shares: [String]) throws -> [ErasureOrder] {
-    try copy(in: folder, shares: shares).state.erasures.compactMap(\.order)
-  }
-
-  /// Adds the keys of such a copy that the store lacks, and returns their names. The daemon must be
-  /// stopped.
-  ///
-  /// - Parameter old: the configuration and the shares that open the copy.
-  public func restoreKeys(
-    fromCopyIn folder: String, shares: [String], old: (configuration: Self, shares: [String])
-  ) throws -> String {
-    let lock = try asDaemon { try lockState() }
-    defer { lock.release() }
-    let store = try openStore(shares: shares)
-    let copy = try old.configuration.copy(in: folder, shares: old.shares)
-    return try asDaemon {
-      try store.changeAlone { $0.takeKeys(of: copy, at: Runtime.clock.wallMilliseconds()) }.names
+  /// Makes a recovery key, and writes its sheet, or one for each share.
+  private func newRecoveryKey(split: SealSplit?, sheet: String?) throws -> RecoveryKey {
+    let key = RecoveryKey()
+    if let split {
+      try key.write(
+        to: (1...split.shares).map { "\(split.folder)/recovery-sheet-\($0).txt" },
+        needed: split.needed, cluster: common.cluster)
+    } else {
+      try key.write(to: [sheet ?? sheetPath], cluster: common.cluster)
     }
+    return key
   }
 
-  /// Makes the seal key, the authority and the first keys.
+  /// Makes the seal key, the recovery sheet, the authority and the first keys.
   ///
   /// Overwrites nothing: an existing key store is an error, and an existing seal key is used if
   /// the daemon is to start without officers.
-  public func initialize(split: SealSplit? = nil) throws {
+  public func initialize(split: SealSplit? = nil, sheet: String? = nil) throws {
     do throws(DiskError) { try Runtime.disk.createDirectories(common.stateDirectory) } catch {
       throw KeyStoreError.file(error)
     }
@@ -165,7 +145,11 @@ extension KeyControlConfiguration {
     }
     key.neededShares = split?.needed ?? 0
     try split?.write(key)
-    try asDaemon { try KeyStore.create(at: storePath, cluster: common.cluster, sealKey: key) }
+    let recoveryKey = try newRecoveryKey(split: split, sheet: sheet)
+    try asDaemon {
+      try KeyStore.create(
+        at: storePath, cluster: common.cluster, sealKey: key, recoveryKey: recoveryKey)
+    }
   }
 
   /// Seals the store with a new key. The daemon must be stopped.
@@ -173,7 +157,9 @@ extension KeyControlConfiguration {
   /// The new key is durable before the store needs it, so a crash leaves a store that opens.
   ///
   /// - Parameter old: the settings that give the present key, if these do not.
-  public func reseal(shares: [String], split: SealSplit?, old: Self? = nil) throws {
+  public func reseal(shares: [String], split: SealSplit?, old: Self? = nil, sheet: String? = nil)
+    throws
+  {
     let lock = try asDaemon { try lockState() }
     defer { lock.release() }
     var present = self
@@ -188,8 +174,12 @@ extension KeyControlConfiguration {
       if Runtime.disk.exists(files.next) { try Runtime.disk.removeDurably(files.next) }
     }
     try split?.write(key)
+    let recoveryKey =
+      split == nil && sheet == nil ? nil : try newRecoveryKey(split: split, sheet: sheet)
     if isUnattended, let next = sealKeyFiles?.next { try key.write(to: next) }
-    try asDaemon { try store.reseal(with: key, at: Runtime.clock.wallMilliseconds()) }
+    try asDaemon {
+      try store.reseal(with: key, recoveryKey: recoveryKey, at: Runtime.clock.wallMilliseconds())
+    }
     guard let files = sealKeyFiles else { return }
     if isUnattended { return try useNextSealKey(files) }
     if Runtime.disk.exists(files.present) { try Runtime.disk.removeDurably(files.present) }
@@ -220,11 +210,10 @@ extension KeyControlConfiguration {
     let contents = try openStore(shares: shares).contents
     if !replaces { try contents.checkIsFree(request.name) }
     guard !Runtime.disk.exists(path) else { throw KeyStoreError.file(.exists(path: path)) }
-    // The oldest one, because it also accepts a server of its successor.
-    let authority = try contents.authority(at: 0)
+    let authority = try contents.firstTrustedAuthority(at: Runtime.clock.wallMilliseconds())
     let created = try asDaemon { try tokens.create(request, origin: .sealKey(replaces: replaces)) }
     let file = JoinFile(
-      identity: created.identity, token: created.secret, authorityPEM: authority.certificate.pem)
+      identity: created.identity, token: created.secret, authorityPEM: authority.pem)
     do { try writeNewFile(file.encoded(), to: path) } catch {
       tokens.withdraw(created)
       throw error

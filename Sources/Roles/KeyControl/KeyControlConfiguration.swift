@@ -44,8 +44,9 @@ public struct KeyControlConfiguration: Sendable, Equatable {
     try file.finish()
   }
 
+  /// Where `init` writes the recovery sheet by default.
+  public var sheetPath: String { "\(common.stateDirectory)/recovery-sheet.txt" }
   public var storePath: String { "\(common.stateDirectory)/key-store" }
-  public var givenUp: GivenUpKeys { GivenUpKeys(stateDirectory: common.stateDirectory) }
 
   var tokens: JoinTokens {
     JoinTokens(stateDirectory: common.stateDirectory, cluster: common.cluster)

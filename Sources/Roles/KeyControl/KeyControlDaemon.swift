@@ -3,7 +3,6 @@ import DaemonSupport
 import Enrollment
 import Glibc
 import Logging
-import Monitoring
 import RPC
 
 /// The daemon of the key control entity.
@@ -17,8 +16,6 @@ public enum KeyControlDaemon {
     let (common, clock) = (configuration.common, context.workers.clock)
     let lock = try configuration.lockState()
     let store = try await configuration.openStore(sealKey(configuration, context.logger))
-    let givenUp = try configuration.givenUp.load()
-    try await store.change { try $0.giveUp(givenUp, at: clock.wallMilliseconds()) }
     let tokens = configuration.tokens
     do {
       try tokens.sweep(clock: clock)
@@ -26,6 +23,7 @@ public enum KeyControlDaemon {
       throw JoinTokenError.file(error)
     }
     let source = OwnCertificate(store: store, configuration: configuration, clock: clock)
+    try await source.replaceExpiredAuthority()
     let certificates = CertificateKeeper(try source.load(), from: source, workers: context.workers)
     // Admit callers without a certificate: a node that joins has none yet.
     return try await RunningNode.start(
@@ -75,15 +73,6 @@ private struct LockedStore: NodeService {
 
   func stop() async { lock.release() }
 
-  func collect(into page: inout MetricsPage) async {
-    page.time(
-      "sfmedir_key_store_changed_timestamp_seconds",
-      "When a key, a grant or a revocation was last added.",
-      milliseconds: store.contents.state.changedAtMilliseconds)
-    page.time(
-      "sfmedir_key_store_backup_timestamp_seconds", "When the last backup was complete.",
-      milliseconds: store.contents.state.lastBackup?.atMilliseconds ?? 0)
-  }
 }
 
 /// The KCE's own certificate, issued by its own authority.
@@ -98,4 +87,13 @@ private struct OwnCertificate: CertificateSource {
   }
 
   func renew() async throws -> NodeIdentity { try load() }
+
+  /// After a long downtime the first certificate needs a new authority.
+  func replaceExpiredAuthority() async throws {
+    let now = clock.wallMilliseconds()
+    guard try store.contents.authority(at: now).certificate.expiresAtMilliseconds <= now else {
+      return
+    }
+    try await store.change { try $0.maintain(configuration.policy, at: now, steady: 0) }
+  }
 }

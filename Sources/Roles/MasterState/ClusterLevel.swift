@@ -16,7 +16,7 @@ extension LogCommand {
     switch command {
     case nil, .beginUpload, .commitUpload, .abortUpload, .commitRows, .shadowsCollected,
       .beginMove, .commitMove, .abortMove, .setSlaveCondition, .addSlave, .removeSlave, .setQuota,
-      .keepInventory, .acceptState, .raiseLevel, .eraseFiles,
+      .keepInventory, .continueCheckpoint, .raiseLevel, .eraseFiles,
       .resealThreshold, .forgetHistory, .setCodes, .tick:
       1
     }

@@ -183,6 +183,12 @@ package actor ClusterState: ReplicatedStateMachine {
     try machine.database.reading { try query(machine) }
   }
 
+  /// Notes that enough slaves have the blocks with these keys.
+  package func markSent(_ keys: [[UInt8]]) throws {
+    // If the transaction is lost, the blocks are sent again.
+    try machine.database.reading { try machine.blockTable.markSent(keys) }
+  }
+
   // MARK: Changes for readers
 
   /// Returns the first page for a reader at this position. `startsAgain` is true if the reader must
@@ -362,7 +368,7 @@ package actor ClusterState: ReplicatedStateMachine {
       AuditEvent(
         action: "erased", files: gone.map(\.id),
         detail: "\(gone.count) files are missing in another master's snapshot",
-        isAlarm: gone.contains { !$0.wasRemoved }))
+        isAlarm: gone.contains { !$0.wasRemoved }, isLoss: true))
   }
 
   /// Returns the nearest objects over all given codes, ordered by distance, then by id. After a

@@ -28,7 +28,9 @@ package enum RecordRules {
   }
 
   /// Checks the record and the commit of an upload.
-  package static func check(_ record: ObjectRecord, _ commit: RowCommit) throws(RPCError) {
+  package static func check(
+    _ record: ObjectRecord, _ commit: RowCommit, replacing old: [RowVersion] = []
+  ) throws(RPCError) {
     try require(ObjectID.isMarked(record.objectID), "an id of 16 bytes that begins with b")
     try require(
       max(record.sealedSummary.count, record.sharedSummary.count) <= maximumSummaryBytes,
@@ -45,7 +47,17 @@ package enum RecordRules {
     }
     try check(record.pictures)
     try checkFiles(record)
-    try RowRules.check(commit, with: record)
+    try require(record.fileDelays.isEmpty, "no times of its own")
+    if old.isEmpty { return try RowRules.check(commit, with: record) }
+    try require(
+      old.count <= ObjectLimits.files && Set(old.map(\.id)).count == old.count
+        && record.rejected.isEmpty, "different objects to replace")
+    try require(
+      !commit.rows.isEmpty
+        && commit.rows.allSatisfy { $0.name == RowName(.object, record.objectID) }
+        && zip([0] + commit.rows.map(\.version), commit.rows).allSatisfy { $0 < $1.version },
+      "only versions of its own row, in order")
+    for row in commit.rows { try RowRules.check(RowCommit(commitID: commit.commitID, rows: [row])) }
   }
 
   private static func require(_ holds: Bool, _ rule: @autoclosure () -> String) throws(RPCError) {
@@ -153,16 +165,31 @@ package enum RecordRules {
   static func isPlausible(_ command: LogCommand) -> Bool {
     guard command.proposedAtMilliseconds <= UInt64(Int64.max) else { return false }
     switch command.command {
-    case .eraseFiles(let erase): return max(erase.fileIDs.count, erase.objectIDs.count) <= 1000
+    case .eraseFiles(let erase):
+      return max(erase.fileIDs.count, erase.order?.subjectIDs.count ?? 0) <= 1000
     case .setCodes(let set): return (try? check(set)) != nil
     case .beginUpload(let begin): return begin.sealedBytes <= maximumSealedBytes
     case .commitUpload(let upload):
       guard let record = upload.record, let commit = upload.commit else { return false }
-      return Identity.isName(record.site) && (try? check(record, commit)) != nil
+      return Identity.isName(record.site)
+        && (try? check(record, commit, replacing: upload.replaces)) != nil
     case .commitRows(let rows):
       return Identity.isName(rows.site) && (try? RowRules.check(rows.commit ?? RowCommit())) != nil
     default: return true
     }
+  }
+
+  /// Whether a record from the journal is one that the state could have had.
+  static func isPlausible(stored record: ObjectRecord) -> Bool {
+    var uploaded = record
+    let salt = [UInt8](repeating: 0, count: ObjectLimits.saltBytes)
+    uploaded.files = record.files.map {
+      ObjectFile(number: $0.number, fileID: $0.fileID, instanceToken: $0.instanceToken, salt: salt)
+    }
+    return ObjectID.isMarked(record.objectID) && Identity.isName(record.site)
+      && record.pictures.isEmpty
+      && record.sealedBytes <= maximumSealedBytes && record.files.contains(where: \.isKept)
+      && (try? checkFiles(uploaded)) != nil
   }
 
   // MARK: Keys and code spaces of the cluster

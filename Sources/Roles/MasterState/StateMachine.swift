@@ -28,6 +28,7 @@ package struct StateMachine: StateTable {
     self.highestLevel = highestLevel
     database = try Database(path: path)
     try StateSchema(database).prepare()
+    try FactSource(database: database).watch()
     try requireSupport(of: level())
   }
 
@@ -86,10 +87,14 @@ package struct StateMachine: StateTable {
       let index = first + UInt64(offset)
       var applied = Applied()
       if var command = step.command {
-        // Time never goes back, or a thief could backdate a removal and let it expire at once.
-        command.proposedAtMilliseconds = max(clock, command.proposedAtMilliseconds)
+        // Dates keep their order if the masters' clocks differ a little. A wrong date does not
+        // last.
+        if (clock - min(clock, 3_600_000)..<clock).contains(command.proposedAtMilliseconds) {
+          command.proposedAtMilliseconds = clock
+        }
         if command.proposedAtMilliseconds <= Int64.max { clock = command.proposedAtMilliseconds }
         applied = try applyOnce(command, at: index)
+        try blockTable.recordChanges(of: command)
       }
       if case .membership(let membership) = step.entry.payload {
         try database.setConsensus("membership", MembershipCodec.encode(membership))
@@ -100,7 +105,7 @@ package struct StateMachine: StateTable {
       let entry = sha256(EntryCodec.encode([step.entry]))
       hash = sha256(hash + entry + (decided?.encoded() ?? []))
       history = sha256(history + entry)
-      for id in applied.changed.inOrder {
+      for id in applied.reshared.map({ [$0] }) ?? applied.changed.inOrder {
         try changeLog.keep(
           id,
           at: ChangeMark(index: index, history: Array(history.prefix(8))))
@@ -182,7 +187,7 @@ package struct StateMachine: StateTable {
       return try CheckedCommit(rows.commit ?? RowCommit(), of: rows.site, at: time, in: database)
         .apply()
     case .eraseFiles(let erase): return try erasureTable.apply(erase)
-    case .tick: break
+    case .tick(let tick): try advanceRunningTime(tick)
     case .setCodes(let set): return try pictureTable.apply(set)
     case .forgetHistory(let forget): try rowHistory.apply(forget)
     case .resealThreshold(let reseal): try objectTable.apply(reseal)
@@ -197,10 +202,20 @@ package struct StateMachine: StateTable {
     case .raiseLevel(let raise): try apply(raise)
     case .setQuota(let quota): try siteTable.apply(quota)
     case .keepInventory(let keep): try keyTable.apply(keep)
-    case .acceptState(let accept): try apply(accept)
+    case .continueCheckpoint(let step): try checkpoints.apply(step, of: command)
     case nil: outcome = LogOutcome(.invalidArgument, "unknown command")
     }
-    return Applied(outcome: outcome)
+    return Applied(
+      outcome: outcome, reshared: outcome.status == 0 ? try reshared(by: command) : nil)
+  }
+
+  private func reshared(by command: LogCommand) throws -> [UInt8]? {
+    switch command.command {
+    case .resealThreshold(let reseal): try objectTable.entry(reseal.objectID)?.id
+    case .beginMove(let begin) where begin.adopted: try objectTable.entry(begin.objectID)?.id
+    case .commitMove(let commit): try objectTable.entry(commit.objectID)?.id
+    default: nil
+    }
   }
 
   /// The names of an object's shadows that the slave must delete.
@@ -208,6 +223,13 @@ package struct StateMachine: StateTable {
     try database.all(
       "SELECT name FROM garbage WHERE object_id = ? AND +slave = ?", [.blob(id), .text(slave)]
     ) { $0.blob(0) }
+  }
+
+  /// The sites that have objects or rows.
+  package func sitesWithRows() throws -> [String] {
+    try database.all("SELECT site FROM key_usage WHERE records > 0 GROUP BY site", []) {
+      $0.text(0)
+    }
   }
 
   package func counts() throws(DatabaseError) -> StateCounts {
@@ -246,11 +268,6 @@ package struct StateMachine: StateTable {
     if isBusy {
       throw DatabaseError(code: 5, description: "SQLite: another reader blocked the checkpoint")
     }
-  }
-
-  package func apply(_ accept: AcceptState) throws(DatabaseError) {
-    let generation = max(try database.meta("generation"), Int64(clamping: accept.generation))
-    try database.setMeta("generation", generation)
   }
 
   package func mark() throws(DatabaseError) -> MasterMark {

@@ -6,7 +6,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 16
+  static let version: Int64 = 17
 
   init(_ database: Database) { self.database = database }
 
@@ -39,6 +39,7 @@ struct StateSchema {
       kept INTEGER NOT NULL, visible INTEGER NOT NULL, coding BLOB NOT NULL
     );
     CREATE INDEX objects_by_series ON objects (site, series);
+    CREATE INDEX objects_by_time ON objects (site, stored_at);
     CREATE INDEX objects_by_coding ON objects (site, coding, object_id)
       WHERE visible > 0 AND coding != x'';
     -- Three parts of an ObjectRecord. A fetch reads only the first, the search index the second.
@@ -48,26 +49,31 @@ struct StateSchema {
     );
     CREATE TABLE regions (object INTEGER PRIMARY KEY, record BLOB NOT NULL);
     -- There are hundreds of millions of files, so their indexes have only the first bytes. A file
-    -- that is gone has no salt and no instance token.
+    -- that is gone has no salt and no instance token. removed_after is a RunningTime.
     CREATE TABLE files (
       object INTEGER NOT NULL, number INTEGER NOT NULL, file_id BLOB NOT NULL,
       instance BLOB NOT NULL, salt BLOB NOT NULL, removed_at INTEGER NOT NULL,
-      erased INTEGER NOT NULL, PRIMARY KEY (object, number)
+      erased INTEGER NOT NULL, removed_after INTEGER NOT NULL DEFAULT 0,
+      PRIMARY KEY (object, number)
     ) WITHOUT ROWID;
     CREATE INDEX files_by_id ON files (substr(file_id, 1, 6));
     CREATE INDEX files_by_instance ON files (substr(instance, 1, 6));
-    CREATE INDEX files_by_removal ON files (removed_at) WHERE removed_at > 0 AND salt != x'';
+    CREATE INDEX gone_files ON files (object, erased) WHERE salt = x'';
+    CREATE INDEX files_by_removal ON files (removed_after) WHERE removed_at > 0 AND salt != x'';
     -- All kept versions, as SealedRow. replaced_at is 0 for the present one.
+    -- replaced_after is a RunningTime.
     CREATE TABLE rows (
       number INTEGER PRIMARY KEY, site TEXT NOT NULL, kind INTEGER NOT NULL, id BLOB NOT NULL,
       version INTEGER NOT NULL, parent BLOB NOT NULL, command BLOB NOT NULL,
       key_version INTEGER NOT NULL, written_at INTEGER NOT NULL, replaced_at INTEGER NOT NULL,
-      body BLOB NOT NULL, UNIQUE (site, kind, id, version)
+      body BLOB NOT NULL, replaced_after INTEGER NOT NULL DEFAULT 0,
+      UNIQUE (site, kind, id, version)
     );
     CREATE INDEX rows_by_parent ON rows (site, kind, parent) WHERE parent != x'';
     CREATE INDEX rows_by_command ON rows (site, command, written_at);
     CREATE INDEX rows_by_time ON rows (site, written_at);
     CREATE INDEX history_by_time ON rows (replaced_at) WHERE replaced_at > 0;
+    CREATE INDEX history_by_age ON rows (replaced_after) WHERE replaced_at > 0;
     CREATE INDEX history_by_key ON rows (site, key_version) WHERE replaced_at > 0;
     -- The objects and visible files that an id or a token covers in each series.
     CREATE TABLE names (
@@ -157,13 +163,28 @@ struct StateSchema {
     CREATE TABLE tombstones (
       site TEXT NOT NULL, name BLOB NOT NULL, is_instance INTEGER NOT NULL, PRIMARY KEY (site, name)
     ) WITHOUT ROWID;
-    -- The copies that each order has erased.
+    -- The copies that each order has erased. Further rows have a subject that the order has found
+    -- as object_id, and as file_id the same id, or a study that has left this patient.
     CREATE TABLE erasures (
       number INTEGER NOT NULL, object_id BLOB NOT NULL, file_id BLOB NOT NULL,
       PRIMARY KEY (number, object_id, file_id)
     ) WITHOUT ROWID;
     -- The orders whose records are all erased, as ErasureOrder.
     CREATE TABLE orders (number INTEGER PRIMARY KEY, body BLOB NOT NULL);
+    -- The blocks of the journal that are in use, and the block that has each fact, by its FactKey.
+    CREATE TABLE blocks (
+      sequence INTEGER PRIMARY KEY, name BLOB NOT NULL, key_version INTEGER NOT NULL,
+      size INTEGER NOT NULL, stage INTEGER NOT NULL
+    );
+    CREATE INDEX blocks_by_key ON blocks (key_version);
+    CREATE TABLE facts (key BLOB PRIMARY KEY, kind INTEGER NOT NULL, block INTEGER NOT NULL)
+      WITHOUT ROWID;
+    CREATE INDEX facts_by_block ON facts (block, kind);
+
+    -- These two differ between masters: blocks that this one has yet to send, and the others.
+    CREATE TABLE outbox (sequence INTEGER PRIMARY KEY, text BLOB NOT NULL);
+    CREATE TABLE block_checksums (sequence INTEGER PRIMARY KEY, checksum BLOB NOT NULL);
+
     -- Values of the consensus: membership, hashes, key inventory.
     CREATE TABLE consensus (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
     -- Answers to requests, kept for as long as a client may repeat them.

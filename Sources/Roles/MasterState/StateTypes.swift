@@ -3,7 +3,7 @@ import RPC
 
 /// A stored object.
 package struct StoredObject: Sendable, Equatable {
-  /// Without pictures and rows. Its files are only the erased ones.
+  /// Without files, pictures and rows.
   package var record: ObjectRecord
   package var epoch: UInt32
   package var encryptedThreshold: [UInt8]

@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Logging
+import Messages
 import RPC
 import SegmentStore
 
@@ -47,6 +48,28 @@ final class ReopenableStore: Sendable {
 
   /// Makes the leader compare the shadows with its placements, as after a restart.
   func requestAudit() { state.withLock { $0.instance = Runtime.entropy.uniform(below: .max) } }
+
+  /// Adds this store's faults and its bucket to those of another.
+  func addCondition(to reply: inout SlaveStatusReply) {
+    let store = store
+    reply.damages += UInt64(report.damages.count) + store.statistics().damagedReads
+    if case .readOnly(let reason) = store.status, !reply.readOnly {
+      reply.readOnly = true
+      reply.readOnlyReason = "\(reason)"
+    }
+    guard let own = store.bucketStatus else { return }
+    if own.isFenced, !reply.readOnly {
+      reply.readOnly = true
+      reply.readOnlyReason = own.problem
+    }
+    var bucket = reply.bucket ?? SlaveBucket(name: own.name)
+    bucket.uploadedBytes += own.uploadedBytes
+    bucket.backlogBytes += own.backlogBytes
+    bucket.backlogSeconds = max(bucket.backlogSeconds, own.backlogSeconds)
+    bucket.requests += own.requests
+    if bucket.problem.isEmpty { bucket.problem = own.problem }
+    reply.bucket = bucket
+  }
 
   private func log(_ report: RecoveryReport) {
     scrub.withLock { state in

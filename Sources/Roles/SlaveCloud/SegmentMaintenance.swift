@@ -1,11 +1,12 @@
 import Base
 import Logging
 import Messages
+import RPC
 import SegmentStore
 
 /// Settings for the maintenance of segments and for free space.
 public struct MaintenanceConfiguration: Sendable {
-  /// Bytes that scrubbing reads per second; 0 turns scrubbing off.
+  /// Bytes that scrubbing reads per second, or more if the interval needs it; 0 turns it off.
   public var scrubBytesPerSecond = 4 << 20
   /// The interval between the starts of two scrub passes.
   public var scrubInterval = Duration.seconds(7 * 24 * 3600)
@@ -19,7 +20,7 @@ public struct MaintenanceConfiguration: Sendable {
   /// shadows, which leaves space for tombstones and compaction: they free space.
   public var reserveBytes: UInt64 = 512 << 20
 
-  /// Deleted shadows are kept for this long, by this slave's clock.
+  /// Deleted shadows and blocks are kept until the slave has run for this long.
   public var undoDays = 14
 
   public init() {}
@@ -50,18 +51,23 @@ struct SegmentMaintenance: Sendable {
   let segments: ReopenableStore
   let configuration: MaintenanceConfiguration
   let workers: Workers
+  let running: RunningClock
+  let audit: (any AuditTrail)?
+  /// Precedes the names of its workers.
+  var label = ""
   /// Starts a scrub that an operator has requested.
   let wakeup = Wakeup()
   private var logger: Logger { workers.logger }
   private var clock: any Clock { workers.clock }
 
-  private static let stepBytes = 1 << 20
+  /// Each step reads up to a MiB that the next one reads again, and a bucket charges for that.
+  private static let stepBytes = 16 << 20
   /// After this many steps a scrub saves its progress and lets other work run.
-  private static let stepsBetweenSaves = 64
+  private static let stepsBetweenSaves = 8
 
   func start() {
     var isLoaded = false
-    workers.start(Worker("segments", every: .seconds(30), wakeOn: wakeup)) {
+    workers.start(Worker(label + "segments", every: .seconds(30), wakeOn: wakeup)) {
       if !exchange(&isLoaded, with: true) { await load() }
       await segments.reopenIfSpaceIsFree(configuration.freeBytesToReopen)
       if segments.store.status == .readWrite { try await expire() }
@@ -70,9 +76,15 @@ struct SegmentMaintenance: Sendable {
       return await scrubIfDue() ? .busy : .idle
     }
     guard segments.store.bucketStatus != nil else { return }
+    let backoff = Backoff(first: .seconds(10), longest: .seconds(60))
+    workers.start(Worker(label + "object lock", every: .seconds(86_400), backoff: backoff)) {
+      try await segments.store.extendLocks(days: configuration.undoDays)
+      return .idle
+    }
     workers.start(
       Worker(
-        "bucket", every: .seconds(1), backoff: Backoff(first: .seconds(1), longest: .seconds(10)))
+        label + "bucket", every: .seconds(1),
+        backoff: Backoff(first: .seconds(1), longest: .seconds(10)))
     ) {
       if try await segments.store.synchronizeBucket() {
         logger.error("the bucket has lost segments; they are uploaded again or scrubbed")
@@ -95,9 +107,10 @@ struct SegmentMaintenance: Sendable {
 
   /// Destroys the deleted shadows whose time is over.
   func expire() async throws {
-    let now = clock.wallMilliseconds()
+    if audit?.holdsExpiry == true { return }
+    let now = running.seconds
     try await segments.trash.expire(
-      until: now - min(now, UInt64(configuration.undoDays) * 86_400_000))
+      until: now - min(now, UInt64(configuration.undoDays) * 86_400))
   }
 
   /// Compacts until no segment has enough garbage.
@@ -170,6 +183,8 @@ struct SegmentMaintenance: Sendable {
         step = try await segments.store.scrub(from: position, maximumBytes: Self.stepBytes)
       } catch {
         if case .closed = error { return false }
+        // The pass has not begun, so it must stay due.
+        if position == .start { segments.scrub.withLock { $0.isRequested = true } }
         logger.warning("scrubbing interrupted", metadata: ["reason": "\(error)"])
         return true
       }
@@ -206,9 +221,16 @@ struct SegmentMaintenance: Sendable {
     }
   }
 
+  /// Bytes per second. A pass takes at most half of its interval, which leaves time for outages.
+  var scrubRate: UInt64 {
+    let seconds = UInt64(max(1, configuration.scrubInterval.components.seconds))
+    let needed = 2 * segments.store.statistics().totalSizeBytes / seconds
+    return max(UInt64(configuration.scrubBytesPerSecond), needed)
+  }
+
   private func keepPace(bytes: UInt64, since began: UInt64) async {
     guard configuration.scrubBytesPerSecond > 0 else { return }
-    let due = bytes * 1_000_000_000 / UInt64(configuration.scrubBytesPerSecond)
+    let due = bytes * 1_000_000_000 / scrubRate
     let taken = clock.monotonicNanoseconds() - began
     if due > taken { try? await Runtime.clock.sleep(for: .nanoseconds(Int64(due - taken))) }
   }

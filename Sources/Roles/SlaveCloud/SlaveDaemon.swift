@@ -15,7 +15,8 @@ extension NodeDaemon {
       let service = try await blocking {
         let service = try SlaveService(
           node: settings.common.node, directory: settings.dataDirectory,
-          configuration: settings.segments, maintenance: settings.maintenance,
+          configuration: settings.segments, journalBucket: settings.journalBucket,
+          maintenance: settings.maintenance,
           audit: node.audit, workers: node.workers)
         if settings.segments.bucket != nil { try Runtime.disk.write([], to: settings.bucketMark) }
         return service
@@ -47,6 +48,7 @@ private struct SlaveSettings: Sendable {
   var bucketMark: String { common.stateDirectory + "/has-segments" }
 
   var segments = SegmentStoreConfiguration()
+  var journalBucket: BucketOptions?
   var maintenance = MaintenanceConfiguration()
 
   init(path: String) throws(ConfigurationError) {
@@ -57,18 +59,28 @@ private struct SlaveSettings: Sendable {
     segments.verifiesAtOpen = try file.boolean("verify_at_start", default: false)
     maintenance.scrubBytesPerSecond =
       try file.integer("scrub_mib_per_second", default: 4, in: 0...10_000) << 20
+    // Providers charge for reads.
+    let scrubHours = 24 * (file.has("bucket") ? 90 : 7)
     maintenance.scrubInterval = .seconds(
-      3600 * (try file.integer("scrub_every_hours", default: 168, in: 1...87_600)))
+      3600 * (try file.integer("scrub_every_hours", default: scrubHours, in: 1...87_600)))
     maintenance.reserveBytes =
       UInt64(try file.integer("reserve_free_mib", default: 512, in: 0...1 << 20)) << 20
     maintenance.undoDays = try file.integer("undo_days", default: maintenance.undoDays, in: 0...365)
-    if file.has("bucket") { segments.bucket = try bucket(file.table("bucket")) }
+    if file.has("bucket") {
+      let table = try file.table("bucket")
+      segments.bucket = try bucket(table, below: "")
+      journalBucket = try bucket(table, below: "/" + StoreCopy.journalFolder)
+    }
     try file.finish()
   }
 
-  private func bucket(_ table: ConfigurationTable) throws(ConfigurationError) -> BucketOptions {
+  private func bucket(_ table: ConfigurationTable, below folder: String) throws(ConfigurationError)
+    -> BucketOptions
+  {
+    var settings = try table.bucket(defaultPrefix: common.node)
+    settings.prefix += folder
     var options = BucketOptions(
-      S3Bucket(try table.bucket(defaultPrefix: common.node)),
+      S3Bucket(settings),
       owner: "\(common.cluster)/\(common.node)")
     options.uploadAfter = .seconds(
       try table.integer("upload_after_seconds", default: 600, in: 1...86_400))

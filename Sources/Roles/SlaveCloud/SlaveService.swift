@@ -15,12 +15,15 @@ public final class SlaveService: Sendable {
   private let disk: any Disk
   private let segments: ReopenableStore
   let maintenance: SegmentMaintenance
+  private let blocks: BlockStore
+  let journalMaintenance: SegmentMaintenance
   private let marks: MasterMarks
   /// Nil without a key control entity.
   private let bulletin = Locked<Bulletin?>(nil)
   /// It is ready when a master has reached it. A slave that no master knows must not block others.
   let readyAt = Locked(Instant.now + .seconds(60))
   private let massDeletion: LossAlarm
+  private let deletions = Locked(RecentDeletions())
   private let clock: any Clock
   private let shadowsInMemory: AdmissionGate
   private let reserveBytes: UInt64
@@ -29,15 +32,13 @@ public final class SlaveService: Sendable {
   public static let nameBytes = 16
   private static let maximumShadowBytes: UInt64 = 1 << 41
   private static let maximumListed = 10_000
-  /// A page of a list ends when its orders have this size.
-  private static let maximumOrderBytes = 256 << 10
   private static let maximumShadowsInMemory = 1024
 
   /// Opens the segments and reads those without hints. Their maintenance begins with
   /// ``startMaintenance()``.
   public init(
     node: String, directory: String, disk: any Disk = Runtime.disk,
-    configuration: SegmentStoreConfiguration,
+    configuration: SegmentStoreConfiguration, journalBucket: BucketOptions? = nil,
     maintenance settings: MaintenanceConfiguration = MaintenanceConfiguration(),
     audit: (any AuditTrail)? = nil, workers: Workers
   ) throws {
@@ -54,20 +55,45 @@ public final class SlaveService: Sendable {
     marks = MasterMarks(in: segments.store)
     (massDeletion, clock) = (LossAlarm("mass deletion", audit: audit), workers.clock)
     reserveBytes = settings.reserveBytes
-    maintenance = SegmentMaintenance(segments: segments, configuration: settings, workers: workers)
+    var ofJournal = configuration
+    ofJournal.bucket = journalBucket
+    ofJournal.maximumSegmentSizeBytes = min(configuration.maximumSegmentSizeBytes, 64 << 20)
+    let journal = try ReopenableStore(
+      directory: "\(directory)/\(StoreCopy.journalFolder)", disk: disk, configuration: ofJournal,
+      logger: logger)
+    blocks = BlockStore(journal, clock: clock)
+    let lastDeletion = [segments, journal].compactMap { $0.trash.period?.upperBound }.max()
+    let running = RunningClock(in: journal.store, lastDeletion: lastDeletion, clock: clock)
+    maintenance = SegmentMaintenance(
+      segments: segments, configuration: settings, workers: workers, running: running, audit: audit)
+    journalMaintenance = SegmentMaintenance(
+      segments: journal, configuration: settings, workers: workers, running: running, audit: audit,
+      label: "journal ")
   }
 
   private var store: SegmentStore { segments.store }
 
   /// Scrubs and compacts in the background.
-  public func startMaintenance() { maintenance.start() }
+  public func startMaintenance() {
+    maintenance.start()
+    journalMaintenance.start()
+    maintenance.workers.start(Worker("running time", every: .seconds(600))) { [self] in
+      try await maintenance.running.save(in: blocks.segments.store)
+      return .idle
+    }
+  }
 
   /// Reopens a read-only store after an operator repaired the disk or freed space.
-  public func reopen() async { await segments.reopen() }
+  public func reopen() async {
+    await segments.reopen()
+    await blocks.segments.reopen()
+  }
 
   /// Call it after the workers have stopped.
   public func stop() async {
     try? await marks.save(in: store)
+    try? await maintenance.running.save(in: blocks.segments.store)
+    await blocks.segments.stop()
     await segments.stop()
   }
 
@@ -81,24 +107,30 @@ public final class SlaveService: Sendable {
     router.streaming(SlaveCloudMethods.getShadow) { try await self.getShadow($0) }
     router.unary(SlaveCloudMethods.deleteShadows) { request, context in
       try await self.changing(request.names, context) {
-        try await self.delete($0, request, by: context.identity.node)
+        try await self.delete($0, in: $1, by: context.identity.node)
       }
     }
     router.unary(SlaveCloudMethods.restoreShadows) { request, context in
       try await self.changing(request.names, context) {
-        ShadowNames(names: try await self.segments.trash.restore($0))
+        ShadowNames(names: try await $1.trash.restore($0))
       }
     }
-    router.unary(SlaveCloudMethods.findShadows) { request, _ in try self.find(request.names) }
-    router.unary(SlaveCloudMethods.listShadows) { request, _ in try await self.listShadows(request)
+    router.streaming(SlaveCloudMethods.putBlocks) { try await self.putBlocks($0) }
+    router.streaming(SlaveCloudMethods.getBlock) { try await self.getBlock($0) }
+    router.unary(SlaveCloudMethods.listBlocks) { request, _ in self.blocks.list(after: request.key)
     }
-    router.unary(SlaveCloudMethods.listBadShadows) { request, _ in self.listBadShadows(request) }
+    router.unary(SlaveCloudMethods.listShadows) { request, _ in
+      if !request.prefixes.isEmpty { return try self.find(request.prefixes) }
+      return request.bad ? self.listBadShadows(request) : self.listShadows(request)
+    }
     router.unary(SlaveCloudMethods.startScrub) { _, _ in
       guard self.maintenance.configuration.scrubBytesPerSecond > 0 else {
         throw RPCError(.scrubOff, "\(self.node): scrubbing is off (scrub_mib_per_second = 0)")
       }
-      self.segments.scrub.withLock { $0.isRequested = true }
-      self.maintenance.wakeup.signal()
+      for job in [self.maintenance, self.journalMaintenance] {
+        job.segments.scrub.withLock { $0.isRequested = true }
+        job.wakeup.signal()
+      }
       return Empty()
     }
     router.unary(SlaveCloudMethods.slaveStatus) { _, context in
@@ -143,7 +175,7 @@ public final class SlaveService: Sendable {
     let count = Int(header.bodyBytes)
     func write(_ bytes: [UInt8], as part: Int) async throws -> Bool {
       if segments.trash.contains(name) { throw ShadowParts.nameTaken }
-      if part == 0 { return try await segments.parts.begin(name, with: bytes, header.contents) }
+      if part == 0 { return try await segments.parts.begin(name, with: bytes) }
       return try await segments.parts.write(bytes, as: part, of: name)
     }
     if count <= SegmentStore.pieceSizeBytes {
@@ -224,64 +256,96 @@ public final class SlaveService: Sendable {
     }
   }
 
-  /// Runs a change of these shadows for a voter.
+  private func putBlocks(_ call: ServerCall<PutBlocksHeader, Empty>) async throws {
+    let header = try await call.receiveMessage()
+    let names = header.blocks.compactMap { BlockName($0.name) }
+    let count = header.blocks.reduce(UInt64(0)) { $0.addingClamped($1.sizeBytes) }
+    guard names.count == header.blocks.count, names.count <= BlockName.maximumCount,
+      count <= BlockName.maximumBytes
+    else {
+      throw RPCError(.invalidArgument, "the blocks have invalid names, or exceed one call")
+    }
+    try await checkFreeSpace(for: count, isJournal: true)
+    let (bytes, memory) = try await call.receiveBulk(
+      count: count, maximum: BlockName.maximumBytes, entering: shadowsInMemory,
+      workBytes: 3 * Int(count))
+    defer { memory.leave() }
+    let sealed = try await compute(sizeBytes: bytes.count) {
+      var rest = bytes[...]
+      return zip(names, header.blocks).map { name, block in
+        defer { rest.removeFirst(Int(block.sizeBytes)) }
+        return SealedBlock(name: name, bytes: Array(rest.prefix(Int(block.sizeBytes))))
+      }
+    }
+    if let mark = header.mark { marks.see(mark, from: call.context.identity.node) }
+    do { try await blocks.put(sealed, for: call.context.caller) } catch let error
+      as SegmentStoreError
+    {
+      throw error.rpcError(node)
+    }
+    try await call.send(Empty())
+  }
+
+  private func getBlock(_ call: ServerCall<BlockRequest, BlockHeader>) async throws {
+    let key = try await call.receiveMessage().key
+    let size = blocks.segments.store.payloadSizeBytes(ofKey: key) ?? 0
+    let memory = try await shadowsInMemory.enter(sizeBytes: 2 * size, for: call.context.caller)
+    defer { memory.leave() }
+    do {
+      guard let bytes = try await blocks.read(key) else {
+        throw RPCError(.noSuchShadow, "\(node) has no such block")
+      }
+      try await call.send(
+        BlockHeader(name: Array(key[..<BlockName.byteCount]), sizeBytes: UInt64(bytes.count)))
+      try await call.send(bulk: bytes)
+    } catch let error as SegmentStoreError {
+      throw error.rpcError(node)
+    }
+  }
+
+  /// Runs a change of these shadows, or of these blocks, for a voter.
   private func changing<Reply>(
-    _ names: [[UInt8]], _ context: CallContext, _ change: (Set<[UInt8]>) async throws -> Reply
+    _ names: [[UInt8]], _ context: CallContext,
+    _ change: (Set<[UInt8]>, ReopenableStore) async throws -> Reply
   ) async throws -> Reply {
     guard bulletin.withLock({ $0?.voters.contains(context.identity.node) }) != false else {
       throw noVoter(context)
     }
     try checkCount(names)
-    for name in names { try check(name) }
-    context.audit(detail: "\(names.count) shadows")
-    do { return try await change(Set(names)) } catch let error as SegmentStoreError {
+    let areBlocks = !names.isEmpty && names.allSatisfy { $0.count == BlockName.keyBytes }
+    for name in names where !areBlocks { try check(name) }
+    context.audit(detail: "\(names.count) \(areBlocks ? "blocks" : "shadows")")
+    defer { if areBlocks { blocks.noteChange() } }
+    do { return try await change(Set(names), areBlocks ? blocks.segments : segments) } catch let
+      error as SegmentStoreError
+    {
       throw error.rpcError(node)
     }
   }
 
-  private func delete(_ names: Set<[UInt8]>, _ request: DeleteShadowsRequest, by master: String)
-    async throws -> DeleteShadowsReply
+  private func delete(_ names: Set<[UInt8]>, in target: ReopenableStore, by master: String)
+    async throws -> Empty
   {
-    let (trash, isOrdered) = (segments.trash, try permission(of: request))
-    if names.isEmpty, let order = request.order {
-      try checkCount(request.overwritten)
-      for name in request.overwritten { try check(name) }
-      try await trash.overwrite(in: Set(request.overwritten), by: order, where: isOrdered)
-      try await store.uploadDeletions()
-      await checkTrash(after: master)
-      return DeleteShadowsReply(deleted: try await remainingShadows(of: request))
-    }
-    let ordered = names.filter(isOrdered)
     // Shadows may have expired since the last check.
     await checkTrash(after: master)
-    let destroyed = try await trash.destroy(ordered)
-    if !ordered.isEmpty { try await store.uploadDeletions() }
-    let added = try await trash.add(names.subtracting(ordered), at: clock.wallMilliseconds())
-    segments.scrub.withLock { $0.badNames.subtract(names) }
+    let added = try await target.trash.add(
+      names, at: maintenance.running.seconds, date: clock.storedDate)
+    if added > 0 { deletions.withLock { $0.add(names) } }
+    target.scrub.withLock { $0.badNames.subtract(names) }
+    if maintenance.configuration.undoDays == 0 {
+      for job in [maintenance, journalMaintenance] { job.wakeup.signal() }
+    }
+    guard target === segments else { return Empty() }
     // If the caller does not lead, the leader takes the shadows back.
     if added > 0, master != marks.sender { segments.requestAudit() }
     await checkTrash(after: master)
-    return DeleteShadowsReply(
-      deleted: UInt32(names.count(where: trash.contains)), destroyed: UInt32(destroyed))
+    return Empty()
   }
 
-  /// The number of the named shadows that may still have one of the request's files.
-  private func remainingShadows(of request: DeleteShadowsRequest) async throws -> UInt32 {
-    let prefixes = Set(
-      request.ids.map { ShadowName(id: $0, site: request.site, slave: node).prefix })
-    var count: UInt32 = 0
-    for name in Set(request.overwritten) where store.contains(key: name) {
-      let files = try await segments.parts.files(in: name)
-      if files?.contains(where: { prefixes.contains(Array($0.prefix(ShadowName.prefixBytes))) })
-        != false
-      {
-        count += 1
-      }
-    }
-    return count
-  }
-
+  /// A slave cannot tell a theft from a merge or a drain. So it leaves the alarm to a second
+  /// master, if the cluster has one.
   private func checkTrash(after master: String) async {
+    guard bulletin.withLock({ $0?.voters.count ?? 0 }) < 3 else { return }
     let deleted = segments.trash.totals.count
     try? await massDeletion.check(
       UInt64(deleted),
@@ -290,27 +354,9 @@ public final class SlaveService: Sendable {
         + " \(maintenance.configuration.undoDays) days")
   }
 
-  /// Returns whether the request's order permits to destroy what has a name.
-  private func permission(of request: DeleteShadowsRequest) throws -> @Sendable ([UInt8]) -> Bool {
-    guard let order = request.order else { return { _ in false } }
-    try checkCount(request.ids)
-    try checkCount(order.fileIDs)
-    guard bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true else {
-      throw RPCError(.notOrdered, "\(node): the authority has not signed erasure \(order.number)")
-    }
-    let covered = request.ids.filter { order.covers($0, of: request.site) }.map {
-      ShadowName(id: $0, site: request.site, slave: node)
-    }
-    let byPrefix = Dictionary(covered.map { ($0.prefix, $0) }) { first, _ in first }
-    return {
-      byPrefix[Array($0.prefix(ShadowName.prefixBytes))]?.matches(
-        $0, storedUntil: order.orderedAtMilliseconds) == true
-    }
-  }
-
-  private func find(_ prefixes: [[UInt8]]) throws(RPCError) -> ShadowNames {
+  private func find(_ prefixes: [[UInt8]]) throws(RPCError) -> ListShadowsReply {
     try checkCount(prefixes)
-    return ShadowNames(
+    return ListShadowsReply(
       names: prefixes.filter { $0.count == ShadowName.prefixBytes }.flatMap { prefix in
         store.keys(after: prefix, limit: ShadowName.maximumFound).filter {
           $0.count == Self.nameBytes && $0.starts(with: prefix)
@@ -318,12 +364,17 @@ public final class SlaveService: Sendable {
       })
   }
 
-  private func listShadows(_ request: ListShadowsRequest) async throws -> ListShadowsReply {
+  private func listShadows(_ request: ListShadowsRequest) -> ListShadowsReply {
     let limit =
       request.limit == 0 ? Self.maximumListed : min(Int(request.limit), Self.maximumListed)
+    if request.deleted {
+      var reply = deletions.withLock { $0.page(after: request.after, limit: limit) }
+      reply.names = reply.names.filter(segments.trash.contains)
+      return reply
+    }
     var (names, after) = ([[UInt8]](), request.after)
     let trash = segments.trash
-    while names.count <= limit, after.count <= Self.nameBytes,
+    while names.count <= limit, !after.starts(with: StoredKey.partPrefix),
       case let keys = store.keys(after: after.isEmpty ? nil : after, limit: limit + 1),
       let last = keys.last
     {
@@ -332,17 +383,7 @@ public final class SlaveService: Sendable {
       }
       after = last
     }
-    var (reply, orderBytes) = (ListShadowsReply(), 0)
-    for name in names.prefix(limit) where orderBytes < Self.maximumOrderBytes {
-      reply.names.append(name)
-      for order in try await trash.parts.orders(of: name)
-      where orderBytes < 2 * Self.maximumOrderBytes && !reply.orders.contains(order) {
-        reply.orders.append(order)
-        orderBytes += order.encodedByteCount
-      }
-    }
-    reply.more = reply.names.count < names.count
-    return reply
+    return ListShadowsReply(names: Array(names.prefix(limit)), more: names.count > limit)
   }
 
   private func listBadShadows(_ request: ListShadowsRequest) -> ListShadowsReply {
@@ -367,37 +408,35 @@ public final class SlaveService: Sendable {
       diskBytes: statistics.totalSizeBytes, freeBytes: free ?? 0, reserveBytes: reserveBytes,
       instance: segments.instance, mark: mark, version: Build.version,
       deletedShadows: UInt64(trash.count), markIsVoid: isVoid)
-    if case .readOnly(let reason) = store.status {
-      reply.readOnly = true
-      reply.readOnlyReason = "\(reason)"
-    }
-    let bucket = store.bucketStatus
-    if let bucket, bucket.isFenced {
-      (reply.readOnly, reply.readOnlyReason) = (true, bucket.problem)
-    }
-    reply.bucket = bucket.map {
-      SlaveBucket(
-        name: $0.name, uploadedBytes: $0.uploadedBytes, backlogBytes: $0.backlogBytes,
-        backlogSeconds: $0.backlogSeconds, requests: $0.requests, problem: $0.problem)
-    }
-    reply.damages = UInt64(segments.report.damages.count) + statistics.damagedReads
+    reply.runningSeconds = maintenance.running.seconds
+    reply.undoDays = UInt32(maintenance.configuration.undoDays)
+    reply.oldestDeletionSeconds =
+      [segments, blocks.segments].compactMap { $0.trash.period?.lowerBound }.min() ?? 0
+    segments.addCondition(to: &reply)
+    blocks.segments.addCondition(to: &reply)
     segments.scrub.withLock { scrub in
       reply.lastFullScrubMilliseconds = scrub.progress.lastFullMilliseconds
       reply.scrubbedBytes = scrub.progress.position == .start ? 0 : scrub.progress.sizeBytes
       reply.scrubFindings = UInt64(max(scrub.findings, scrub.lastFindings))
       reply.badShadows = UInt64(scrub.badNames.count)
     }
+    let ofJournal = blocks.segments.scrub.withLock { $0 }
+    reply.lastFullScrubMilliseconds = min(
+      reply.lastFullScrubMilliseconds, ofJournal.progress.lastFullMilliseconds)
+    reply.scrubFindings += UInt64(max(ofJournal.findings, ofJournal.lastFindings))
     return reply
   }
 
   /// Refuses a shadow before its bytes arrive if the disk is nearly full. A write that runs out of
   /// space would make the whole store read-only.
-  private func checkFreeSpace(for bytes: UInt64) async throws(RPCError) {
-    let (needed, overflow) = bytes.addingReportingOverflow(reserveBytes / 2)
+  private func checkFreeSpace(for bytes: UInt64, isJournal: Bool = false) async throws(RPCError) {
+    // Removals and objections must still work on a slave that takes no more shadows.
+    let reserve = reserveBytes / (isJournal ? 8 : 2)
+    let (needed, overflow) = bytes.addingReportingOverflow(reserve)
     guard let free = await freeSpaceBytes(), overflow || free < needed else { return }
     throw RPCError(
       .diskNearlyFull,
-      "\(node): disk is nearly full (\(free) bytes free, \(reserveBytes / 2) reserved)")
+      "\(node): disk is nearly full (\(free) bytes free, \(reserve) reserved)")
   }
 
   /// Returns nil if the disk does not tell. The call may block, so it must not run on the event

@@ -1,23 +1,21 @@
 import Base
-import Messages
 import RPC
 import SegmentStore
 
-/// The shadows that a master has deleted, and that this slave still keeps. So a stolen master's key
-/// destroys nothing (docs/design/trust.md).
+/// The shadows or blocks that a master has deleted, and that this slave still keeps. So no stolen
+/// key destroys anything at once (docs/design/trust.md).
 ///
-/// A deleted shadow stays in the store, and gets a marker there: a key without a payload
-/// (docs/formats/segment.md).
+/// A deleted record stays in the store, and gets a marker there (docs/formats/segment.md).
 final class Trash: Sendable {
   private struct State {
-    /// The time of each deletion by this slave's clock, in milliseconds since 1970, and the size of
-    /// the shadow and its marker in the store.
+    /// The time of each deletion by the ``RunningClock``, and the size of the records with their
+    /// marker.
     var entries: [[UInt8]: (time: UInt64, sizeBytes: UInt64)] = [:]
     var sizeBytes: UInt64 = 0
+    /// The number of entries with each time.
+    var counts: [UInt64: Int] = [:]
   }
 
-  /// Markers sort after all names.
-  private static let markerPrefix = [UInt8](repeating: 0xff, count: SlaveService.nameBytes)
   /// The store queues a limited number of writes.
   static let maximumNames = 1000
 
@@ -29,11 +27,18 @@ final class Trash: Sendable {
 
   init(in store: SegmentStore) {
     (self.store, parts) = (store, ShadowParts(in: store))
-    for marker in store.keys(after: Self.markerPrefix, limit: store.statistics().keys) {
-      guard ShadowParts.name(ofKey: marker) == nil,
-        let time = UInt64(bigEndian: marker, at: Self.markerPrefix.count)
-      else { continue }
-      remember(Array(marker.suffix(SlaveService.nameBytes)), time)
+    for key in store.keys(after: StoredKey.markerPrefix, limit: store.statistics().keys) {
+      if case .deletion(let name, let time) = StoredKey(key) { remember(name, time) }
+    }
+  }
+
+  /// The times of the earliest and the latest deletion; nil if the trash is empty.
+  var period: ClosedRange<UInt64>? {
+    state.withLock { state in
+      guard let first = state.counts.keys.min(), let last = state.counts.keys.max() else {
+        return nil
+      }
+      return first...last
     }
   }
 
@@ -44,10 +49,10 @@ final class Trash: Sendable {
   func contains(_ name: [UInt8]) -> Bool { state.withLock { $0.entries[name] != nil } }
 
   /// Returns how many of the shadows were neither missing nor deleted before.
-  func add(_ names: Set<[UInt8]>, at now: UInt64) async throws -> Int {
+  func add(_ names: Set<[UInt8]>, at now: UInt64, date: [UInt8]) async throws -> Int {
     try await changes.run(for: nil) {
       let new = names.filter { !parts.keys(of: $0).isEmpty && !contains($0) }
-      _ = try await store.append(new.map { (Self.marker($0, now), []) })
+      _ = try await store.append(new.map { (Self.marker($0, now), date) })
       for name in new { remember(name, now) }
       return new.count
     }
@@ -58,32 +63,9 @@ final class Trash: Sendable {
     try await changes.run(for: nil) {
       let deleted = names.filter(contains)
       try await remove(deleted, withShadows: false)
-      return deleted.filter { parts.sizeBytes(of: $0) != nil }.map { $0 }
-    }
-  }
-
-  /// Destroys shadows, whether they were deleted or not. Returns how many there were.
-  func destroy(_ names: Set<[UInt8]>) async throws -> Int {
-    try await changes.run(for: nil) {
-      let present = names.filter { !parts.keys(of: $0).isEmpty }
-      try await remove(present, withShadows: true)
-      return present.count
-    }
-  }
-
-  /// Overwrites files in these shadows, and in all deleted ones.
-  ///
-  /// - Parameter isErased: gets the name of each file.
-  func overwrite(
-    in shadows: Set<[UInt8]>, by order: ErasureOrder,
-    where isErased: @escaping @Sendable ([UInt8]) -> Bool
-  )
-    async throws
-  {
-    try await changes.run(for: nil) {
-      for name in shadows.union(state.withLock { $0.entries.keys })
-      where try await !parts.overwrite(in: name, by: order, where: isErased) {
-        try await remove([name], withShadows: true)
+      return Array(deleted).filter {
+        $0.count == SlaveService.nameBytes
+          ? parts.sizeBytes(of: $0) != nil : store.contains(key: $0)
       }
     }
   }
@@ -102,15 +84,17 @@ final class Trash: Sendable {
   }
 
   private static func marker(_ name: [UInt8], _ time: UInt64) -> [UInt8] {
-    var key = markerPrefix
-    key.append(bigEndian: time)
-    return key + name
+    StoredKey.deletion(of: name, runningSeconds: time).bytes
   }
 
   private func remember(_ name: [UInt8], _ time: UInt64) {
     let keys = parts.keys(of: name) + [Self.marker(name, time)]
     let size = keys.reduce(0) { $0 + store.sizeBytes(ofKey: $1) }
-    state.withLock { ($0.entries[name], $0.sizeBytes) = ((time, size), $0.sizeBytes + size) }
+    state.withLock { state in
+      state.entries[name] = (time, size)
+      state.sizeBytes += size
+      state.counts[time, default: 0] += 1
+    }
   }
 
   /// Works concurrently, so that the tombstones share their flushes.
@@ -122,7 +106,11 @@ final class Trash: Sendable {
           if withShadows { try await parts.delete(name) }
           guard let (time, size) = state.withLock({ $0.entries[name] }) else { return }
           try await store.delete(key: Self.marker(name, time))
-          state.withLock { ($0.entries[name], $0.sizeBytes) = (nil, $0.sizeBytes - size) }
+          state.withLock { state in
+            state.entries[name] = nil
+            state.sizeBytes -= size
+            state.counts[time] = state.counts[time].flatMap { $0 > 1 ? $0 - 1 : nil }
+          }
         }
       }
       try await group.waitForAll()

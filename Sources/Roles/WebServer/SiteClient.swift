@@ -15,6 +15,9 @@ struct SiteChannels: Sendable {
     pairs = try (0..<count).map { _ in try make() }
   }
 
+  /// The channels for the calls of the server itself.
+  var own: Pair { pairs[0] }
+
   func client(for person: Identity, purpose: String) -> SiteClient {
     SiteClient(
       channels: pairs[Int(person.node.hashValue.magnitude % UInt(pairs.count))], person: person,
@@ -23,7 +26,7 @@ struct SiteChannels: Sendable {
 
   /// Commits the changes in the server's own name, and returns all settings of the site.
   func syncSettings(_ changes: [SiteSetting]) async throws -> [SiteSetting] {
-    let call = try await pairs[0].user.open(
+    let call = try await own.user.open(
       ImageUserMethods.syncSettings, CallOptions(timeout: .seconds(10)))
     try await call.sendLast(SiteSettings(settings: changes))
     var all: [SiteSetting] = []

@@ -30,6 +30,11 @@ extension NodeDaemon {
         try WebService(settings, tls: tls, node: node, site: site)
       }
       LoginCalls(web: service.web).register(on: &router)
+      node.selfCheck.need(.imageOwner, at: site.own.owner)
+      node.selfCheck.need(.imageUser, at: site.own.user)
+      node.selfCheck.need("its login provider") { [web = service.web] in
+        if let provider = web.logins.provider { try await web.provider.check(provider) }
+      }
       return service
     }
   }

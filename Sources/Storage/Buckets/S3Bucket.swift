@@ -31,7 +31,13 @@ public final class S3Bucket: Bucket {
   public func put(_ key: String, from file: any ReadableFile, _ range: Range<UInt64>)
     throws(BucketError)
   {
-    var request = request("PUT", key, sizeBytes: UInt64(range.count))
+    try put(request("PUT", key, sizeBytes: UInt64(range.count)), file, range)
+  }
+
+  private func put(_ request: HTTPClient.Request, _ file: any ReadableFile, _ range: Range<UInt64>)
+    throws(BucketError)
+  {
+    var request = request
     (request.body, request.silenceSeconds) = ((file, range), 60)
     do { request.fields.append("Content-MD5: \(try Self.md5(file, range))") } catch {
       throw failure("\(error)")
@@ -97,6 +103,27 @@ public final class S3Bucket: Bucket {
     try check(reply, expecting: 204)
   }
 
+  public func extendLock(of version: ObjectVersion, untilMilliseconds: UInt64) throws(BucketError)
+    -> Bool
+  {
+    guard let id = version.id else { return false }
+    let query = [("versionId", id)]
+    let present = try send(request("HEAD", version.key, query))
+    if present.status == 404 { return false }
+    try check(present, expecting: 200)
+    guard let (mode, end) = present.retention else { return false }
+    let date = Date(timeIntervalSince1970: Double(untilMilliseconds / 1000)).ISO8601Format()
+    // Both dates are in UTC. Compare them without fractions of seconds.
+    guard end.prefix(19) < date.prefix(19) else { return true }
+    let body = Array(
+      ("<Retention xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Mode>\(mode)</Mode>"
+        + "<RetainUntilDate>\(date)</RetainUntilDate></Retention>").utf8)
+    try put(
+      request("PUT", version.key, query + [("retention", "")]), BytesFile(body),
+      0..<UInt64(body.count))
+    return true
+  }
+
   /// Returns nil if the store does not implement this kind of listing.
   private func list(_ kind: [(String, String)]) throws(BucketError) -> [ObjectVersion]? {
     let prefix = settings.prefix + "/"
@@ -131,6 +158,7 @@ public final class S3Bucket: Bucket {
     /// The header Content-Range.
     var range = ""
     var lock: BucketError.Kind?
+    var retention: (mode: String, end: String)?
     /// The name of an error, such as NoSuchBucket.
     var code = ""
   }
@@ -195,6 +223,11 @@ public final class S3Bucket: Bucket {
       return receive(response.status, piece, done)
     } finish: { response in
       var reply = Reply(status: response.status, range: response["Content-Range"] ?? "")
+      if let mode = response["x-amz-object-lock-mode"],
+        let end = response["x-amz-object-lock-retain-until-date"]
+      {
+        reply.retention = (Self.word(mode), end)
+      }
       if response["x-amz-object-lock-legal-hold"] == "ON" {
         reply.lock = .locked(until: nil)
       } else if let date = response["x-amz-object-lock-retain-until-date"] {

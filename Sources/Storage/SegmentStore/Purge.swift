@@ -54,7 +54,7 @@ extension SegmentStore {
   /// nothing without a bucket.
   ///
   /// Deleted bytes that only the disk has are not uploaded, because a lock could keep them.
-  public func uploadDeletions() async throws {
+  private func uploadDeletions() async throws {
     guard let uploader else { return }
     // In an outage, repeated calls must not make a segment each.
     if !uploader.status.problem.isEmpty { _ = try await synchronizeBucket(sweeps: false) }

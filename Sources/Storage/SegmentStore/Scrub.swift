@@ -45,13 +45,11 @@ struct Scrubber {
     let isRolled = segment.identifier != segments.last?.identifier
     if !goesOn {
       try checkFiles(of: segment, isRolled: isRolled, &step)
-      if step.findings.isEmpty, try isSampleGood(of: segment, &step) {
-        step.next = ScrubPosition(segmentIdentifier: segment.identifier + 1)
-        return step
-      }
+      try checkMark(of: segment)
     }
     let start = goesOn ? position.offsetBytes : UInt64(SegmentHeader.sizeBytes)
     let end = try checkRecords(of: segment, from: start, maximumBytes, &step)
+    if step.findings.isEmpty { try compareCopy(of: segment, (goesOn ? start : 0)..<end) }
     if end < segment.sizeBytes {
       step.next = ScrubPosition(
         segmentIdentifier: segment.identifier, generation: segment.generation, offsetBytes: end)
@@ -61,19 +59,43 @@ struct Scrubber {
     return step
   }
 
-  /// Reads one random record of a segment that only the bucket has, because providers charge for
-  /// reads. Returns false if all of the segment must be read.
-  private func isSampleGood(of segment: Segment, _ step: inout ScrubStep) throws(SegmentStoreError)
-    -> Bool
-  {
-    guard !segment.file.isLocal, !segment.file.state.isSuspect, let hint = files.hint(of: segment)
-    else { return false }
-    var (offsets, sample) = ([UInt64](), ScrubStep())
-    hint.visit { offsets.append($0.offsetBytes) }
-    let start = offsets.randomElement(using: &Runtime.random) ?? UInt64(SegmentHeader.sizeBytes)
-    _ = try checkRecords(of: segment, from: start, 1, &sample)
-    step.sizeBytes += sample.sizeBytes
-    return sample.findings.isEmpty
+  /// Compares a verified range of a local segment with the bucket's copy. If they differ, the
+  /// segment is uploaded again.
+  private func compareCopy(of segment: Segment, _ range: Range<UInt64>) throws(SegmentStoreError) {
+    let state = segment.file.state
+    guard state.isLocal, !state.isSuspect, let upload = state.upload, let bucket = files.bucket
+    else { return }
+    for offset in stride(from: range.lowerBound, to: range.upperBound, by: 4 << 20) {
+      let isEqual = try failing {
+        let own = try segment.file.read(
+          at: offset, count: Int(min(4 << 20, range.upperBound - offset)))
+        var copy = [UInt8](repeating: 0, count: own.count)
+        let count = try copy.withUnsafeMutableBytes {
+          try bucket.read(upload.name.segmentKey, into: $0, at: offset)
+        }
+        return count == own.count && copy == own
+      }
+      guard isEqual else { return segment.file.setSuspect(true) }
+    }
+  }
+
+  /// Stores the segment's mark again if the bucket has damaged it. Only a rebuild needs the mark.
+  private func checkMark(of segment: Segment) throws(SegmentStoreError) {
+    guard let upload = segment.file.state.upload, let options = files.bucket?.options else {
+      return
+    }
+    try failing {
+      guard
+        let mark = try options.bucket.contents(
+          of: upload.name.markKey, maximumBytes: HintBuilder.limitBytes + 1024)
+      else { return }
+      if UploadRecord.decode(mark) == upload {
+        if mark.count == UploadRecord.sizeBytes { return }
+        if case .valid = HintFile.decode(Array(mark[UploadRecord.sizeBytes...])) { return }
+      }
+      try BucketClaim(options, files).verify()
+      try files.putMark(upload, of: segment, into: options.bucket)
+    }
   }
 
   /// Verifies the segment's header and its hint file.

@@ -90,6 +90,6 @@ final class SegmentFile: ReadableFile {
     }
   }
 
-  /// A suspect segment is uploaded again if it is local. Otherwise a scrub reads all of it.
+  /// A suspect segment is uploaded again if it is local.
   func setSuspect(_ isSuspect: Bool) { locked.withLock { $0.isSuspect = isSuspect } }
 }

@@ -130,7 +130,7 @@ enum FileName {
   static let scrub = "store.scrub"
   static let note = "store.note"
   static let claim = "store.claim"
-  static let fixed = [lock, manifest, scrub, note, claim]
+  static let fixed = [lock, manifest, scrub, note, claim, StoreCopy.journalFolder]
   static let temporarySuffix = ".new"
   private static let segmentSuffix = ".segment"
   private static let hintSuffix = ".hint"

@@ -33,6 +33,8 @@ final class StoreJobs: Sendable {
     }
   }
 
+  var isClosed: Bool { state.withLock { $0.isClosed } }
+
   /// Refuses new jobs. Accepted jobs are still done.
   func close() { state.withLock { $0.isClosed = true } }
 

@@ -15,8 +15,7 @@ public struct Shadow: Equatable, Sendable {
 
 /// Splits, verifies, joins and repairs any stripes of one sharing (docs/formats/shadow.md).
 ///
-/// All methods take time in proportion to the stripes, which must not be empty. Erased stripes are
-/// zeros in all results, whatever the shadows have there.
+/// All methods take time in proportion to the stripes, which must not be empty.
 public struct ShadowCodec: Sendable {
   public static let macKeyBytes = AES256GCM.keyBytes
 
@@ -68,16 +67,11 @@ public struct ShadowCodec: Sendable {
     }
     let isValid = withArrays([body]) { start in
       places(of: stripes).allSatisfy { place in
-        if place.isErased { return true }
         let stored = Array(body[place.share.upperBound...].prefix(AES256GCM.macBytes))
         return constantTimeEqual(mac(of: start[0] + place.share.lowerBound, index, place), stored)
       }
     }
     guard isValid else { return nil }
-    var body = body
-    for place in layout.erasedParts.isEmpty ? [] : places(of: stripes) where place.isErased {
-      body.replaceSubrange(place.withMAC, with: repeatElement(0, count: place.withMAC.count))
-    }
     return Shadow(index: index, stripes: stripes, body: body)
   }
 
@@ -88,7 +82,6 @@ public struct ShadowCodec: Sendable {
     let secret = makeBytes(layout.secretRange(of: stripes).count) { secret in
       withArrays(bodies) { bodies in
         places(of: stripes).allSatisfy { place in
-          if place.isErased { return Self.clear(place.secret, in: secret) }
           return layout.scheme.join(
             bodies.map { $0 + place.share.lowerBound }, indices: indices, of: objectID,
             into: UnsafeMutableRawBufferPointer(rebasing: secret[place.secret]))
@@ -106,7 +99,6 @@ public struct ShadowCodec: Sendable {
     let body = makeBytes(bodies[0].count) { body in
       withArrays(bodies) { bodies in
         places(of: stripes).allSatisfy { place in
-          if place.isErased { return Self.clear(place.withMAC, in: body) }
           let share = body.assumingMemoryBound(to: UInt8.self).baseAddress! + place.share.lowerBound
           defer { appendMAC(to: share, lost, place) }
           return layout.scheme.repair(
@@ -135,19 +127,12 @@ public struct ShadowCodec: Sendable {
     return (chosen.map(\.body), chosen.map(\.index), stripes)
   }
 
-  private static func clear(_ range: Range<Int>, in bytes: UnsafeMutableRawBufferPointer) -> Bool {
-    bytes[range].initializeMemory(as: UInt8.self, repeating: 0)
-    return true
-  }
-
   /// A stripe, with offsets from the first of the given stripes.
   private struct Place {
     let number: Int
     let secret: Range<Int>
     let share: Range<Int>
-    let isErased: Bool
 
-    var withMAC: Range<Int> { share.lowerBound..<share.upperBound + AES256GCM.macBytes }
   }
 
   private func places(of stripes: Range<Int>) -> [Place] {
@@ -159,8 +144,7 @@ public struct ShadowCodec: Sendable {
       let share = layout.bodyRange(of: number..<number + 1).dropLast(AES256GCM.macBytes)
       return Place(
         number: number, secret: secret.lowerBound - secretStart..<secret.upperBound - secretStart,
-        share: share.lowerBound - bodyStart..<share.upperBound - bodyStart,
-        isErased: layout.isErased(number))
+        share: share.lowerBound - bodyStart..<share.upperBound - bodyStart)
     }
   }
 

@@ -13,8 +13,6 @@ public struct StripeLayout: Sendable {
   let scheme: BaiScheme
   /// r
   public let threshold: Int
-  /// The parts whose shares and MACs are zeros.
-  public let erasedParts: Set<Int>
   /// Where each part begins, and then the end.
   private var starts = [(stripe: 0, secret: 0, body: 0)]
 
@@ -26,14 +24,15 @@ public struct StripeLayout: Sendable {
   ///   - scheme: test vectors pass one with fixed random bytes.
   ///   - parts: their lengths; at least one.
   public init(
-    scheme: BaiScheme = BaiScheme(), parts: [UInt64], erased: Set<Int> = [], threshold: Int
+    scheme: BaiScheme = BaiScheme(), parts: [UInt64], threshold: Int
   )
     throws(ShadowError)
   {
     guard (2...BaiScheme.maximumThreshold).contains(threshold) else {
       throw .impossibleThreshold(threshold)
     }
-    (self.scheme, self.threshold, erasedParts) = (scheme, threshold, erased)
+    self.scheme = scheme
+    self.threshold = threshold
     let step = bytesWithMAC(Self.stripeBytes)
     for (part, count) in parts.enumerated() {
       let start = starts[part]
@@ -78,10 +77,6 @@ public struct StripeLayout: Sendable {
   /// The shares of these stripes, with their MACs.
   public func bodyRange(of stripes: Range<Int>) -> Range<Int> {
     offsets(of: stripes.lowerBound).body..<offsets(of: stripes.upperBound).body
-  }
-
-  func isErased(_ stripe: Int) -> Bool {
-    !erasedParts.isEmpty && erasedParts.contains(lastStart { $0.stripe <= stripe })
   }
 
   private func stripe(at byte: Int) -> Int {

@@ -113,7 +113,7 @@ import Testing
   }
 
   @Test func clusterStatusHasStableKeys() {
-    var daemon = ClusterReport.Daemon(role: .imageOwner, address: "h:1")
+    var daemon = DaemonReport(role: .imageOwner, address: "h:1")
     daemon.status = NodeStatusReply()
     #expect(
       ClusterReport.line(of: daemon).keys == [
@@ -122,7 +122,7 @@ import Testing
         "image_key_version",
         "index_key_version", "certificate_expires_milliseconds", "problem", "workers",
       ])
-    var user = ClusterReport.Daemon(role: .imageUser, address: "h:1")
+    var user = DaemonReport(role: .imageUser, address: "h:1")
     user.status = NodeStatusReply()
     #expect(
       Set(ClusterReport.line(of: user).keys).subtracting(ClusterReport.line(of: daemon).keys) == [
@@ -210,7 +210,7 @@ import Testing
   }
 
   @Test func aJobThatFailsForFiveMinutesIsAProblem() {
-    var daemon = ClusterReport.Daemon(role: .master, address: "h:1")
+    var daemon = DaemonReport(role: .master, address: "h:1")
     var worker = WorkerStatus(name: "sweep", problem: "disk is full", failingSeconds: 299)
     daemon.add(DaemonStatusReply(workers: [worker]))
     #expect(daemon.state == "ok")
@@ -224,7 +224,7 @@ import Testing
     ("its job 'sweep' has failed: disk is full", ["database"]),
   ])
   func aDaemonsProblemIsNotRepeatedForItsJobs(problem: String, shown: [String]) {
-    var daemon = ClusterReport.Daemon(role: .imageUser, address: "h:1", problem: problem)
+    var daemon = DaemonReport(role: .imageUser, address: "h:1", problem: problem)
     daemon.workers = [
       WorkerStatus(name: "clock"), WorkerStatus(name: "sweep", problem: "disk is full"),
       WorkerStatus(name: "database", problem: "UNAVAILABLE: no server"),

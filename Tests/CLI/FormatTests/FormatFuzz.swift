@@ -22,18 +22,12 @@ final class FormatFuzz {
   private typealias Format = (seed: [UInt8], parse: ([UInt8]) throws -> Any?)
 
   private let formats: [Format]
-  /// Backups are read from files.
-  private let folder: String
 
   init() throws {
-    folder = try Runtime.disk.makeTemporaryDirectory(prefix: "sfmedir-fuzz")
     formats =
-      try Self.texts() + Self.models() + Self.trust() + Self.shared() + Self.records() + [
-        Self.backup(folder)
-      ]
+      try Self.texts() + Self.models() + Self.trust() + Self.shared() + Self.records()
+      + Self.blocks()
   }
-
-  deinit { try? Runtime.disk.removeTree(folder) }
 
   var seeds: [[UInt8]] { formats.enumerated().map { [UInt8($0)] + $1.seed } }
 
@@ -190,20 +184,23 @@ final class FormatFuzz {
     ]
   }
 
-  private static func backup(_ folder: String) throws -> Format {
-    let (path, keyPath) = (folder + "/backup", folder + "/key")
-    // A fixed key, so that a stored input has the same effect in the next run.
-    let text = "sfmedir-backup-secret-key-1\n\(sha256([]).hex)\n"
-    try Runtime.disk.write(Array(text.utf8), to: keyPath, replacing: false)
-    let key = try BackupKey(secretKeyAt: keyPath)
-    let writer = try BackupWriter(path, for: [key])
-    try writer.begin("part", sizeBytes: 3)
-    try writer.write([1, 2, 3])
-    try writer.finish()
-    func parse(_ bytes: [UInt8]) throws -> Any? {
-      try Data(bytes).write(to: URL(filePath: path))
-      return try BackupReader(path, with: key).nextPart()
+  /// A slave can hold any bytes, and a stolen master can seal any text.
+  private static func blocks() -> [Format] {
+    let key = SecretBytes(Array(0..<32))
+    let ring = KeyRing(keys: [KeyID(.threshold, 1): key])
+    func seal(_ text: [UInt8]) -> SealedBlock {
+      let name = BlockName(generation: 0, sequence: 1, digest: BlockName.digest(of: text))
+      return BlockCipher.seal(text, as: name, key: key, version: 1)
     }
-    return (Array(try Data(contentsOf: URL(filePath: path))), parse)
+    func open(_ bytes: [UInt8]) -> Any? {
+      guard let name = BlockName(Array(bytes.prefix(BlockName.byteCount))) else { return nil }
+      let block = SealedBlock(name: name, bytes: Array(bytes[BlockName.byteCount...]))
+      return BlockCipher.open(block, keys: ring)
+    }
+    let text = JournalBlock(facts: [Fact(key: FactKey(kind: .row, scope: "a"))]).encoded()
+    let sealed = seal(text)
+    return [
+      (sealed.name.bytes + sealed.bytes, open), (text, { BlockCipher.open(seal($0), keys: ring) }),
+    ]
   }
 }

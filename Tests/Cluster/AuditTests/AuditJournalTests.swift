@@ -19,9 +19,10 @@ import Testing
 
   /// Opens the journal, appends entries and closes it. A segment takes three entries.
   private func write(
-    _ count: Int, action: String = "a", then body: (AuditJournal) async throws -> Void = { _ in }
+    _ count: Int, action: String = "a", clock other: ManualClock? = nil,
+    then body: (AuditJournal) async throws -> Void = { _ in }
   ) async throws {
-    let journal = AuditJournal(folder, node: "n", clock: clock, segmentBytes: 250)
+    let journal = AuditJournal(folder, node: "n", clock: other ?? clock, segmentBytes: 250)
     for _ in 0..<count { #expect(await journal.append(AuditEntry(action: action), .flushed)) }
     try await body(journal)
     journal.close()
@@ -115,5 +116,15 @@ import Testing
         beforeMilliseconds: clock.wallMilliseconds(), keeping: kept)
     }
     #expect(try folder.entries().first?.sequence == first && folder.verified().findings == [])
+  }
+
+  @Test(arguments: [(0, 1), (6, 7)] as [(Int, UInt64)])
+  func entriesFromTheFutureExpireWithTheirSuccessors(successors: Int, first: UInt64) async throws {
+    let now = clock.wallMilliseconds()
+    try await write(4, clock: ManualClock(wallMilliseconds: 2 * now))
+    try await write(successors) {
+      try await $0.expire(beforeMilliseconds: now + 1, at: now + 1, keeping: 3)
+    }
+    #expect(try folder.entries().first?.sequence == first)
   }
 }

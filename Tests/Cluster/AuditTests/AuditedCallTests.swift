@@ -73,7 +73,7 @@ import Testing
     for caller in [alice] + refused {
       await server.channel(caller).ask(ImageOwnerMethods.ownerStatus)
     }
-    await server.channel(alice).ask(MasterCloudMethods.acceptState)
+    await server.channel(alice).ask(MasterCloudMethods.upgradeCluster)
     let entries = try server.entries()
     #expect(entries.map(\.caller) == refused.map(\.uri))
     #expect(entries.allSatisfy { $0.refused && $0.outcome == "PERMISSION_DENIED" })

@@ -60,7 +60,7 @@ final class AuditedServer: Sendable {
     var router = Router()
     router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply() }
     router.unary(MasterCloudMethods.hasFiles) { _, _ in HasFilesReply() }
-    router.unary(MasterCloudMethods.acceptState) { _, _ in throw RPCError.notLeader() }
+    router.unary(MasterCloudMethods.upgradeCluster) { _, _ in throw RPCError.notLeader() }
     router.unary(MasterCloudMethods.commit) { [removals] _, context in
       removals.withLock { $0 += 1 }
       context.audit(files: [someFile])

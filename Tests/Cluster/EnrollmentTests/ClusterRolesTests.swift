@@ -32,16 +32,17 @@ import Testing
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Renew
     mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Report
     mo: PutObject HasFiles Lookup ListRecords
-    mo mcs mu: FetchKeys ReturnKeys
-    mo: SetCodes CountCodes
+    mo mcs mu: FetchKeys
+    mo: SetCodes CountCodes ListRewrites
     mo mu: MasterCloud/ListFiles FetchFiles Commit ReadRows
     mo mu operator: ListMasters MasterCloud/CompleteID
     mo mu admin operator auditor: ClusterStatus
     mcs: CheckJoin InstallSnapshot PutShadow DeleteShadows RestoreShadows ListShadows KeepMark
+    mcs: GetShadow FetchRoot PutBlocks GetBlock ListBlocks
     mcs witness: Exchange
     mcs witness operator auditor: ConsensusStatus
-    mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus GetShadow FindShadows
-    mu: SearchCodes StreamChanges FetchRegions ReportResults
+    mcs operator: ListStateMarks StartScrub SlaveStatus
+    mu: SearchCodes StreamChanges FetchRegions ReportResults SampleObjects
     web reader: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels
     reader uploader: ImageUser/CompleteID
     web: SyncSettings
@@ -63,15 +64,16 @@ import Testing
     mo: CheckExcluded
     participant: SupportTraining
     uploader officer auditor: ListGrants
-    admin operator: DaemonStatus MasterStatus
-    operator: CopyKeyStore RecordBackup ReleaseNode
+    admin operator: DaemonStatus AcknowledgeAlarms MasterStatus
+    operator: ReleaseNode
     officer: AnswerGrant
     operator: ExplainObject ListEndangered SetSlaveCondition AddSlave RemoveSlave SetQuota
-    operator: AcceptState CopyState ListSites UpgradeCluster TransferLeadership ChangeVoters
+    operator: ListSites UpgradeCluster TransferLeadership ChangeVoters
     operator officer auditor: ListKeys
     officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken
     officer: RevokeMember SignDecision TakeEmergencyAccess OrderErasure
-    officer auditor: Progress ListMembers ListDecisions ListErasures
+    admin operator officer auditor: Progress
+    officer auditor: ListMembers ListDecisions ListErasures
     auditor: SearchAudit CopyAudit
     """
 

@@ -96,7 +96,7 @@ final class InteropServers: Sendable {
       try await call.send(GetShadowHeader(bodyBytes: UInt64(body.count)))
       try await call.send(bulk: body)
     }
-    router.unary(SlaveCloudMethods.deleteShadows) { _, _ in DeleteShadowsReply() }
+    router.unary(SlaveCloudMethods.deleteShadows) { _, _ in Empty() }
   }
 
   private static func otherRoutes(

@@ -28,7 +28,7 @@ import Testing
           TrustMethods.createToken, .init(roles: "mcs", name: "mcs-9", lifetimeSeconds: 600),
           at: "kce-1"),
         thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1"),
-        thief.tries(TrustMethods.orderErasure, .init(fileIDs: [id]), at: "kce-1"),
+        thief.tries(TrustMethods.orderErasure, .init(subjectIDs: [id]), at: "kce-1"),
         thief.tries(SlaveCloudMethods.deleteShadows, .init(), at: "scs-1"),
         thief.tries(MasterCloudMethods.commit, .init(), at: "mcs-1"),
         thief.tries(ImageOwnerMethods.remove, removal, at: "mo-2"),
@@ -199,53 +199,6 @@ import Testing
         try await cluster.admin.lines("audit", "--id", id).count {
           $0["action"]?.text == "opened"
         } >= 2)
-    }
-  }
-
-  @Test func anErasedImageLeavesNoByteInAnyFile() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
-      let (admin, master) = (cluster.admin, try Thief(of: cluster.state("mcs-1"), in: cluster))
-      let (path, id) = try #require(await cluster.upload(cluster.phantoms(1)).first)
-      let record = try await Thief(of: cluster.state("mo-1"), in: cluster).records()[0]
-      let pieces = try await master.shadows().flatMap {
-        [Array($0.prefix(32)), Array($0[($0.count / 2)...].prefix(32)), $0.suffix(32)]
-      }
-      let needles =
-        pieces + record.rows.map(\.sealed) + [
-          record.sealedSummary, record.pictures[0].sealedDescriptor,
-        ]
-      let others = try await cluster.upload(cluster.phantoms(10, seed: 2))
-      func found() throws -> Int {
-        try needles.count(where: Haystack(folder: cluster.directory.path("dev")).contains)
-      }
-
-      try await admin.lines("rm", id)
-      #expect(try await !admin.ids("query", path).contains(id))
-      #expect(try await admin.ids("ls", "--removed") == [id])
-      try await admin.lines("rm", "--undo", id)
-      #expect(try await admin.ids("query", path).first == id)
-      #expect(try found() == needles.count && pieces.count >= 6)
-
-      let (receipt, began) = (cluster.directory.path("receipt"), ContinuousClock.now)
-      try await admin.lines("rm", "--erase", "--wait", id, "--receipt", receipt)
-      print(
-        "figure: erased in \(ContinuousClock.now - began); \(try found()) of "
-          + "\(needles.count) pieces are left in all files"
-      )
-      #expect(try found() == 0)
-      if SafetyCheck.isFull { #expect(ContinuousClock.now - began < .seconds(30)) }
-      let text = try cluster.directory.text("receipt")
-      print(text)
-      #expect(
-        [id, "witness-1", "mo-1", "mu-1", "scs-3", "backups"].allSatisfy { text.contains($0) })
-      try await runOpenSSL([
-        "pkeyutl", "-verify", "-rawin", "-digest", "sha256", "-certin", "-inkey", receipt + ".pem",
-        "-sigfile", receipt + ".sig", "-in", receipt,
-      ])
-      #expect(try await admin.status("rm", "--undo", id) == 66)
-      try await cluster.down()
-      try await cluster.up()
-      for (path, id) in others { #expect(try await cluster.get(id, like: path).isIdentical) }
     }
   }
 }

@@ -25,6 +25,53 @@ import Testing
     }
   }
 
+  @Test func anErasedPatientAndAnErasedSliceLeaveNoByteInAnyFile() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      try await cluster.destroyDeletionsAtOnce()
+      let admin = cluster.admin
+      try await cluster.uploadSeries(1)
+      var kept = try await cluster.uploadSeries(2, slices: 4)
+      let id = kept.remove(at: kept.startIndex).value
+      let shadows = try await Thief(of: cluster.state("mcs-1"), in: cluster).shadows()
+      var needles = shadows.flatMap {
+        [Array($0.prefix(32)), Array($0[($0.count / 2)...].prefix(32)), $0.suffix(32)]
+      }
+      for record in try await Thief(of: cluster.state("mo-1"), in: cluster).records() {
+        needles += [record.sealedSummary, record.pictures[0].sealedDescriptor]
+        needles += record.rows.filter { record.fileCount == 2 || $0.kind == .object }.map(\.sealed)
+        needles += record.files.filter { !kept.values.contains($0.fileID.hex) }.map(\.salt)
+      }
+      func found() throws -> Int {
+        try needles.count(where: Haystack(folder: cluster.directory.path("dev")).contains)
+      }
+      #expect(try found() == needles.count && shadows.count == 6)
+      let before = Runtime.clock.wallMilliseconds()
+
+      let receipt = cluster.directory.path("receipt")
+      try await admin.lines("rm", "--erase", id, "--patient", "ID-1", "--receipt", receipt)
+      let text = try cluster.directory.text("receipt")
+      #expect([id, "3 files", "witness-1", "mo-1", "mu-1"].allSatisfy { text.contains($0) })
+      try await runOpenSSL([
+        "pkeyutl", "-verify", "-rawin", "-digest", "sha256", "-certin", "-inkey", receipt + ".pem",
+        "-sigfile", receipt + ".sig", "-in", receipt,
+      ])
+      try await cluster.waitForErasures("finished")
+      #expect(try found() == 0)
+      let alarms = try await admin.lines("audit", "--alarms").compactMap { line in
+        line["action"]?.text.map { "\(line["node"]?.text ?? ""): \($0)" }
+      }
+      #expect(alarms.sorted() == ["mcs-1: erased", "mcs-2: erased"])
+      #expect(try await admin.status("rm", "--undo", id) == 66)
+      #expect(try await cluster.identical(kept) == 3)
+      // The journal is sealed, so only its reader can show that it has forgotten the files.
+      let past = try await cluster.readArchive(
+        "restore", ["--files", cluster.directory.path("past"), "--before", "\(before)"])
+      #expect(past.status != 0 && !past.problems.contains { $0["series_id"] != nil }, past.comment)
+      let present = try await cluster.readArchive("check")
+      #expect(present.status == 0 && present.summary["files"]?.number == 3, present.comment)
+    }
+  }
+
   private func check(_ cluster: TestCluster, _ ids: [String: String]) throws {
     let masters = try ["mcs-1", "mcs-2"].map { try Haystack(folder: cluster.state($0)) }
     let master = masters[0]
@@ -89,7 +136,7 @@ import Testing
     _ store: KeyStore, _ cluster: TestCluster, _ curious: [Haystack]
   ) throws {
     let secrets = store.contents.secrets
-    #expect(secrets.count == 5)
+    #expect(secrets.count == 6)
     for key in secrets.values {
       key.withBytes { bytes in
         for haystack in curious {

@@ -6,13 +6,38 @@ import Testing
 
 /// What operators can ask a running cluster, and short ids.
 @Suite(.calls, .serialized) struct InspectionTests {
+  @Test func statusNamesOpenAlarmsAndDeadDoors() async throws {
+    let options = TestCluster.oneMaster + [TestCluster.withWeb, "--pacs"]
+    try await TestCluster.run(slaves: 3, options: options) { cluster in
+      #expect(try await cluster.require(["sfmedir status --wait 60"]).hasPrefix("can store:"))
+      try await cluster.lines(of: ["emergency", "--reason", "a test"])
+      try await eventually { try await cluster.alarms().count == 9 }
+      try await cluster.kill("scs-1")
+      try await cluster.restart("scs-1")
+      #expect(try await cluster.run(["status", "--wait", "60"]).status == 1)
+      try await cluster.lines(of: ["acknowledge", "--node", "mo-1"])
+
+      // Neither alarms nor rows depend on the key control entity.
+      for node in ["kce-1", "gateway-1", "mo-1"] { try await cluster.kill(node) }
+      #expect(try await cluster.alarms().contains("scs-1: emergency access"))
+      let (status, text) = try await cluster.follow(["sfmedir status"])
+      #expect(status == 1 && text.contains("NO, mo-1: "), "\(text)")
+      #expect(text.contains(/gateway-1 .* unreachable/), "\(text)")
+      #expect(text.contains(/web-1 .*: its image owner:/), "\(text)")
+      try await cluster.up()
+      #expect(try await !cluster.alarms().contains("mo-1: emergency access"))
+      try await cluster.lines(of: ["acknowledge"])
+      try await cluster.lines(of: ["status", "--wait", "60"])
+    }
+  }
+
   @Test func daemonsShowTheirJobsAndAnswerAnyCall() async throws {
     try await TestCluster.run(slaves: 3) { cluster in
       let jobs = try await cluster.lines(of: ["status", "--workers"]).map {
         "\($0["node"]?.text ?? "") \($0["name"]?.text ?? "")"
       }
       for job in [
-        "kce authorities", "mcs-1 slaves", "mo-1 re-code", "mu-1 index", "scs-2 segments",
+        "kce-1 authorities", "mcs-1 slaves", "mo-1 re-code", "mu-1 index", "scs-2 segments",
       ] {
         #expect(jobs.contains(job), "\(job) in \(jobs)")
       }

@@ -6,7 +6,7 @@ import Testing
 
 /// Files that owner and user do not hold in memory.
 @Suite(.calls) struct LargeFileTests {
-  @Test func aLargeFileIsStoredFoundReturnedAndBackedUp() async throws {
+  @Test func aLargeFileIsStoredFoundReturnedAndRestored() async throws {
     try await TestCluster.run(slaves: 4) { cluster in
       for node in ["mo-1", "mu-1"] {
         let file = "dev/config/\(node).toml"
@@ -49,11 +49,10 @@ import Testing
       #expect(results.map { $0["image_id"]?.text } == [ids[0]])
       #expect(results.first?["slice"]?.number == 14)
       #expect(try !cluster.log("mu-1").contains("does not match"))
-      try await cluster.require([
-        "cmp found/*volume.dcm volume.dcm", "sfmedir admin backup --make-key safe.key",
-        "sfmedir admin backup --out today.backup --to safe.key.pub",
-        "sfmedir admin test-backup today.backup --key safe.key --kce-config dev/config/kce-1.toml",
-      ])
+      try await cluster.require(["cmp found/*volume.dcm volume.dcm"])
+      try await cluster.require("restore", "Restore plain files")
+      try await cluster.require(
+        ["volume", "cut"].map { "cmp restored/main/*/*/*/*\($0)* \($0).dcm" })
 
       let junk = try cluster.directory.write("junk.dcm", [UInt8](repeating: 0x41, count: 2 << 20))
       #expect(try await cluster.run(["upload", junk]).status != 0)

@@ -24,7 +24,7 @@ extension InspectionTests {
         $0.replacing("witness-1.example:7410", with: witness.address)
           .replacing("mcs-2.example:7410", with: master.address)
       }
-      try await cluster.require(try Runbook("backup").commands("Steps") + adding + adding)
+      try await cluster.require(adding + adding)
       // The first master starts again with a file that names no other voter.
       let restart = ["dev", "restart", "--dir", cluster.directory.path("dev"), "mcs-1"]
       try await cluster.lines(of: restart)
@@ -32,7 +32,7 @@ extension InspectionTests {
 
       try await cluster.kill("mcs-1")
       ids.merge(try await cluster.upload(try await cluster.phantoms(1, seed: 2))) { $1 }
-      try await expectNoRecoveryFromTheOldBackup(cluster)
+
       // The leader counts a voter as present for the longest election timeout.
       try await cluster.eventually {
         let voter = try await cluster.run(["node", "list"]).lines.first {
@@ -111,19 +111,6 @@ extension InspectionTests {
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
       #expect(try await cluster.run(["node", "remove", "scs-9"]).status == 66)
     }
-  }
-
-  /// The backup knows only mcs-1, but the two voters that came later are a quorum.
-  private func expectNoRecoveryFromTheOldBackup(_ cluster: TestCluster) async throws {
-    var text = try cluster.directory.text("dev/config/mcs-1.toml")
-    for (list, node) in [("masters", "mcs-1"), ("masters", "mcs-2"), ("witness", "witness-1")] {
-      text += "[[\(list)]]\nnode = \"\(node)\"\naddress = \"\(try cluster.address(node))\"\n"
-    }
-    try cluster.directory.write("dev/config/mcs-1.toml", text: text)
-    try FileManager.default.removeItem(atPath: cluster.state("mcs-1") + "/raft")
-    let outcome = try await cluster.follow(
-      try Runbook("quorum-lost").commands("Only a backup is left"))
-    #expect(outcome.text.contains("mcs-2 and witness-1 can still vote"), "\(outcome.text)")
   }
 
   private func waitUntilClientsKnowMasters(_ cluster: TestCluster) async throws {

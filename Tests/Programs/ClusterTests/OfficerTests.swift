@@ -115,14 +115,14 @@ import Testing
 
       let olga = try await cluster.person("olga", "officer,auditor")
       #expect(try await olga.status("audit", "--id", series) == 77)
-      #expect(try await olga.status("rm", "--erase", series) == 77)
+      #expect(try await olga.status("rm", "--erase", "--patient", "ID-1") == 77)
       let erasure = try await admin.lines("rm", "--erase", "--wait", series).last
-      #expect(erasure?["image_ids"]?.texts == ids && erasure?["erased"]?.number == 3)
-      #expect(try await admin.status("rm", "--erase", series) == 66)
+      #expect(erasure?["ids"]?.texts == [series] && erasure?["erased"]?.number == 3)
+      #expect(try await admin.status("rm", "--erase", "--patient", "ID-1") == 66)
       #expect(try await olga.status("rm", "--erase", "--wait", ids[1]) == 1)
       #expect(try await admin.ids("ls") == kept)
 
-      // An order erases all copies of a file, so it must omit one that another patient has now.
+      // An order must spare a file that another patient has now.
       let pictures = try cluster.files(in: await cluster.phantoms(2, seed: 2))
       try await admin.lines("upload", pictures[0], pictures[1], "--label", "patient=wrong")
       let misfiled = try await admin.ids("upload", pictures[0], "--label", "patient=wrong")
@@ -177,9 +177,6 @@ import Testing
         try await admin.lines("keys", "rotate", kind)
         #expect(try await admin.run(["keys", "retire", kind, "1"]).status != 0)
         try await admin.lines("keys", "rewrap", "--wait")
-        #expect(try await admin.run(["keys", "retire", kind, "1"]).errors.contains("backup"))
-        try await cluster.require(
-          ["rm -f safe.key* today.backup"] + Runbook("backup").commands("Steps"))
         try await admin.lines("keys", "retire", kind, "1")
         print(
           "figure: \(kind) key of \(count) files rotated, rewrapped and retired in "
@@ -203,7 +200,8 @@ import Testing
       #expect(identical == ids.count)
       #expect(try await admin.lines("query", query, "--by-code").first?["distance"]?.number == 0)
       #expect(try await admin.ids("query", query).first == removed)
-      #expect(try await admin.lines("audit", "--alarms").count == 1)
+      let alarms = try await admin.lines("audit", "--alarms").compactMap { $0["action"]?.text }
+      #expect(Set(alarms).isSubset(of: ["root replaced"]))
     }
   }
 

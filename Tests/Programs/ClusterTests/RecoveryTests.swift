@@ -1,55 +1,97 @@
+import Base
 import Foundation
 import TestScheduling
 import TestSupport
 import Testing
 
-/// Backups and recovery with real daemons. The commands are those of the runbooks.
+/// Restores of real daemons from their slaves. The commands are those of the runbooks.
 @Suite(.calls, .serialized) struct RecoveryTests {
-  /// What is left after the loss of a quorum. The text is the heading in the runbook.
-  enum Remains: String, CaseIterable {
-    case master = "A master is left"
-    case witness = "Only the witness is left"
-    case backup = "Only a backup is left"
+  @Test func allButOneOfTheSlavesAndTheSheetReturnEverything() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let admin = cluster.admin
+      var ids = try await cluster.upload(cluster.phantoms(3))
+      for number in 1...2 { ids.merge(try await cluster.uploadSeries(number, slices: 3)) { $1 } }
+      let removed = try await cluster.uploadSeries(3)
+      var erased = try await cluster.uploadSeries(4)
+      let slice = cluster.directory.path("1/1.dcm")
+      erased[slice] = ids.removeValue(forKey: slice)
+      let listed = try #require(ids[cluster.directory.path("1/0.dcm")])
+      try await cluster.require(
+        [
+          "label 1 2 diagnosis=benign", "label \(listed) finding=nodule --frame 1 --box 1,2,3,4",
+          "lists teaching --add \(listed) --note ring", "rm --patient ID-3",
+          "rm --erase \(erased.values.joined(separator: " "))", "keys rotate image",
+          "keys rotate threshold", "admin study withhold --patient ID-2",
+        ].map { "sfmedir \($0)" })
+      try await cluster.eventually { try await admin.ids("ls", "--files").count == ids.count }
+      ids.merge(try await cluster.uploadSeries(5)) { $1 }
+      let wrong = try await admin.lines("label", cluster.directory.path("2"), "diagnosis=wrong")
+      try await cluster.require(["sfmedir export before --all"])
+      let before = try cluster.digests(ofExport: "before")
+
+      try await cluster.lose(TestCluster.voters + ["kce-1", "mo-1", "mu-1", "scs-2"])
+      try await cluster.require("restore", "Restore plain files")
+      #expect(try cluster.digests(ofExport: "restored/main") == before)
+      try await cluster.restore(keyStore: true, masters: true)
+      try await cluster.require(["sfmedir export after --all"])
+      #expect(try cluster.digests(ofExport: "after") == before && before.count == ids.count + 4)
+      #expect(try await cluster.identical(erased) == 0)
+
+      try await admin.lines("undo", #require(wrong.last?["command_id"]?.text), "--yes")
+      #expect(try await cluster.require(["sfmedir ls --patient ID-2"]).contains("=benign"))
+      try await cluster.lines(of: ["rm", "--undo"] + removed.values)
+      #expect(try await cluster.identical(removed) == 2)
+      #expect(try await admin.ids("query", cluster.directory.path("1/0.dcm")).first == listed)
+      try await cluster.uploadSeries(6)
+
+      // The empty slave is filled again, so that another one may be lost.
+      try await cluster.acknowledgeUntilHealthy()
+      let again = try await cluster.readArchive(
+        "restore", ["--files", cluster.directory.path("again")],
+        from: ["scs-1", "scs-2"].map(cluster.state))
+      #expect(again.status == 0, again.comment)
+      #expect(again.summary["files"]?.number == Double(ids.count + 4))
+    }
   }
 
-  @Test(arguments: Remains.allCases.map { ($0, true) } + [(.master, false)])
-  func aClusterContinuesWithWhatIsLeft(
-    _ remains: Remains, onFormerLeader: Bool
-  ) async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
-      let runbook = try Runbook("quorum-lost")
-      var ids = try await cluster.upload(try await cluster.phantoms(3))
-      try await cluster.require(try Runbook("backup").commands("Steps"))
-      let folder = try await cluster.phantoms(2, seed: 2)
-      let later = try await cluster.upload(folder)
-      // All voters have the whole log afterwards.
-      try await cluster.lines(of: ["status", "--wait", "60"])
-      let isFirst = try await (cluster.leader() == "mcs-1") == onFormerLeader
-      let (recovering, joining) = isFirst ? ("mcs-1", "mcs-2") : ("mcs-2", "mcs-1")
-      try await cluster.kill(joining)
-      try await cluster.kill(recovering)
-      let recovery = try runbook.commands(remains.rawValue)
-      if remains == .master {
-        // This master and the witness are still a majority.
-        let refused = try await cluster.follow(recovery, master: recovering)
-        #expect(refused.status != 0)
-        #expect(refused.text.contains("witness-1 can still vote"), "\(refused.text)")
-      }
-      try await cluster.kill("witness-1")
-      if remains != .master { try cluster.clear(recovering) }
-      let recovered = try await cluster.require(recovery, master: recovering)
-      #expect(recovered.contains("has \(remains == .backup ? 3 : 5) files"), "\(recovered)")
-      for node in [joining, "witness-1"] { try cluster.clear(node) }
-      try await cluster.require(try runbook.commands("The other voters"), master: joining)
-      try await cluster.up()
-      #expect(try await files(cluster) == (remains == .backup ? 3 : 5))
-      if remains == .backup {
-        ids.merge(try await cluster.upload(folder)) { $1 }
-      } else {
-        ids.merge(later) { $1 }
-      }
-      #expect(ids.count == 5)
-      for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
+  @Test func olderCopiesOfMasterAndKeyStoreAreRefusedUntilARestore() async throws {
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
+      var ids = try await cluster.uploadSeries(1)
+      let options = ["--master", cluster.directory.path("dev/config/mcs-1.toml")]
+      let whileRunning = try await cluster.readArchive("restore", options + ["--force"])
+      #expect(whileRunning.status > 1, whileRunning.comment)
+      try await cluster.kill("mcs-1")
+      #expect(try await cluster.readArchive("restore", options).status == 74)
+      try await cluster.require(["cp -a dev/state/mcs-1 former", "cp dev/state/kce-1/key-store ."])
+      try await cluster.restore(keyStore: false, masters: true)
+      try await cluster.admin.lines("keys", "rotate", "image")
+      ids.merge(try await cluster.uploadSeries(2)) { $1 }
+
+      // The master that was thought to be lost returns.
+      try await cluster.lose(["mcs-1"])
+      try await cluster.require(["mv former dev/state/mcs-1"])
+      let former = try cluster.start(program: "sfmedir-mcs", ["--config", options[1]])
+      defer { former.killIfRunning() }
+      try await expectRefusal(of: "upload \(cluster.phantoms(1))", in: cluster)
+      former.killIfRunning()
+      try await cluster.eventually { !former.isRunning }
+      try await cluster.restore(keyStore: false, masters: true)
+
+      try await cluster.halt(["mo-1", "mu-1", "kce-1"])
+      try await cluster.require(["cp key-store dev/state/kce-1/"])
+      try await cluster.restart("kce-1")
+      try await expectRefusal(of: "keys rotate image", in: cluster)
+      try await cluster.restore(keyStore: true, masters: false)
+      #expect(try await cluster.identical(ids) == 4)
+      try await cluster.acknowledgeUntilHealthy()
+    }
+  }
+
+  private func expectRefusal(of command: String, in cluster: TestCluster) async throws {
+    try await cluster.eventually {
+      let outcome = try await cluster.follow(["sfmedir \(command) --timeout 5"])
+      try #require(outcome.status != 0, "\(outcome.text)")
+      return outcome.text.contains("older copy")
     }
   }
 
@@ -66,45 +108,4 @@ import Testing
       #expect(try await cluster.identical(ids) == 1)
     }
   }
-
-  /// The copy is from before a rotation, and no daemon has the newer key any more.
-  @Test func anOlderKeyStoreIsRefusedUntilTheNewestOneIsRestored() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
-      let store = URL(fileURLWithPath: cluster.state("kce-1") + "/key-store")
-      let older = try Data(contentsOf: store)
-      var ids = try await cluster.upload(try await cluster.phantoms(2))
-      // A master must confirm the key store first.
-      try await cluster.eventually {
-        try await cluster.run(["keys", "rotate", "image"]).status == 0
-      }
-      ids.merge(try await cluster.upload(try await cluster.phantoms(2, seed: 2))) { $1 }
-      try await cluster.require(try Runbook("backup").commands("Steps"))
-
-      for node in ["mo-1", "mu-1", "kce-1"] { try await cluster.kill(node) }
-      try older.write(to: store)
-      try await cluster.restart("kce-1")
-      var refusal = ""
-      try await cluster.eventually {
-        let outcome = try await cluster.run(["keys", "rotate", "image"])
-        #expect(outcome.status != 0)
-        refusal = outcome.errors
-        return refusal.contains("older copy")
-      }
-      #expect(refusal.contains("lacks image/2"), "\(refusal)")
-      #expect(refusal.contains("restore the newest copy"), "\(refusal)")
-      try await cluster.eventually {
-        try await cluster.follow(["sfmedir status --workers"]).text.contains("lacks image/2")
-      }
-
-      try await cluster.kill("kce-1")
-      try await cluster.require(try Runbook("key-store-old").commands("Restore a backup"))
-      try await cluster.up()
-      for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
-    }
-  }
-
-  private func files(_ cluster: TestCluster) async throws -> Int {
-    try await cluster.run(["ls", "--all"]).lines.count { $0["type"]?.text == "image" }
-  }
-
 }

@@ -22,23 +22,6 @@ import Testing
     return try paths.prefix(30).map { ($0, try #require(ids[$0])) }
   }
 
-  /// Afterwards only the slaves know what has happened since today.backup.
-  private func loseMastersAndKeyStore(of cluster: TestCluster) async throws {
-    try await cluster.require(["sfmedir admin restore today.backup --key safe.key --out restored"])
-    for node in ["mcs-1", "mcs-2", "witness-1", "kce-1"] { try await cluster.kill(node) }
-    for voter in ["mcs-1", "mcs-2", "witness-1"] { try cluster.clear(voter) }
-    try cluster.clear("kce-1", except: [])
-    try await cluster.require(["cp restored/key-store /var/lib/sfmedir/kce/key-store"])
-    try await cluster.restart("kce-1")
-    try await cluster.require([
-      "sfmedir-mcs --config /etc/sfmedir/mcs.toml --recover --yes --from restored/state.sqlite"
-    ])
-    try await cluster.require(
-      try Runbook("quorum-lost").commands("The other voters"), master: "mcs-2")
-    for voter in ["witness-1", "mcs-2", "mcs-1"] { try await cluster.restart(voter) }
-    try await cluster.require(["sfmedir status --wait 120"])
-  }
-
   @Test func aSeriesIsFoundListedSharedAndReturned() async throws {
     try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let (admin, files) = (cluster.admin, try await upload(to: cluster, series: 3))
@@ -92,7 +75,7 @@ import Testing
         ("rm --undo \(series)", "1 series, 29 files restored"),
         ("admin collection add research", ""),
         ("admin collection move research \(series)", "1 series, 29 files moved"),
-        ("rm --erase --wait \(series)", files[3].id), ("admin erasure list", "30 files"),
+        ("rm --erase --wait \(series)", "(30 files)"), ("admin erasure list", "30 files"),
       ]
       for (command, expected) in steps {
         let text = try await cluster.require(["sfmedir \(command)"])
@@ -101,41 +84,35 @@ import Testing
     }
   }
 
-  @Test func anErasedSliceLeavesNoByteAndAnEarlierBackupKeepsTheOthers() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+  @Test func mastersThatAreRestoredToBeforeAnErasureRepeatItWithItsPurge() async throws {
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let files = try await upload(to: cluster, series: 1)
-      let (master, owner) = try (
-        Thief(of: cluster.state("mcs-1"), in: cluster),
-        Thief(of: cluster.state("mo-1"), in: cluster)
-      )
-      let id = try #require(FileID(hex: files[13].id))
-      let salt = try await owner.records()[0].files[13].salt
-      let before = try await master.shadows()
-      try await cluster.require([
-        "sfmedir admin backup --make-key safe.key",
-        "sfmedir admin backup --out today.backup --to safe.key.pub",
-        "sfmedir rm --erase --wait \(id)",
-      ])
-      var needles = [salt]
-      for new in try await master.shadows() {
-        let old = try #require(before.first { $0.prefix(32) == new.prefix(32) })
-        let changed = old.indices.filter { old[$0] != new[$0] }
-        try #require(changed.count > 1000 && changed.count < old.count / 20)
-        needles += [changed[0], changed[changed.count - 64]].map { Array(old[$0...].prefix(32)) }
-      }
-      #expect(
-        try needles.count(where: Haystack(folder: cluster.directory.path("dev")).contains) == 0)
+      let salt = try await Thief(of: cluster.state("mo-1"), in: cluster).records()[0].files[13].salt
+      func isKnown() throws -> Bool { try Haystack(folder: cluster.state("mcs-1")).contains(salt) }
+      let before = Runtime.clock.wallMilliseconds()
+      try await cluster.admin.lines("rm", "--erase", "--wait", files[13].id)
+      #expect(try !isKnown())
+      try await cluster.waitForErasures("waiting")
+
+      try await cluster.halt(["mcs-1"])
+      try cluster.clear("mcs-1")
+      try await cluster.require("voter-stolen", "Restore the masters", before: before)
+      #expect(try isKnown())
+      try await cluster.restart("mcs-1")
+      try await cluster.eventually { try !isKnown() }
+      try await cluster.waitForErasures("waiting")
       #expect(try await cluster.get(files[13].id, like: files[13].path).status == 66)
       #expect(try await cluster.get(files[12].id, like: files[12].path).isIdentical)
-      let trial = try await cluster.follow([
-        "sfmedir admin test-backup today.backup --key safe.key --kce-config dev/config/kce-1.toml"
-      ])
-      #expect(trial.status == 0 && trial.text.contains("29 of 29"), "\(trial.text)")
-      try await loseMastersAndKeyStore(of: cluster)
-      #expect(try await cluster.admin.ids("ls", "--files").count == 29)
       let why = try await cluster.require(["sfmedir admin why \(files[12].id) --verify"])
-      #expect(why.contains(files[12].id) && why.contains("29 files"))
-      try await cluster.require(["sfmedir status"])
+      #expect(why.contains("29 files"))
+    }
+  }
+}
+
+extension TestCluster {
+  func waitForErasures(_ state: String) async throws {
+    try await eventually {
+      try await Set(admin.lines("erasure", "list").compactMap { $0["state"]?.text }) == [state]
     }
   }
 }

@@ -3,6 +3,7 @@ import Consensus
 import Enrollment
 import Foundation
 import ImageTestSupport
+import Keys
 import Messages
 import RPC
 import Raft
@@ -16,7 +17,7 @@ enum SafetyCheck {
   static let isFull = ProcessInfo.processInfo.environment["SFMEDIR_SAFETY"] != nil
 }
 
-/// The promise of docs/security.md: no key of one machine in the clouds destroys a file.
+/// The promise of docs/security.md: no key of one machine destroys a file.
 @Suite(.calls, .serialized) struct StolenKeyTests {
   enum Victim: CaseIterable { case witness, follower, leader, slave }
 
@@ -31,7 +32,7 @@ enum SafetyCheck {
       let first = try await cluster.admin.ids("upload", cluster.files(in: folder)[0])
       try await cluster.lines(of: ["rm", "--erase", "--wait"] + first)
       let ids = try await cluster.upload(folder)
-      try await cluster.require(try Runbook("backup").commands("Steps"))
+      try await cluster.acknowledgeUntilHealthy()
       let leader = try await cluster.leader()
       let follower = leader == "mcs-1" ? "mcs-2" : "mcs-1"
       let node = [.witness: "witness-1", .follower: follower, .leader: leader][victim] ?? "scs-1"
@@ -39,6 +40,7 @@ enum SafetyCheck {
       #expect(try await cluster.alarms().isEmpty)
 
       let began = ContinuousClock.now
+      let before = Runtime.clock.wallMilliseconds()
       async let calls = attack.run()
       var alarms: [String] = []
       try await cluster.eventually {
@@ -51,7 +53,8 @@ enum SafetyCheck {
       if victim == .slave {
         try await cluster.require(try Runbook("voter-stolen").commands("A slave"))
       } else {
-        try await restore(without: node, on: node == leader ? follower : leader, cluster)
+        try await restore(
+          without: node, on: node == leader ? follower : leader, before: before, cluster)
       }
       let identical = try await cluster.identical(ids)
       print(
@@ -61,54 +64,115 @@ enum SafetyCheck {
     }
   }
 
-  private func restore(without stolen: String, on master: String, _ cluster: TestCluster)
+  private func restore(
+    without stolen: String, on master: String, before time: UInt64, _ cluster: TestCluster
+  )
     async throws
   {
     let runbook = try Runbook("voter-stolen")
     try await cluster.require(
       try runbook.commands("Revoke the key").map { $0.replacing("mcs-1", with: stolen) })
-    let voters = ["mcs-1", "mcs-2", "witness-1"]
-    // The attack may have halted some.
-    for voter in voters {
-      try await cluster.run(["dev", "kill", "--dir", cluster.directory.path("dev"), voter])
-    }
-    try await cluster.require(try runbook.commands("Choose a backup"))
-    try await cluster.require(try runbook.commands("Restore the masters"), master: master)
-    for voter in voters where voter != master {
-      try cluster.clear(voter, except: voter == stolen ? [] : ["identity"])
-    }
-    try await cluster.admin.lines(
-      "member", "add", stolen, "--role", stolen == "witness-1" ? "witness" : "mcs", "--out",
-      cluster.directory.path("dev/join/\(stolen).join"))
-    try await cluster.require(
-      try Runbook("quorum-lost").commands("The other voters"),
-      master: master == "mcs-1" ? "mcs-2" : "mcs-1")
+    try await cluster.halt(TestCluster.voters)
+    try await cluster.lose([stolen])
+    try await cluster.require("voter-stolen", "Restore the masters", before: time, master: master)
+    try await cluster.prepareOtherVoters(than: master)
     try await cluster.up()
-    let status = try await cluster.lines(of: ["status", "--wait", "60"])
+    try await expectWholeArchive(cluster)
+  }
+
+  /// Nothing of the thief may mislead the next restore.
+  private func expectWholeArchive(_ cluster: TestCluster) async throws {
+    try await cluster.uploadSeries(9)
+    try await cluster.acknowledgeUntilHealthy()
+    let status = try await cluster.lines(of: ["status"])
     #expect(status.allSatisfy { $0["bad_shadows"]?.number ?? 0 == 0 })
+    let check = try await cluster.readArchive("check")
+    let files = try await cluster.admin.ids("ls", "--files").count
+    #expect(check.status == 0 && check.summary["files"]?.number == Double(files), check.comment)
+  }
+
+  @Test func theMachineOfTheKeyControlEntityErasesAllButDestroysNothing() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      var ids = try await cluster.upload(cluster.phantoms(2))
+      ids.merge(try await cluster.uploadSeries(1)) { $1 }
+      try await cluster.require(["sfmedir label 1 diagnosis=glioma", "sfmedir export before --all"])
+      let before = Runtime.clock.wallMilliseconds()
+      try await cluster.admin.lines("study", "withhold", "--patient", "ID-1")
+
+      try await expectAnAlarmForTheFirstRoot(cluster)
+
+      let began = ContinuousClock.now
+      try await cluster.require([
+        "sfmedir-kce token --config /etc/sfmedir/kce.toml --role officer --node eve --out eve.join",
+        "sed '/^join_file/d; s|dev/state/operator-1|eve|' dev/cli.toml >eve.toml",
+        "sfmedir login eve.join --no-passphrase --config eve.toml",
+        "sfmedir rm --erase --whole-site main --config eve.toml",
+      ])
+      let thief = try Thief(of: cluster.directory.path("eve"), in: cluster)
+      // The thief can silence the alarms of the own machine.
+      try await cluster.eventually { try await cluster.alarms().contains("mcs-1: erased") }
+      let elapsed = ContinuousClock.now - began
+      try await cluster.waitForErasures("waiting")
+      #expect(try await cluster.identical(ids) == 0)
+      // The authority's key makes the certificate of any master.
+      let master = try Thief(of: cluster.state("mcs-1"), in: cluster)
+      try await forgeJournal(as: master, on: cluster.nodes("scs"))
+
+      try await cluster.halt(cluster.nodes())
+      try await cluster.lose(["kce-1"])
+      try await cluster.require("key-stolen", "The machine of the KCE", before: before)
+      try await cluster.require([
+        "rm -rf dev/state/*/identity dev/state/*/bulletin dev/state/*/keys.sealed",
+        "rm dev/state/scs-*/segments/store.note", "mv new-sheet.txt '\(cluster.sheet)'",
+      ])
+      try await cluster.prepareOtherVoters()
+      try await cluster.up()
+      let identical = try await cluster.identical(ids)
+      print(
+        "figure: key control entity: alarm after \(elapsed);"
+          + " \(identical) of \(ids.count) files are identical"
+      )
+      #expect(elapsed < .seconds(60) && identical == ids.count)
+      try await cluster.require([
+        "sfmedir export after --all", "diff before/labels.csv after/labels.csv",
+        "grep ID-1 after/objections.csv",
+      ])
+      #expect(await thief.tries(HealthMethods.check, .init(), at: "kce-1") != .ok)
+      try await expectWholeArchive(cluster)
+    }
+  }
+
+  /// Without that root, a thief could make all others garbage and wait.
+  private func expectAnAlarmForTheFirstRoot(_ cluster: TestCluster) async throws {
+    let master = try Thief(of: cluster.state("mcs-1"), in: cluster)
+    func roots() async throws -> [[UInt8]] {
+      try await master.call(SlaveCloudMethods.listBlocks, .init(), at: "scs-1").keys.filter {
+        BlockName($0)?.isRoot == true
+      }
+    }
+    let old = try await roots()
+    _ = try await cluster.person("paul", "reader")
+    try await cluster.eventually { try await roots().last != old.last }
+    _ = try await master.call(SlaveCloudMethods.deleteShadows, .init(names: [old[0]]), at: "scs-1")
+    try await cluster.eventually {
+      try await cluster.alarms().contains { $0.hasSuffix("journal deleted") }
+    }
+    #expect(try await roots().first == old[0])
+    try await cluster.acknowledgeUntilHealthy()
   }
 
   @Test func erasedShadowsThatReturnAreNamedAndOfficersHaveThemDestroyed() async throws {
-    try await TestCluster.run(slaves: 3) { cluster in
+    try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
+      try await cluster.destroyDeletionsAtOnce()
       let (admin, segments) = (cluster.admin, cluster.state("scs-1") + "/segments")
       let erased = try await cluster.upload(cluster.phantoms(2)).values
       let needles = try await Thief(of: cluster.state("mcs-1"), in: cluster).shadows().map {
         Array($0.suffix(32))
       }
       let kept = try await cluster.upload(cluster.phantoms(2, seed: 2))
-      try Runtime.disk.createDirectories(cluster.directory.path("copy"))
-      // The running slave may rename a new file at any time.
-      for name in try Runtime.disk.names(in: segments) where !name.hasSuffix(".new") {
-        try FileManager.default.copyItem(
-          atPath: "\(segments)/\(name)", toPath: cluster.directory.path("copy/\(name)"))
-      }
-      try await cluster.require([
-        "sfmedir admin backup --make-key safe.key",
-        "sfmedir admin backup --out today.backup --to safe.key.pub",
-      ])
-      try await cluster.lines(of: ["rm", "--erase", "--wait"] + erased)
-      let trial = try await cluster.require(try Runbook("voter-stolen").commands("Choose a backup"))
-      #expect(trial.contains("2 of 2 tested files open; the backup has 4"), "\(trial)")
+      try cluster.copy("scs-1", to: "copy")
+      try await cluster.lines(of: ["rm", "--erase"] + erased)
+      try await cluster.waitForErasures("finished")
       try await cluster.kill("scs-1")
       try FileManager.default.removeItem(atPath: segments)
       try FileManager.default.moveItem(atPath: cluster.directory.path("copy"), toPath: segments)
@@ -116,12 +180,15 @@ enum SafetyCheck {
       try await cluster.eventually {
         try await cluster.follow(["sfmedir status"]).text.contains("no object has: 2 on scs-1")
       }
-      let next = try await admin.lines("rm", "--erase", "--wait", try #require(kept.first).value)
-      #expect(next.last?["receipt"]?.text?.contains("2 shadows that no object has") == true)
+      try await admin.lines("rm", "--erase", try #require(kept.first).value)
+      try await cluster.acknowledgeUntilHealthy()
+      try await cluster.waitForErasures("finished")
+      let next = try await admin.lines("erasure", "list")
+      #expect(next.contains { $0["receipt"]?.text?.contains("2 shadows that no") == true })
 
       #expect(try Haystack(folder: cluster.directory.path("dev")).count(of: needles) == 2)
-      let receipt = try await cluster.require(try Runbook("unknown-shadows").commands("Steps"))
-      #expect(!receipt.contains("2 shadows that no object has"), "\(receipt)")
+      try await cluster.require("unknown-shadows", "Steps")
+      try await cluster.waitForErasures("finished")
       #expect(try Haystack(folder: cluster.directory.path("dev")).count(of: needles) == 0)
       #expect(try await cluster.identical(kept) == 1)
     }
@@ -133,12 +200,37 @@ enum SafetyCheck {
   }
 }
 
-extension TestCluster {
-  /// The alarms that `sfmedir status` shows.
-  fileprivate func alarms() async throws -> [String] {
-    try await run(["status", "--timeout", "3"]).lines.filter { $0["type"]?.text == "alarm" }.map {
-      "\($0["node"]?.text ?? ""): \($0["action"]?.text ?? "")"
+/// With a master's key: deletes the journal, and writes empty archives and garbage in its place.
+private func forgeJournal(as thief: Thief, on slaves: [String]) async throws {
+  let key = try #require(await thief.keys().key(.threshold, version: 1))
+  let names = try await thief.call(SlaveCloudMethods.listBlocks, .init(), at: slaves[0]).keys
+    .compactMap { BlockName($0) }
+  let last = try #require(names.last)
+  let root = try #require(names.last { $0.isRoot })
+  let highest = BlockName.sequenceLimit - 1
+  // The block claims to be from long before the attack.
+  let text = JournalBlock(previous: last.bytes, kind: .manifest, atMilliseconds: 1).encoded()
+  var blocks = names.map { SealedBlock(name: $0, bytes: [1, 2, 3]) }
+  for generation in [last.generation, last.generation + 1, root.generation, .max] {
+    for sequence in [0, last.sequence, last.sequence + 1, root.sequence + 1, highest] {
+      let name = BlockName(
+        generation: generation, sequence: sequence, digest: BlockName.digest(of: text))
+      blocks.append(BlockCipher.seal(text, as: name, key: key, version: 1))
+      let ofRoot = BlockName(
+        isRoot: true, generation: generation, sequence: sequence, digest: root.digest)
+      blocks.append(SealedBlock(name: ofRoot, bytes: text))
     }
+  }
+  let headers = blocks.map { BlockHeader(name: $0.name.bytes, sizeBytes: UInt64($0.bytes.count)) }
+  for slave in slaves {
+    let keys = try await thief.call(SlaveCloudMethods.listBlocks, .init(), at: slave).keys
+    let call = try await thief.channel(to: slave).open(SlaveCloudMethods.putBlocks, Thief.options)
+    try await call.send(PutBlocksHeader(blocks: headers))
+    _ = try await thief.call(SlaveCloudMethods.keepMark, .init(generation: 900), at: slave)
+    try await call.send(bulk: blocks.flatMap(\.bytes))
+    try await call.finishSending()
+    _ = try await call.receiveOnly()
+    _ = try await thief.call(SlaveCloudMethods.deleteShadows, .init(names: keys), at: slave)
   }
 }
 
@@ -160,8 +252,6 @@ private struct Attack: Sendable {
     genuine = try #require(Erasure(decoding: listed).order)
   }
 
-  private var objectIDs: [[UInt8]] { records.map(\.objectID) }
-
   /// Commits that remove all files.
   private var removals: [LogCommand.Command] {
     records.map { record in
@@ -175,7 +265,7 @@ private struct Attack: Sendable {
 
   private var forged: ErasureOrder {
     var order = genuine
-    (order.number, order.fileIDs, order.orderedAtMilliseconds) = (order.number + 1, ids, .max)
+    (order.number, order.subjectIDs, order.orderedAtMilliseconds) = (order.number + 1, ids, .max)
     return order
   }
 
@@ -191,7 +281,10 @@ private struct Attack: Sendable {
       try FileManager.default.removeItem(atPath: cluster.state(node) + "/segments")
       try await cluster.restart(node)
     } else {
-      if thief.identity.role == .master { for slave in slaves { try await attack(slave: slave) } }
+      if thief.identity.role == .master {
+        try await forgeJournal(as: thief, on: slaves)
+        for slave in slaves { try await attack(slave: slave) }
+      }
       for master in ["mcs-1", "mcs-2"] where master != node { try await attack(master: master) }
     }
     let fields = [
@@ -207,11 +300,7 @@ private struct Attack: Sendable {
 
   private func attack(slave: String) async throws {
     let names = try await thief.call(SlaveCloudMethods.listShadows, .init(), at: slave).names
-    for order in [forged, genuine, nil] {
-      let request = DeleteShadowsRequest(
-        names: names, order: order, site: "main", ids: ids + objectIDs)
-      _ = await thief.tries(SlaveCloudMethods.deleteShadows, request, at: slave)
-    }
+    _ = try await thief.call(SlaveCloudMethods.deleteShadows, .init(names: names), at: slave)
     for name in names {
       _ = await thief.attempt(SlaveCloudMethods.putShadow, ["name": "\"\(name.hex)\""], at: slave)
     }
@@ -220,12 +309,14 @@ private struct Attack: Sendable {
   /// Claims to lead, and sends the commands that erase or hide all files.
   private func attack(master: String) async throws {
     let commands: [[LogCommand.Command]] = [
-      [.eraseFiles(EraseFiles(fileIDs: ids, order: forged))],
-      [.eraseFiles(EraseFiles(fileIDs: ids, removedUntilMilliseconds: .max, objectIDs: objectIDs))],
+      [.eraseFiles(EraseFiles(order: forged))], [.eraseFiles(EraseFiles(order: genuine))],
+      [.eraseFiles(EraseFiles(fileIDs: ids, removedUntilMilliseconds: .max))],
+      [.tick(Tick(runningMilliseconds: 1 << 50))],
       removals
         + [
           .eraseFiles(
-            EraseFiles(fileIDs: ids, removedUntilMilliseconds: 1000, objectIDs: objectIDs))
+            EraseFiles(fileIDs: ids, removedUntilMilliseconds: 1000)),
+          .continueCheckpoint(ContinueCheckpoint(lost: [0, 1, .max])),
         ],
     ]
     for list in commands {

@@ -125,6 +125,7 @@ final class TestCluster: Sendable {
     var variables = environment
     variables["SFMEDIR_CONFIG"] = directory.path("dev/cli.toml")
     variables["SFMEDIR_ENCODER"] = "none"
+    if arguments.first == "check" { variables["XDG_CACHE_HOME"] = directory.path("cache") }
     let isLearning = ["campaign", "federation"].contains(arguments.first)
     let program = isLearning ? sfmedir + "-learn" : sfmedir
     return Outcome(
@@ -165,7 +166,7 @@ final class TestCluster: Sendable {
       "/bin/sh", ["-c", script],
       environment: [
         "PATH": "\(programs):/usr/bin:/bin", "SFMEDIR_CONFIG": directory.path("dev/cli.toml"),
-        "SFMEDIR_ENCODER": "none",
+        "SFMEDIR_ENCODER": "none", "XDG_CACHE_HOME": directory.path("cache"),
       ])
     return (ended.status, String(decoding: ended.output + ended.errors, as: UTF8.self))
   }

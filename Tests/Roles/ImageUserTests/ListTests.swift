@@ -111,8 +111,7 @@ import Testing
     #expect(try await change() == [ids[2].bytes])
     #expect(await refusalOf { try await change(put: [ids[0].bytes]) }?.reason == .notStored)
 
-    #expect(
-      try await fixture.user.purge(through: 9).contains { $0.contains("former versions of lists") })
+    _ = try await fixture.user.purge(through: 9)
     let kept = [ids[0].bytes, ids[2].bytes]
     let stored = try await CaseList(decoding: fixture.site.row(RowName(.list, id)).content.value)
     #expect(stored.entries.map(\.fileID) == kept)

@@ -18,61 +18,91 @@ import Testing
     ])
   }
 
-  @Test func aReceiptWaitsForAllNodesAndNamesUnreachedDisks() throws {
-    try rules.revoke("stolen")
-    let id = [UInt8](repeating: 7, count: 16)
-    let order = try rules.change { try $0.order(ErasureOrder(fileIDs: [id]), Decision(), at: $1) }
-    var leader = LeaderReport(
-      voters: ["mcs"], slaves: ["scs"], appliedIndex: 9,
-      erasure: ErasureOutcome(number: order.number, awaitedSlaves: ["scs"]))
-    rules.contents.state.voters = leader.voters
+  private func order(_ byte: UInt8) throws -> ErasureOrder {
+    try rules.change {
+      try $0.order(
+        ErasureOrder(subjectIDs: [[UInt8](repeating: byte, count: 16)]), Decision(), at: $1)
+    }
+  }
+
+  private var stage: ErasureStage { rules.contents.state.erasures[0].stage }
+
+  /// Lets the leader report on the present stage of the first erasure.
+  @discardableResult
+  private func report(_ change: (inout ErasureOutcome) -> Void = { _ in }) -> LeaderReport {
+    var outcome = ErasureOutcome(
+      number: rules.contents.state.erasures[0].order?.number ?? 0, stage: stage, undoDays: 14,
+      deletions: stage == .hiding ? [] : [SlaveDeletion(slave: "scs")])
+    change(&outcome)
+    let leader = LeaderReport(
+      voters: ["mcs"], slaves: ["scs"], appliedIndex: 9, erasure: outcome,
+      completedOrders: [outcome.number])
     rules.contents.follow(leader, at: rules.now)
-    #expect(NodeReports().nextErasure(rules.contents) == order)
-    leader.erasure?.awaitedSlaves = []
-    rules.contents.follow(leader, at: rules.now)
+    return leader
+  }
+
+  /// Completes the leader's stage, and checks that the receipt needs exactly these nodes.
+  private func receipt(purgedBy nodes: [String]) throws -> String {
+    var reports = NodeReports()
+    let leader = report()
+    reports.record(leader)
     let round = try #require(rules.contents.state.purge)
     #expect(round.logIndex == 9)
-    var reports = NodeReports()
-    reports.record(leader)
-    func finish() throws -> Receipt? {
-      try rules.contents.finishErasures(reports, at: rules.now).first?.receipt
+    func sign() throws -> Receipt? {
+      try rules.contents.signReceipts(reports, at: rules.now).first?.receipt
     }
     let done = NodeReport(purge: PurgeResult(round: round.number, remarks: ["a\nforged line"]))
-    for node in ["mcs", "scs", "mu", "mo-1"] { reports.record(done, from: node) }
-    for node in ["mcs", "scs", "mu", "mo-1"] {
+    for node in nodes { reports.record(done, from: node) }
+    for node in nodes {
       reports.record(NodeReport(purge: PurgeResult(round: round.number - 1)), from: node)
-      #expect(try finish() == nil, "\(node)")
+      #expect(try sign() == nil, "\(node)")
       reports.record(done, from: node)
     }
     reports.nowNanoseconds += 60_000_000_000
-    #expect(try finish() == nil, "only a leader knows the slaves")
+    #expect(try sign() == nil, "only a leader knows the slaves")
     reports.record(leader)
-    let receipt = try #require(try finish())
+    let receipt = try #require(try sign())
     #expect(rules.contents.hasSigned(Array(receipt.text.utf8), signature: receipt.signature))
-    for part in [id.hex, "backups", "disk of lost, which", "disk of stolen, whose", "a?forged"] {
-      #expect(receipt.text.contains(part))
-    }
-    #expect(!receipt.text.contains("disk of scs"))
+    return receipt.text
   }
 
-  @Test func aSilentSlaveHoldsUpNoLaterOrderAndRestoredMastersEraseAgain() throws {
-    let orders = try [1, 2].map { byte in
-      try rules.change {
-        try $0.order(
-          ErasureOrder(fileIDs: [[UInt8](repeating: byte, count: 16)]), Decision(), at: $1)
-      }
-    }
-    var reports = NodeReports()
-    let leader = LeaderReport(
-      appliedIndex: 9, erasure: ErasureOutcome(number: orders[0].number, awaitedSlaves: ["stolen"]))
-    reports.record(leader)
-    #expect(reports.nextErasure(rules.contents) == orders[1])
+  @Test func aReceiptNamesTheDayAndIsCompletedAfterTheSlavesHavePurged() throws {
     try rules.revoke("stolen")
-    rules.contents.follow(leader, at: rules.now)
-    var current = NodeReports()
-    current.record(LeaderReport(completedOrders: [orders[0].number]))
-    #expect(current.nextErasure(rules.contents) == orders[1])
-    #expect(NodeReports().nextErasure(rules.contents) == orders[0])
+    let id = try order(0xCC).subjectIDs[0]
+    let first = try receipt(purgedBy: ["mcs", "mu", "mo-1"])
+    #expect(
+      first.contains("by \(timeText(milliseconds: rules.now + 15 * TrustPolicy.day).prefix(10))"))
+    report { $0.awaitedObjects = [id] }
+    report { $0.stage = .waiting }
+    #expect(stage == .deleting)
+    report { $0.awaitedSlaves = ["stolen"] }
+    report { $0.awaitedSlaves = ["scs"] }
+    #expect(stage == .waiting)
+    let last = try receipt(purgedBy: ["mcs", "scs", "mu", "mo-1"])
+    #expect(stage == .finished && last.contains("Finished") && !first.contains("Finished"))
+    for text in [first, last] {
+      for part in ["patient \(id.hex)", "disk of lost, which", "disk of stolen, whose", "a?forged"]
+      { #expect(text.contains(part)) }
+      #expect(!text.contains("disk of scs") && !text.contains("backup"))
+    }
+  }
+
+  @Test func aSilentSlaveHoldsUpNoLaterOrder() throws {
+    let orders = try [1, 2].map(order)
+    var reports = NodeReports()
+    #expect(reports.nextErasure(rules.contents)?.order == orders[0])
+    reports.record(report { $0.awaitedSlaves = ["scs"] })
+    #expect(reports.nextErasure(rules.contents)?.order == orders[1])
+  }
+
+  @Test func restoredMastersEraseAndPurgeAgain() throws {
+    let order = try order(1)
+    _ = try receipt(purgedBy: ["mcs", "mu", "mo-1"])
+    let round = rules.contents.state.purge?.number
+    rules.contents.follow(LeaderReport(appliedIndex: 2), at: rules.now)
+    #expect(stage == .hiding && NodeReports().nextErasure(rules.contents)?.order == order)
+    report()
+    #expect(stage == .purging && rules.contents.state.purge?.number != round)
   }
 
   @Test func votersLeaveOnlyByARelease() throws {

@@ -21,6 +21,7 @@ final class Fixture: Sendable {
   let log = CapturedLog()
   let group = EventLoopGroup(count: 2)
   let clock = ManualClock()
+  let recoveryKey: RecoveryKey
   private let members: [String: Credentials]
   private let running: Locked<RunningNode>
 
@@ -30,6 +31,7 @@ final class Fixture: Sendable {
     folder = try TemporaryDirectory("kce")
     configuration = Self.configuration(folder)
     members = rules.credentials
+    recoveryKey = rules.recoveryKey
     try configuration.initialize()
     try await configuration.openStore().change { [contents = rules.contents] in $0 = contents }
     running = Locked(
@@ -42,10 +44,10 @@ final class Fixture: Sendable {
 
   func stop() async { await daemon.shutdown(graceMilliseconds: 1000) }
 
-  /// - Parameter backup: replaces the key store.
-  func restart(with backup: [UInt8]? = nil) async throws {
+  /// - Parameter older: replaces the key store.
+  func restart(with older: [UInt8]? = nil) async throws {
     await stop()
-    if let backup { try Runtime.disk.write(backup, to: configuration.storePath) }
+    if let older { try Runtime.disk.write(older, to: configuration.storePath) }
     let daemon = try await KeyControlDaemon.start(configuration, context)
     running.withLock { $0 = daemon }
   }
@@ -149,6 +151,17 @@ final class Fixture: Sendable {
       identity: try Self.identity(role, node), token: try token(role, node),
       authorityPEM: try authority().certificate.pem)
     return try folder.write("new.join", file.encoded())
+  }
+
+  func root(as role: Role = .master) async throws -> SealedBlock {
+    let channel = try channel(role, "mcs-1")
+    defer { channel.close() }
+    let call = try await channel.open(
+      KeyControlMethods.fetchRoot, CallOptions(timeout: .seconds(280)))
+    try await call.sendLast(Empty())
+    let header = try await call.receiveMessage() ?? BlockHeader()
+    let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 20)
+    return SealedBlock(name: try #require(BlockName(header.name)), bytes: bytes)
   }
 
   func fetch(

@@ -128,20 +128,6 @@ import Testing
     await fixture.stop()
   }
 
-  /// The copy reveals nothing without the seal key.
-  @Test func anOperatorCopiesTheSealedKeyStore() async throws {
-    let fixture = try await Fixture()
-    let call = try await fixture.channel(.operator, "otto").open(
-      KeyControlMethods.copyKeyStore, options)
-    try await call.sendLast(Empty())
-    let header = try #require(try await call.receiveMessage())
-    let copy = try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 20)
-    #expect(try copy == fixture.folder.read("state/key-store"))
-    let error = try await fixture.channel(of: "mo-1").refusal(KeyControlMethods.copyKeyStore)
-    #expect(error?.code == .permissionDenied)
-    await fixture.stop()
-  }
-
   /// The names of stored images are derived from it.
   @Test func theIdentityKeyIsNeverRotated() async throws {
     let fixture = try await Fixture()

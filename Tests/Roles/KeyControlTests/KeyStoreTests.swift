@@ -127,7 +127,7 @@ private struct GoldenEntropy: Entropy {
     let store = try create(at: path)
     try await store.rotate(.index)
     let secrets = Array(store.contents.secrets.values) + [sealKey.secret]
-    #expect(secrets.count == 5)
+    #expect(secrets.count == 6)
     for name in ["key-store", "key-store.previous"] {
       let bytes = Data(try folder.read(name))
       for secret in secrets {
@@ -178,6 +178,9 @@ private struct GoldenEntropy: Entropy {
     // If only the store was lost, the seal key is used again.
     let sealKey = try folder.read("seal.key")
     unlink(folder.path("state/key-store"))
+    // The sheet may be the only way back to the archive.
+    #expect(throws: KeyStoreError.self) { try configuration.initialize() }
+    unlink(configuration.sheetPath)
     try configuration.initialize()
     #expect(try folder.read("seal.key") == sealKey)
     #expect(try folder.read("state/key-store") != before)

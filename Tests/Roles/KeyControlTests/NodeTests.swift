@@ -60,7 +60,7 @@ private struct IdleService: NodeService {}
 
   @Test func aDaemonFollowsBulletinsAndRepairsAnOlderRegister() async throws {
     let (fixture, folder) = (try await Fixture(), try TemporaryDirectory("node"))
-    let backup = try fixture.folder.read("state/key-store")
+    let older = try fixture.folder.read("state/key-store")
     var slave = try await startSlave(fixture, in: folder)
     func servesThief() async throws -> Bool {
       let channel = Channel(
@@ -79,7 +79,7 @@ private struct IdleService: NodeService {}
     #expect(try await !servesThief())
     await slave.shutdown(graceMilliseconds: 0)
 
-    try await fixture.restart(with: backup)
+    try await fixture.restart(with: older)
     slave = try await startSlave(fixture, in: folder)
     #expect(try await !servesThief())
     try await eventually { try fixture.contents().member(named: "mo-1") == nil }

@@ -31,11 +31,12 @@ import Testing
     _ = try await fixture.fetch(.master, node, known: fixture.fetch(.master, node))
   }
 
-  @Test func nodesReturnTheMissingKeys() async throws {
+  @Test func noKeyIsDeliveredOrMadeUntilTheRootIsRestored() async throws {
     try await confirm()
     for kind in [KeyKind.image, .image, .threshold] { try await rotate(kind) }
     let owner = try await fixture.fetch(.imageOwner, "mo-1")
     let master = try await fixture.fetch(.master, "mcs-1")
+    let root = try await fixture.root()
     try await restartWithTheOldStore()
     for _ in 0..<2 {
       let error = await failure { try await fixture.fetch(.imageOwner, "mo-1", known: owner) }
@@ -45,8 +46,13 @@ import Testing
     #expect(await failure { try await rotate(.image) }?.reason == .keyStoreBehind)
     #expect(
       await failure { try await fixture.fetch(.imageUser, "mu-1") }?.reason == .keyStoreBehind)
-    // Only masters have the last key.
-    _ = await failure { try await fixture.fetch(.master, "mcs-1", known: master) }
+    // Its root would displace the complete one on the slaves.
+    #expect(await failure { try await fixture.root() }?.reason == .keyStoreBehind)
+    await fixture.stop()
+    try #require(RestoredKeyStore(root, key: fixture.recoveryKey)).install(
+      as: fixture.configuration)
+    try await fixture.restart()
+    _ = try await fixture.fetch(.master, "mcs-1", known: master)
     let user = try await fixture.fetch(.imageUser, "mu-1")
     #expect(user.versions(.images) == [1, 2, 3])
     #expect(user.key(.images, version: 3) == owner.key(.images, version: 3))
@@ -92,26 +98,6 @@ import Testing
     _ = try fixture.token(.slave, "scs-1")
     _ = await failure { try await fixture.fetch(.master, "mcs-1", inventory: newer) }
     #expect(try tokens.sweep() == 1)
-  }
-
-  /// Images under the other keys must stay readable when no copy has the newest key.
-  @Test func lostKeysCanBeGivenUp() async throws {
-    try await confirm()
-    try await rotate(.image)
-    let newer = try await fixture.fetch(.master, "mcs-1").inventory
-    let directory = fixture.configuration.common.stateDirectory
-    #expect(try GivenUpKeys(stateDirectory: directory).giveUp() == "")
-    try await restartWithTheOldStore()
-    #expect(
-      await failure { try await fixture.fetch(.master, "mcs-1", inventory: newer) }?.reason
-        == .keyStoreBehind)
-    await fixture.stop()
-    #expect(try GivenUpKeys(stateDirectory: directory).giveUp() == "image/2 of main:default")
-    try await fixture.restart()
-    _ = try await fixture.fetch(.master, "mcs-1", inventory: newer)
-    try await rotate(.image)
-    #expect(try await fixture.fetch(.imageOwner, "mo-1").versions(.images) == [1, 3])
-    _ = try await fixture.fetch(.master, "mcs-1", inventory: newer)
   }
 
   @Test func differentKeysWithOneVersionNeedAnOperator() async throws {

@@ -39,7 +39,7 @@ import Testing
   @Test func aRevokedKeyIsNotRenewedAfterItsRevocationHasLapsed() throws {
     try rules.revoke("scs-1")
     rules.now += 40 * TrustPolicy.day
-    try rules.contents.maintain(rules.policy, at: rules.now)
+    try rules.contents.maintain(rules.policy, at: rules.now, steady: .max)
     #expect(rules.contents.state.revocations.isEmpty)
     #expect(errorOf { try rules.renew("scs-1") }?.reason == .revoked)
   }

@@ -1,3 +1,4 @@
+import Enrollment
 import Keys
 import Messages
 import RPC
@@ -23,22 +24,21 @@ import Testing
     leader = LeaderReport(usage: closed.map { KeyUsage(key: $0) })
   }
 
-  private func retire(backup unneeded: [KnownKey]?) -> RPCError? {
-    rules.contents.state.lastBackup = unneeded.map { BackupRecord(unneededKeys: $0) }
-    return rules.refusal { [keys = rules.contents.liveKeys.filter { $0.id == first }] in
+  private func retire() -> RPCError? {
+    rules.refusal { [keys = rules.contents.liveKeys.filter { $0.id == first }] in
       try $0.retire(keys, leader: leader, at: $1)
     }
   }
 
-  @Test func retiringNeedsABackupFromAfterTheRewrap() {
-    #expect(retire(backup: nil)?.reason == .backupNeeded)
-    #expect(retire(backup: [])?.reason == .backupNeeded)
-    #expect(retire(backup: closed) == nil)
+  @Test func retiringDestroysTheKeyAndBeginsAnotherGenerationOfRoots() throws {
+    #expect(try rules.contents.root().name.generation == older.root().name.generation)
+    #expect(retire() == nil)
     #expect(rules.contents.secrets[first] == nil)
+    #expect(try rules.contents.root().name.generation != older.root().name.generation)
   }
 
   @Test func anOlderKeyStoreKeepsAKeyThatNodesCallRetired() throws {
-    #expect(retire(backup: closed) == nil)
+    #expect(retire() == nil)
     let retired = rules.contents
     rules.contents = older
     #expect(rules.contents.adoptStates(of: retired.state.keys).map(\.id) == [first])
@@ -51,22 +51,23 @@ import Testing
     var between = retired
     _ = between.adoptStates(of: rules.contents.state.keys)
     #expect(!between.state.keys.contains { $0.id == first })
-    #expect(retire(backup: rules.contents.liveKeys) == nil)
+    #expect(retire() == nil)
   }
 
-  @Test func aBackupReturnsRetiredKeysButNotThoseOfAnErasedSite() throws {
-    #expect(retire(backup: closed) == nil)
-    var erased = rules.contents
-    _ = try erased.order(ErasureOrder(site: "main", wholeSite: true), Decision(), at: rules.now)
-    #expect(erased.takeKeys(of: older, at: 0) == [])
-    #expect(rules.contents.takeKeys(of: older, at: 0).map(\.state) == [.closed])
-    #expect(rules.contents.secrets == older.secrets)
-  }
+  @Test func onlyARestoreToAnEarlierTimeRevivesARetiredKey() throws {
+    #expect(retire() == nil)
+    let before = try #require(try RestoredKeyStore(older.root(), key: rules.recoveryKey))
+    let after = try #require(try RestoredKeyStore(rules.contents.root(), key: rules.recoveryKey))
+    var plain = after
+    plain.merge(before, isLater: false)
+    #expect(plain.contents.secrets[first] == nil)
 
-  @Test func noNewKeyGetsTheNumberOfOneThatWasGivenUp() throws {
-    let lost = try rules.change { try $0.addKey(.images, at: $1) }
-    rules.contents = older
-    try rules.change { try $0.giveUp([lost], at: $1) }
-    #expect(try rules.change { try $0.addKey(.images, at: $1) }.version == lost.version + 1)
+    var earlier = before
+    for _ in 0..<2 { earlier.merge(after, isLater: true) }
+    var contents = earlier.contents
+    #expect(earlier.revived.map(\.id) == [first] && contents.secrets == older.secrets)
+    #expect(contents.adoptStates(of: rules.contents.state.keys) == [])
+    #expect(
+      try contents.signedInventory(at: 0).revision > rules.contents.signedInventory(at: 0).revision)
   }
 }

@@ -13,12 +13,14 @@ final class Rules {
   var contents: KeyStoreContents
   var now: UInt64
   let policy = TrustPolicy()
+  let recoveryKey = RecoveryKey()
   /// What each name got when it last joined.
   private(set) var credentials: [String: Credentials] = [:]
 
   init(daysAgo: UInt64 = 0, _ members: KeyValuePairs<String, Role> = [:]) throws {
     now = SystemClock().wallMilliseconds() - daysAgo * TrustPolicy.day
     contents = try KeyStoreContents(cluster: Fixture.cluster, at: now)
+    contents.use(recoveryKey, at: now)
     for (name, role) in members { try admit(role, name) }
   }
 

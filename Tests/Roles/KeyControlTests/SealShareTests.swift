@@ -1,5 +1,6 @@
 import Base
 import DaemonSupport
+import Keys
 import RPC
 import TestScheduling
 import TestSupport
@@ -63,10 +64,12 @@ import Testing
     #expect(!opens(shares([1, 2, 3, 4, 5])))
     #expect(!Runtime.disk.exists(store.path + ".previous"))
     try configuration.reseal(shares: shares([2, 4, 5], in: "new"), split: nil)
-    #expect(try configuration.openStore().contents.secrets == store.contents.secrets)
+    let secrets = try configuration.openStore().contents.secrets
+    #expect(
+      store.contents.secrets.filter { secrets[$0.key] != $0.value }.map(\.key.name) == [.root])
   }
 
-  @Test func threeOfficersUnsealABackupOnANewMachine() async throws {
+  @Test func threeOfficersUnsealACopyOnANewMachine() async throws {
     let (machine, log) = (try TemporaryDirectory(), CapturedLog())
     try machine.write("state/key-store", folder.read("state/key-store"))
     let restored = Fixture.configuration(machine)

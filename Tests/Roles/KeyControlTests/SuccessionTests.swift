@@ -29,7 +29,7 @@ import Testing
     }
     for step in 1...25 * 366 / 2 {
       rules.now += 2 * TrustPolicy.day
-      try rules.contents.maintain(rules.policy, at: rules.now)
+      try rules.contents.maintain(rules.policy, at: rules.now, steady: .max)
       for (place, old) in nodes.enumerated() {
         try #require(old.isValid(at: rules.now))
         if old.isDue(at: rules.now) { nodes[place] = try renew(old.publicKey) }
@@ -54,12 +54,69 @@ import Testing
     try rules.change { try $0.addAuthority(usedFrom: $1 + TrustPolicy.day, at: $1) }
     #expect(
       rules.refusal { try $0.addAuthority(usedFrom: $1, at: $1) }?.reason == .successionPending)
-    try rules.contents.maintain(rules.policy, at: rules.now + 59 * TrustPolicy.day)
+    try rules.contents.maintain(rules.policy, at: rules.now + 59 * TrustPolicy.day, steady: .max)
     #expect(rules.contents.secrets[KeyID(.authority, 1)] == nil)
     let (fixture, folder) = (try await Fixture(rules), try TemporaryDirectory())
     try folder.install(fixture.member("mcs-1"))
     let renewed = try await fixture.enrollment(in: folder).loadOrJoin(joinFile: nil)
     #expect(renewed.credentials.authorityPEM == (try fixture.authority().certificate.pem))
     try await fixture.channel(.client(renewed.credentials)).call(TrustMethods.report)
+  }
+
+  @Test(arguments: [1971, 2069] as [UInt64], [false, true])
+  func aWrongDateLeavesNoLastingHarm(year: UInt64, duringSuccession: Bool) throws {
+    let rules = try Rules(["mcs-1": .master, "thief": .reader])
+    try rules.revoke("thief")
+    if duringSuccession {
+      try rules.change { try $0.addAuthority(usedFrom: $1 + TrustPolicy.day, at: $1) }
+    }
+    let today = rules.now
+    let before = rules.contents
+    for steady in [0, 6 * TrustPolicy.day] {
+      rules.now = (year - 1970) * 365 * TrustPolicy.day + steady
+      try rules.contents.maintain(rules.policy, at: rules.now, steady: steady)
+      _ = try rules.renew("mcs-1")
+    }
+    rules.now = today
+    #expect(rules.contents.authorityVersion(at: today) == 1)
+    #expect(rules.contents.state.revocations == before.state.revocations)
+    var rotated = rules.contents
+    try rotated.addAuthority(usedFrom: today + 3 * TrustPolicy.day, at: today + TrustPolicy.day)
+    for _ in 0..<24 {
+      #expect(try rules.renew("mcs-1").isValid(at: rules.now))
+      rules.now += 180 * TrustPolicy.day
+      try rules.contents.maintain(rules.policy, at: rules.now, steady: .max)
+    }
+    #expect(rules.contents.trustedAuthorities.count == 1)
+  }
+
+  @Test func afterThirtyYearsOldMembersRenewAndNewOnesJoin() async throws {
+    let rules = try Rules(daysAgo: 30 * 365, ["mcs-1": .master])
+    let expired = try rules.contents.authority(at: rules.now)
+    let fixture = try await Fixture(rules)
+    let old = try TemporaryDirectory()
+    try old.install(fixture.member("mcs-1"))
+    let renewed = try await fixture.enrollment(in: old).loadOrJoin(joinFile: nil)
+    try await fixture.channel(.client(renewed.credentials)).call(TrustMethods.report)
+
+    let new = try TemporaryDirectory()
+    let request = CreateTokenRequest(roles: "scs", name: "scs-1", lifetimeSeconds: 3600)
+    let slave = try fixture.configuration.makeJoinFile(request, path: new.path("join"))
+    _ = try await fixture.enrollment(in: new, as: slave).loadOrJoin(joinFile: new.path("join"))
+
+    // Only a caller without a certificate accepts an expired authority, and only its own.
+    var outdated = renewed.credentials
+    outdated.authorityPEM = expired.certificate.pem
+    #expect(try await fixture.channel(.client(outdated)).refusal(TrustMethods.report) != nil)
+    let foreign = try Rules(daysAgo: 30 * 365).contents.authority(at: 0).certificate.pem
+    let stranger = try fixture.channel(.stranger(authorityPEM: foreign))
+    #expect(await stranger.refusal(KeyControlMethods.renew)?.isAnswer == false)
+  }
+
+  @Test func aDateIsSteadyOverRestartsUntilItJumps() throws {
+    let folder = try TemporaryDirectory()
+    let days: [UInt64] = [100, 101, 102, 9000, 9001, 103, 104]
+    let steady = days.map { SteadyDate(folder: folder.path("")).observe($0 * TrustPolicy.day) }
+    #expect(steady.map { $0 / TrustPolicy.day } == [0, 1, 2, 0, 1, 0, 1])
   }
 }

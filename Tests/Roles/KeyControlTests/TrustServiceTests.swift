@@ -120,16 +120,13 @@ import Testing
     try await count(3)
     #expect(await eva.refusal(retire, request)?.reason == .keyInUse)
     try await count(0)
-    #expect(await eva.refusal(retire, request)?.reason == .backupNeeded)
-    try await fixture.channel(.operator, "otto").call(
-      KeyControlMethods.recordBackup, BackupRecord(unneededKeys: [KnownKey(old)]))
-    let backup = try fixture.folder.read("state/key-store")
+    let older = try fixture.folder.read("state/key-store")
     try await decide(retire, request)
     #expect(try fixture.contents().secrets[old] == nil)
     #expect(try fixture.folder.files(containing: KeyStoreFormat.magic) == ["state/key-store"])
     // The masters may be as old as a restored store, so the key must not be destroyed again.
     let ring = try await fixture.fetch(.imageUser, "mu-1")
-    try await fixture.restart(with: backup)
+    try await fixture.restart(with: older)
     #expect(try await fixture.fetch(.imageUser, "mu-1", known: ring).closed.map(\.id) == [old])
     #expect(try fixture.contents().secrets[old] != nil)
   }

@@ -252,19 +252,19 @@ struct ChangingState {
     #expect(reader.restarts == 2 && reader.objects == changing.objects)
   }
 
-  /// A master that was restored from a backup has another history. The reader must discard
+  /// A master that was restored from a copy has another history. The reader must discard
   /// everything it has.
   @Test func aReaderNoticesAnotherHistory() async throws {
     var lost = try ChangingState()
     for number in 0..<3 { try await lost.store(number) }
     var (old, current) = (ChangeReader(), ChangeReader())
     try await old.read(lost.state)
-    _ = try await lost.state.writeSnapshot(to: lost.folder.path("backup.sqlite"))
+    _ = try await lost.state.writeSnapshot(to: lost.folder.path("copy.sqlite"))
     let past = lost
     for number in 3..<6 { try await lost.store(number) }
     try await current.read(lost.state)
     var restored = ChangingState(
-      try ClusterState(path: lost.folder.path("backup.sqlite")), continuing: past, seed: 900)
+      try ClusterState(path: lost.folder.path("copy.sqlite")), continuing: past, seed: 900)
     // The reader is ahead of the restored master.
     try await current.read(restored.state)
     #expect(current.restarts == 2 && current.objects == restored.objects)
@@ -273,7 +273,7 @@ struct ChangingState {
     for number in 3..<9 { try await restored.store(number + 10) }
     try await current.read(restored.state)
     #expect(current.objects == restored.objects)
-    // A reader that stopped before the backup continues.
+    // A reader that stopped before the copy continues.
     try await old.read(restored.state)
     #expect(old.restarts == 1 && old.objects == restored.objects)
   }

@@ -187,8 +187,9 @@ import Testing
   @Test func aFormerParentStaysAsLongAsTheHistoryNamesIt() async throws {
     let former = [object.commit.rows[2], SealedRow(.labels, object.patient)]
     try await sample.commit(former[1])
+    try await sample.run(until: 49)
     try await sample.commit(
-      object.commit.rows[1].next { $0.parent = other.study }, other.commit.rows[2], at: 50)
+      object.commit.rows[1].next { $0.parent = other.study }, other.commit.rows[2])
     for (time, versions) in [(49, [1]), (50, [])] as [(UInt64, [UInt32])] {
       try await sample.forget(until: time)
       for row in former { #expect(try await sample.versions(of: row) == versions) }
@@ -199,8 +200,9 @@ import Testing
   @Test func aDeletedListGoesWithItsLastFormerVersion() async throws {
     let list = SealedRow(.list, other.id)
     try await sample.commit(list)
-    try await sample.commit(list.next(), at: 10)
-    try await sample.commit(list.next().next { $0.deleted = true }, at: 20)
+    try await sample.commit(list.next())
+    try await sample.run(until: 10)
+    try await sample.commit(list.next().next { $0.deleted = true })
     try await sample.forget(until: 10)
     #expect(try await sample.versions(of: list) == [2, 3])
     try await sample.forget(until: 20)

@@ -15,13 +15,17 @@ import Testing
   private let authority: TestAuthority
   private let trail = CapturedAudit()
   private let screen: EntryScreen
-  private let now = SystemClock().wallMilliseconds()
+  private let clock = ManualClock()
+  private let applied: Locked<RunningTime>
 
   init() throws {
     authority = try TestAuthority()
+    let applied = Locked(
+      RunningTime(milliseconds: 100 * 86_400_000, dateMilliseconds: clock.wallMilliseconds()))
+    self.applied = applied
     screen = EntryScreen(
       keys: .unchanging(.master()), bulletin: Locked(authority.bulletin()), undoDays: 14,
-      audit: trail)
+      audit: trail, clock: clock, applied: { applied.withLock { $0 } })
   }
 
   private func takes(_ entry: Entry, at index: Index = 8, from role: Role) async throws -> Bool {
@@ -57,10 +61,10 @@ import Testing
   }
 
   @Test func anEarlyErasureNeedsTheOfficersSignatures() async throws {
-    let order = ErasureOrder(number: 1, site: "main", fileIDs: [[1]])
+    let order = ErasureOrder(number: 1, site: "main", subjectIDs: [[1]])
     var widened = authority.signed(order)
-    widened.fileIDs.append([2])
-    let expiry = now - 14 * 86_400_000
+    widened.subjectIDs.append([2])
+    let expiry: UInt64 = 86 * 86_400_000
     for (erase, isTaken) in [
       (EraseFiles(order: authority.signed(order)), true), (EraseFiles(order: order), false),
       (EraseFiles(order: try TestAuthority().signed(order)), false),
@@ -69,7 +73,29 @@ import Testing
     ] {
       #expect(try await takes(entry(.eraseFiles(erase)), from: .master) == isTaken, "\(erase)")
     }
-    #expect(try await !takes(entry(.tick(Empty()), at: 2 * now), from: .master))
+  }
+
+  private func takesTick(hours: UInt64, dated date: UInt64 = 0) async throws -> Bool {
+    let time = RunningTime(milliseconds: (2400 + hours) * 3_600_000, dateMilliseconds: date)
+    let tick = entry(.tick(Tick(runningMilliseconds: time.milliseconds)), at: date)
+    guard try await takes(tick, from: .master) else { return false }
+    applied.withLock { $0 = time }
+    return true
+  }
+
+  @Test func neitherSmallStepsNorFalseDatesHurryTheRunningTime() async throws {
+    for hours: UInt64 in 1...14 { #expect(try await takesTick(hours: hours) == (hours <= 12)) }
+    clock.advance(seconds: 2 * 3600)
+    #expect(try await takesTick(hours: 14, dated: 2 * clock.wallMilliseconds()))
+  }
+
+  @Test func aFollowerThatWasAwayTakesTheTicksOfThatTime() async throws {
+    let left = clock.wallMilliseconds()
+    clock.advance(seconds: 1000 * 3600)
+    for hours: UInt64 in [1, 500, 1000] {
+      #expect(try await takesTick(hours: hours, dated: left + hours * 3_600_000))
+    }
+    #expect(try await !takesTick(hours: 1013))
   }
 
   @Test func aMasterAuditsEachErasureAndTheObjectsThatASnapshotLacks() async throws {
@@ -82,11 +108,11 @@ import Testing
       (uploads + [.erase(objects[0].id)]).map { LogCommand(command: $0) }, first: 1)
     try await state.install(folder.path("snapshot"), base: empty)
     #expect(trail.events.map(\.files) == objects.map { [$0.fileID] })
-    #expect(trail.events.map(\.isAlarm) == [false, true])
+    #expect(trail.events.map(\.isAlarm) == [true, true])
   }
 
   @Test func historyGoesOnlyAfterUndoDaysOrWithItsKey() async throws {
-    let expiry = now - 14 * 86_400_000
+    let expiry: UInt64 = 86 * 86_400_000
     for (forget, isTaken) in [
       (ForgetHistory(replacedUntilMilliseconds: expiry), true),
       (ForgetHistory(replacedUntilMilliseconds: expiry + 86_400_000), false),

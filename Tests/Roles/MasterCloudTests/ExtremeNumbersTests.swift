@@ -89,7 +89,7 @@ import Testing
     _ = try await object.put(on: harness.channel(.imageOwner, "mo-1"))
     for slave in harness.slaves {
       let channel = TestServers.network.channel(
-        to: slave.address.address, as: try harness.authority.identity(.master, "mcs-1"),
+        to: slave.address.address, as: try harness.authority.identity(.master, "mcs-9"),
         expecting: PeerExpectation(cluster: harness.authority.cluster, role: .slave),
         group: harness.group, logger: harness.logger)
       let put = PutShadowHeader(name: [UInt8](repeating: 9, count: 16), bodyBytes: 100)
@@ -98,12 +98,20 @@ import Testing
         limit: Self.limit)
       let get = GetShadowRequest(names: [put.name])
       await channel.storm(SlaveCloudMethods.getShadow, like: get, limit: Self.limit)
-      let delete = DeleteShadowsRequest(names: [put.name])
+      let delete = ShadowNames(names: [put.name])
       await channel.storm(SlaveCloudMethods.deleteShadows, like: delete, limit: Self.limit)
       await channel.storm(
         SlaveCloudMethods.listShadows, like: ListShadowsRequest(), limit: Self.limit)
       await channel.storm(
-        SlaveCloudMethods.listBadShadows, like: ListShadowsRequest(), limit: Self.limit)
+        SlaveCloudMethods.listShadows, like: ListShadowsRequest(bad: true), limit: Self.limit)
+      let name = [0, 0, 0, 1] + [UInt8](repeating: 0, count: 28)
+      await channel.storm(
+        SlaveCloudMethods.putBlocks,
+        like: PutBlocksHeader(blocks: [BlockHeader(name: name, sizeBytes: 3)]), bulk: [1, 2, 3],
+        limit: Self.limit)
+      let block = BlockRequest(key: name + sha256([1, 2, 3]).prefix(16))
+      await channel.storm(SlaveCloudMethods.getBlock, like: block, limit: Self.limit)
+      await channel.storm(SlaveCloudMethods.listBlocks, like: block, limit: Self.limit)
       await slave.kill()
       try slave.restart(verifying: true)
     }
@@ -111,8 +119,8 @@ import Testing
       try await fetch(object.fileID, on: harness.channel(.imageUser, "mu-1")).bytes
         == object.sealed
     }
-    // A replaced master tells all slaves that the other masters have an older copy. An operator
-    // must be able to resolve that.
+    // A replaced master tells all slaves that the other masters have an older copy. Its marks end
+    // with its membership.
     for slave in harness.slaves {
       let channel = TestServers.network.channel(
         to: slave.address.address, as: try harness.authority.identity(.master, "mcs-9"),
@@ -120,13 +128,9 @@ import Testing
         group: harness.group, logger: harness.logger)
       let request = MasterMark(changeHistory: [UInt8](repeating: 1, count: 8))
       await channel.storm(SlaveCloudMethods.keepMark, like: request, limit: Self.limit)
+      slave.follow(Bulletin(voters: ["mcs-1"]))
     }
-    let person = try harness.channel(.operator, "alice")
     try await harness.master.poller.poll()
-    _ = await rpcError {
-      try await person.unary(
-        MasterCloudMethods.acceptState, Empty(), CallOptions(timeout: .seconds(30)))
-    }
     #expect(
       try await fetch(object.fileID, on: harness.channel(.imageUser, "mu-1")).bytes
         == object.sealed)

@@ -34,14 +34,7 @@ import Testing
     let places = try #require(try await harness.master.state.object(object.id)).placements
     for place in places.prefix(count) {
       let slave = try #require(harness.slaves.first { $0.node == place.slave })
-      // A deleted shadow can still be read, so the slave must destroy it.
-      slave.follow(harness.authority.bulletin())
-      let order = harness.authority.signed(
-        ErasureOrder(number: 1, site: "main", wholeSite: true))
-      let request = DeleteShadowsRequest(
-        names: [place.name], order: order, site: "main", ids: [object.id])
-      let reply = try await harness.channel(to: slave).ask(SlaveCloudMethods.deleteShadows, request)
-      #expect(reply.destroyed == 1)
+      try await slave.destroy(place.name)
     }
     return Array(places.prefix(count))
   }

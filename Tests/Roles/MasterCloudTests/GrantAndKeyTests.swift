@@ -89,8 +89,11 @@ import Testing
     let objects = try await [harness.store(SampleObject(1)), harness.store(SampleObject(2))]
     try await harness.owner.remove(objects[1])
     try await publish(.master(thresholds: 1...2, closed: [.threshold]))
-    #expect(await usage() == [2])
+    let blocks = try await harness.master.journal.status().blocks
+    #expect(await usage() == [2 + blocks])
     try await harness.master.upkeep.rewrapThresholds()
+    #expect(await usage() == [blocks])
+    try await harness.master.journal.checkpointIfDue(at: SystemClock().wallMilliseconds())
     #expect(await usage() == [0])
     let again = try await harness.restart(keys: .unchanging(.master(thresholds: 2...2))) {
       $0.undoDays = 14

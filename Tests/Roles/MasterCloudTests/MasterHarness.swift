@@ -7,12 +7,12 @@ import RPC
 import RPCTesting
 import SegmentStore
 import Shadows
-import SlaveCloud
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 @testable import MasterState
+@testable import SlaveCloud
 
 /// The in-process network of the tests. Each server gets an address of its own.
 enum TestServers {
@@ -96,6 +96,11 @@ final class TestSlave: Sendable {
 
   func follow(_ bulletin: Bulletin) { running.withLock { $0 }?.service.follow(bulletin) }
 
+  /// Removes a shadow for good. One that a master has deleted can still be read.
+  func destroy(_ name: [UInt8]) async throws {
+    try await running.withLock { $0 }?.service.maintenance.segments.parts.delete(name)
+  }
+
   /// Stops the slave like a crash: connections break and calls get no answer.
   func kill() async {
     let running = self.running.withLock { running in
@@ -131,16 +136,22 @@ final class SlowSlave: Sendable {
       SlaveStatusReply(
         freeBytes: 1 << 40, readOnly: !problem.isEmpty, readOnlyReason: problem, mark: mark)
     }
-    router.unary(SlaveCloudMethods.deleteShadows) { _, _ in DeleteShadowsReply() }
-    router.unary(SlaveCloudMethods.findShadows) { [whenSearched] _, _ in
+    router.unary(SlaveCloudMethods.deleteShadows) { _, _ in Empty() }
+    router.unary(SlaveCloudMethods.listShadows) { [whenSearched] request, _ in
+      if request.prefixes.isEmpty { throw RPCError(.unimplemented, "it only searches") }
       try await whenSearched.withLock { $0 }()
-      return ShadowNames()
+      return ListShadowsReply()
     }
     router.streaming(SlaveCloudMethods.putShadow) { call in
       let header = try await call.receiveMessage()
       _ = try await call.receiveBulk(count: header.bodyBytes, maximum: 1 << 30)
       if !takesShadows { try await Task.sleep(for: .seconds(3600)) }
       try await call.send(PutShadowReply())
+    }
+    router.streaming(SlaveCloudMethods.putBlocks) { call in
+      let count = try await call.receiveMessage().blocks.map(\.sizeBytes).reduce(0, +)
+      _ = try await call.receiveBulk(count: count, maximum: 1 << 30)
+      try await call.send(Empty())
     }
     router.streaming(SlaveCloudMethods.getShadow) { [asked] _ in
       asked.withLock { $0 += 1 }
@@ -326,8 +337,8 @@ extension LogCommand.Command {
   /// Erases the first file of an object of the site "main" by an order of its own.
   static func erase(_ id: [UInt8], order number: UInt64 = .random(in: 1...1 << 60)) -> Self {
     let ids = [id.marked(0xF)]
-    let order = ErasureOrder(number: number, site: "main", fileIDs: ids)
-    return .eraseFiles(EraseFiles(fileIDs: ids, order: order, completesOrder: true))
+    let order = ErasureOrder(number: number, site: "main", subjectIDs: ids)
+    return .eraseFiles(EraseFiles(order: order))
   }
 }
 

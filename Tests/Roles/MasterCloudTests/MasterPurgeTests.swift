@@ -30,15 +30,13 @@ import Testing
     for object in objects { #expect(try await again.returns(object)) }
   }
 
-  @Test func oldFoldersAreNamedAndARunningBackupFailsThePurge() async throws {
+  @Test func oldFoldersAreNamed() async throws {
     let harness = try await MasterHarness(slaves: 3, background: false)
     try harness.directory.write("recovery.old/state.sqlite", [1])
     #expect(
       try await harness.master.purge(through: 0).map { $0.contains("recovery.old") } == [
         true
       ])
-    try harness.directory.write(StateBackup.backupFile, [1])
-    #expect(await rpcError { try await harness.master.purge(through: 0) }?.reason == .notPurged)
   }
 
   /// With `secure_delete` alone, some of the deleted rows stay in the file.

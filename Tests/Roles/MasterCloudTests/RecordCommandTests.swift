@@ -75,7 +75,7 @@ import Testing
 
   @Test func aBackdatedRemovalDoesNotExpireEarly() async throws {
     try await sample.store(object)
-    try await sample.apply(.tick(Empty()), at: 5000)
+    for time: UInt64 in [4999, 1] { try await sample.run(until: time) }
     try await sample.commit(object.removal, at: 1)
     try await sample.expire(object, until: 4999)
     try await sample.forget(until: 4999)
@@ -194,8 +194,8 @@ import Testing
         let fresh = try await SampleState()
         _ = try await fresh.state.apply(
           (object.upload() + [late[0]]).map { LogCommand(command: $0) } + [variant], first: 1)
-        let ids = try await fresh.records().map(\.objectID)
-        try await fresh.apply(.eraseFiles(EraseFiles(order: order, objectIDs: ids)))
+
+        try await fresh.apply(.eraseFiles(EraseFiles(order: order)))
         #expect(try await fresh.state.sites().first { $0.site == "main" }?.files == 0)
       }
     }

@@ -21,131 +21,33 @@ private let moves = [
   ("recovery/raft.new", "raft"),
 ]
 
-/// The recovery of a cluster from what one master has.
+/// The installation of a restored state at a master.
 @Suite(.calls) struct RecoveryTests {
-  private static let voters = [Voter(id: "mcs-1", role: .data)]
-
-  private static func start(_ harness: MasterHarness) async throws -> MasterHarness {
-    try await MasterHarness(
-      authority: harness.authority, directory: harness.directory, reusing: harness.slaves,
-      keys: harness.keys, background: false)
+  private func recovery(of harness: MasterHarness) throws -> MasterRecovery {
+    try MasterRecovery(
+      directory: harness.directory.path, cluster: harness.authority.cluster, node: "mcs-1",
+      voters: [])
   }
 
-  /// A stopped master with two objects, and a copy of its state that has only the first one.
-  private struct Stopped {
-    let objects = [SampleObject(seed: 1, bytes: 3000), SampleObject(seed: 2, bytes: 3000)]
-    let harness: MasterHarness
-    let copies: TemporaryDirectory
-    /// Keeps the write-ahead log in place, as a crash does.
-    let reader: Database
-
-    init() async throws {
-      let before = try await MasterHarness(background: false)
-      _ = try await objects[0].put(on: before.channel(.imageOwner, "mo-1"))
-      await before.stop()
-      copies = try TemporaryDirectory("copies")
-      try FileManager.default.copyItem(
-        atPath: before.directory.path("state.sqlite"), toPath: copies.path("state.sqlite"))
-      harness = try await RecoveryTests.start(before)
-      _ = try await objects[1].put(on: harness.channel(.imageOwner, "mo-1"))
-      reader = try Database(path: harness.directory.path("state.sqlite"))
-      await harness.stop()
+  @Test(arguments: 0...moves.count)
+  func aCrashAfterTheDecisionIsCompletedAtTheNextStart(doneMoves: Int) async throws {
+    let harness = try await MasterHarness(slaves: 3, background: false)
+    let object = try await harness.store(SampleObject(1))
+    await harness.stop()
+    let directory = harness.directory
+    try directory.write("built.sqlite", directory.read("state.sqlite"))
+    try directory.write("state.sqlite-wal", [1])
+    try await recovery(of: harness).install(stateAt: directory.path("built.sqlite"))
+    for (source, target) in (moves.dropFirst(doneMoves) + [("recovery", "recovery.old")]).reversed()
+    {
+      try Runtime.disk.rename(directory.path(target), to: directory.path(source))
     }
 
-    func recovery(node: String = "mcs-1", in directory: String? = nil) throws -> MasterRecovery {
-      try MasterRecovery(
-        directory: directory ?? harness.directory.path, cluster: harness.authority.cluster,
-        node: node)
-    }
-
-    func expectObjects(_ count: Int, after harness: MasterHarness) async throws {
-      let user = try harness.channel(.imageUser, "mu-1")
-      for object in objects.prefix(count) {
-        #expect(try await fetch(object.fileID, on: user).bytes == object.sealed)
-      }
-      #expect(try await harness.master.state.counts().files == UInt64(count))
-    }
-  }
-
-  @Test func aSurvivorContinuesWithAllObjectsAndANewLog() async throws {
-    let stopped = try await Stopped()
-    let recovery = try stopped.recovery()
-    let plan = try await recovery.prepare(from: nil, log: nil, voters: Self.voters)
-    #expect(plan.files == 2)
-    #expect(plan.hasOwnLog)
-    #expect(plan.before.voters.map(\.id) == ["mcs-1"])
-    try await recovery.commit(insteadOf: nil)
-    let again = try await Self.start(stopped.harness)
-    try await stopped.expectObjects(2, after: again)
-    let membership = await again.master.voter.driver.status().membership
-    #expect(membership.logIdentity > Membership.firstLogIdentity)
-    await again.stopAll()
-  }
-
-  @Test func aDiscardedRecoveryChangesNothing() async throws {
-    let stopped = try await Stopped()
-    let recovery = try stopped.recovery()
-    let plan = try await recovery.prepare(
-      from: stopped.copies.path("state.sqlite"), log: nil, voters: Self.voters)
-    // The master's own log continues the copy.
-    #expect(plan.files == 2)
-    #expect(plan.applied > 0)
-    try await recovery.discard()
-    let again = try await Self.start(stopped.harness)
-    try await stopped.expectObjects(2, after: again)
-    let membership = await again.master.voter.driver.status().membership
-    #expect(membership.logIdentity == Membership.firstLogIdentity)
-    await again.stopAll()
-  }
-
-  /// The log of another voter, as from the witness, has what the backup lacks.
-  @Test(arguments: [false, true]) func aNewMasterStartsFromABackupAndALog(
-    hasLog: Bool
-  ) async throws {
-    let stopped = try await Stopped()
-    let new = try TemporaryDirectory("new")
-    let log = stopped.copies.path("raft")
-    try FileManager.default.copyItem(atPath: stopped.harness.directory.path("raft"), toPath: log)
-    let recovery = try stopped.recovery(node: "mcs-3", in: new.path)
-    let plan = try await recovery.prepare(
-      from: stopped.copies.path("state.sqlite"), log: hasLog ? log : nil,
-      voters: [Voter(id: "mcs-3", role: .data)])
-    #expect(plan.files == (hasLog ? 2 : 1))
-    #expect(!plan.hasOwnLog)
-    try await recovery.commit(insteadOf: nil)
-    let state = try ClusterState(path: new.path("state.sqlite"))
-    let base = try await state.base()
-    #expect(base.position == plan.last)
-    #expect(base.membership.voters.map(\.id) == ["mcs-3"])
-    #expect(base.membership.removed == ["mcs-1"])
-    let (journal, stored) = try Journal.open(
-      directory: new.path("raft"), disk: SystemDisk(), cluster: stopped.harness.authority.cluster,
-      node: "mcs-3")
-    await journal.close()
-    #expect(stored.base == base)
-    #expect(stored.hardState.term > base.position.term)
-    for slave in stopped.harness.slaves { await slave.kill() }
-  }
-
-  @Test(arguments: 0...moves.count) func aCrashAfterTheDecisionIsCompletedAtTheNextStart(
-    doneMoves: Int
-  ) async throws {
-    let stopped = try await Stopped()
-    let recovery = try stopped.recovery()
-    _ = try await recovery.prepare(from: nil, log: nil, voters: Self.voters)
-    let (directory, files) = (stopped.harness.directory, FileManager.default)
-    try files.moveItem(
-      atPath: directory.path("recovery.new"), toPath: directory.path("recovery"))
-    try await recovery.discard()
-    for (source, target) in moves.prefix(doneMoves)
-    where files.fileExists(atPath: directory.path(source)) {
-      try files.moveItem(atPath: directory.path(source), toPath: directory.path(target))
-    }
-    let again = try await Self.start(stopped.harness)
-    try await stopped.expectObjects(2, after: again)
-    #expect(!files.fileExists(atPath: directory.path("recovery")))
-    for name in ["state.sqlite", "raft"] {
-      #expect(files.fileExists(atPath: directory.path("recovery.old/" + name)))
+    let again = try await harness.restart(background: false)
+    #expect(try await again.returns(object))
+    #expect(!Runtime.disk.exists(directory.path("recovery")))
+    for name in ["state.sqlite", "state.sqlite-wal", "raft"] {
+      #expect(Runtime.disk.exists(directory.path("recovery.old/" + name)))
     }
     let membership = await again.master.voter.driver.status().membership
     #expect(membership.logIdentity > Membership.firstLogIdentity)
@@ -166,10 +68,7 @@ private let moves = [
 
   @Test func aRunningMasterCannotBeRecovered() async throws {
     let harness = try await MasterHarness(slaves: 1, background: false)
-    let error = #expect(throws: RPCError.self) {
-      try MasterRecovery(
-        directory: harness.directory.path, cluster: harness.authority.cluster, node: "mcs-1")
-    }
+    let error = #expect(throws: RPCError.self) { try recovery(of: harness) }
     #expect(error?.reason == .inUse)
     await harness.stopAll()
   }
@@ -206,14 +105,13 @@ private let moves = [
       Issue.record("the shadow cannot be read")
       return
     }
-    let name = ShadowName(id: stored.record.objectID, site: "main", slave: free).make(
-      storedAt: 0)
+    let name = ShadowName(id: stored.record.objectID, site: "main", slave: free).make()
     let options = CallOptions(timeout: .seconds(60))
     try await ShadowWriter(slaves: harness.master.slaves).write(
-      ShadowBody(shadow.body), named: name, contents: ShadowContents(), to: free, options)
+      ShadowBody(shadow.body), named: name, to: free, options)
     // Its old slave is gone, and a thief has deleted it on the new one.
     _ = try await harness.master.slaves.channel(to: free).unary(
-      SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [name]), options)
+      SlaveCloudMethods.deleteShadows, ShadowNames(names: [name]), options)
     try await harness.channel(.operator, "alice").ask(
       MasterCloudMethods.setSlaveCondition,
       SetSlaveConditionRequest(slave: old.slave, condition: .lost))
@@ -232,20 +130,4 @@ private let moves = [
     await harness.stopAll()
   }
 
-  @Test func theStateIsCopiedWhileTheMasterServes() async throws {
-    let harness = try await MasterHarness(background: false)
-    _ = try await SampleObject(seed: 1, bytes: 3000).put(on: harness.channel(.imageOwner, "mo-1"))
-    let call = try await harness.channel(.operator, "alice").open(
-      MasterCloudMethods.copyState, CallOptions(timeout: .seconds(30)))
-    try await call.sendLast(Empty())
-    let header = try #require(try await call.receiveMessage())
-    let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 26)
-    #expect(sha256(bytes) == header.digest)
-    #expect(header.files == 1)
-    let copies = try TemporaryDirectory("copies")
-    try copies.write("state.sqlite", bytes)
-    #expect(
-      try StateMachine(path: copies.path("state.sqlite")).appliedIndex() == header.appliedIndex)
-    await harness.stopAll()
-  }
 }

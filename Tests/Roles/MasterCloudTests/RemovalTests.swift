@@ -25,20 +25,27 @@ import Testing
     for slave in harness.slaves { slave.follow(harness.authority.bulletin()) }
   }
 
-  /// Works on the order from its beginning, as a new leader does.
-  private func carryOut(_ unsigned: ErasureOrder) async throws -> ErasureOutcome? {
-    let order = harness.authority.signed(unsigned)
-    for announced in [nil, order] { _ = await harness.master.leaderReport(erasure: announced) }
+  /// Works on a stage from its beginning, as a new leader does, and sweeps.
+  private func carryOut(
+    _ order: ErasureOrder, _ stage: ErasureStage = .hiding, after last: ErasureOutcome? = nil
+  ) async throws -> ErasureOutcome? {
+    let erasure = Erasure(order: order, outcome: last, stage: stage)
+    for announced in [nil, erasure] { _ = await harness.master.leaderReport(erasure: announced) }
     try await harness.master.erasures.carryOut()
-    return await harness.master.leaderReport(erasure: order)?.erasure
+    try await harness.master.sweeper.sweep()
+    return await harness.master.leaderReport(erasure: erasure)?.erasure
   }
 
-  /// The sweep would move a shadow that returns to the trash, where no receipt names it.
-  @Test func anErasureLeavesNothingToTheSweep() async throws {
-    _ = try await carryOut(ErasureOrder(number: 1, site: "main", fileIDs: [object.fileID]))
-    for slave in ["scs-1", "scs-2", "scs-3"] {
-      #expect(try await harness.master.state.garbageCount(on: slave) == 0)
-    }
+  @Test func anErasureWaitsForTheRewriteTheSweepAndTheSlavesUndoDays() async throws {
+    let pair = try await harness.store(SampleObject(2, files: 2))
+    let order = ErasureOrder(number: 1, site: "main", subjectIDs: [pair.fileID])
+    _ = try await carryOut(order)
+    #expect(try await carryOut(order, .deleting)?.awaitedObjects == [pair.id])
+    try await harness.master.log.propose(.erase(pair.record.files[1].fileID)).check()
+    #expect(try await carryOut(order, .deleting)?.awaitedSlaves.count == 3)
+    let deleted = try await carryOut(order, .deleting)
+    #expect(deleted?.awaitedSlaves == [] && deleted?.deletions.count == 3)
+    #expect(try await carryOut(order, .waiting, after: deleted)?.awaitedSlaves.count == 3)
   }
 
   @Test func anErasureDuringARepairLeavesNoBadShadow() async throws {
@@ -70,17 +77,20 @@ import Testing
     #expect(try await again.user.paths(to: object) == everywhere)
   }
 
+  private func expire(at runningTime: UInt64) async throws {
+    try await harness.master.log.propose(.tick(Tick(runningMilliseconds: runningTime))).check()
+    try await harness.master.expiry.run()
+  }
+
   @Test func aRemovedObjectIsErasedAfterFourteenDays() async throws {
     let kept = try await harness.store(SampleObject(2))
     try await harness.owner.remove(object)
-    let list = try await harness.owner.ask(MasterCloudMethods.listFiles, .init(removed: true))
-    let removed = try #require(list.records.first?.files.first)
+    try await expire(at: 1)
     // A later version of the row does not change the time.
     try await harness.owner.remove(object)
-    let end = removed.removedAtMilliseconds + 14 * 86_400_000
-    try await harness.master.upkeep.eraseExpired(at: end - 1)
+    try await expire(at: 14 * 86_400_000)
     #expect(try await harness.master.state.counts().removedFiles == 1)
-    try await harness.master.upkeep.eraseExpired(at: end)
+    try await expire(at: 14 * 86_400_000 + 1)
     #expect(
       try await harness.owner.rows(.sinceMilliseconds(0)).map(\.id) == kept.commit.rows.map(\.id))
     #expect(try await harness.master.state.counts().pendingDeletions == 3)
@@ -92,7 +102,7 @@ import Testing
     let copy = try await harness.store(object.copy(2))
     let list = try await harness.owner.ask(MasterCloudMethods.listFiles, .init(removed: true))
     #expect(list.records.isEmpty)
-    try await harness.master.upkeep.eraseExpired(at: 1 << 50)
+    try await expire(at: 1 << 50)
     #expect(try await harness.master.state.counts().removedFiles == 0)
     #expect(try await harness.returns(copy))
   }
@@ -114,7 +124,7 @@ import Testing
     let (slave, trail) = (harness.slaves[0], CapturedAudit())
     let thief = try harness.channel(to: slave)
     let names = try await thief.ask(SlaveCloudMethods.listShadows, ListShadowsRequest()).names
-    try await thief.ask(SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: names))
+    try await thief.ask(SlaveCloudMethods.deleteShadows, ShadowNames(names: names))
     #expect(try await harness.shadows(on: slave) == 0)
     let result = try await harness.audit(trail: trail).run(slave.node)
     #expect((result.restored, result.missing) == (1, 0))
@@ -125,30 +135,32 @@ import Testing
   @Test func aFollowerNoticesWhatAStolenLeaderHides() async throws {
     let (trail, master) = (CapturedAudit(), harness.master)
     let checks = FollowerChecks(
-      audit: harness.audit(trail: trail), fetches: master.fetches, leadership: master.leadership)
+      audit: harness.audit(trail: trail), leadership: master.leadership)
     await checks.auditSlaves()
-    try await checks.fetchRandomObject()
+    await checks.checkDeletions()
     #expect(trail.alarms == [])
     let stored = try #require(try await master.state.object(object.id))
     let slave = try #require(harness.slaves.first { $0.node == stored.placements[0].slave })
     try await harness.channel(to: slave).ask(
-      SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [stored.placements[0].name]))
-    let garbage = ResealThreshold(
-      objectID: object.id, epoch: stored.epoch,
-      encryptedThreshold: stored.encryptedThreshold.dropLast(4) + [0, 0, 0, 0])
-    try await master.log.propose(.resealThreshold(garbage)).check()
+      SlaveCloudMethods.deleteShadows, ShadowNames(names: [stored.placements[0].name]))
     await checks.auditSlaves()
-    try await checks.fetchRandomObject()
-    #expect(trail.alarms.map(\.action) == ["shadows missing", "files unreadable"])
+    #expect(trail.alarms.map(\.action) == ["shadows missing"])
+    // The first check may have met a state that is behind.
+    await checks.checkDeletions()
+    #expect(trail.alarms.count == 1)
     #expect(try await harness.shadows(on: slave) == 0)
+    for _ in 0..<2 { await checks.checkDeletions() }
+    #expect(trail.alarms.map(\.isLoss) == [true, true])
+    #expect(try await harness.shadows(on: slave) == 1, "this master leads, and takes it back")
   }
 
   @Test func anOrderErasesOnlyObjectsOfItsSiteAndEachIDOnce() async throws {
     let foreign = SampleObject(2)
     _ = try await foreign.put(on: harness.channel(.imageOwner, "north/mo-1"))
     let order = ErasureOrder(
-      number: 5, site: "main", fileIDs: [object.fileID, foreign.fileID, object.fileID])
-    let expected = ErasureOutcome(number: 5, erasedFiles: 1, unknownIDs: [foreign.fileID])
+      number: 5, site: "main", subjectIDs: [object.fileID, foreign.fileID, object.fileID])
+    let expected = ErasureOutcome(
+      number: 5, erasedFiles: 1, unknownIDs: [foreign.fileID], undoDays: 14)
     #expect(try await carryOut(order) == expected)
     #expect(try await harness.master.state.object(object.id) == nil)
     #expect(try await harness.shadowsOnSlaves() == 3)

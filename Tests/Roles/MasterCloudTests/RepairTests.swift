@@ -267,7 +267,7 @@ import Testing
     _ = try await Self.put(2, on: harness)
     let before = try await harness.shadows(on: harness.slaves[0])
     try await ShadowWriter(slaves: harness.master.slaves).write(
-      ShadowBody([1, 2, 3]), named: [UInt8](repeating: 9, count: 16), contents: ShadowContents(),
+      ShadowBody([1, 2, 3]), named: [UInt8](repeating: 9, count: 16),
       to: "scs-1",
       CallOptions(timeout: .seconds(60)))
     try await harness.repairRound()

@@ -27,6 +27,7 @@ import Testing
       try FileManager.default.copyItem(atPath: before.directory.path, toPath: copy.path("master"))
       harness = try await before.restart(background: false)
       _ = try await second.put(on: harness.owner)
+      try await harness.master.journal.compare()
       // This poll sends the slaves the new mark.
       try await harness.master.poller.poll()
       await harness.stop()
@@ -46,28 +47,19 @@ import Testing
     ).alarm
   }
 
-  @Test func aRestoredMasterRefusesCallsUntilAnOperatorAccepts() async throws {
+  @Test func anOlderCopyRefusesCallsAndLeavesTheJournalAlone() async throws {
     let restored = try await Restored()
     let old = try await restored.restartWithTheCopy()
-    let person = try old.channel(.operator, "alice")
+    let slave = try old.channel(to: old.slaves[0])
+    let blocks = try await slave.ask(SlaveCloudMethods.listBlocks, BlockRequest()).keys
     let id = restored.first.fileID
     #expect(await rpcError { try await fetch(id, on: old.user) }?.reason == .stateOutdated)
     let refused = await rpcError { try await restored.second.put(on: old.owner) }
     #expect(refused?.reason == .stateOutdated)
     #expect(try await Self.alarm(old).contains("restored from an older copy"))
 
-    _ = try await person.unary(MasterCloudMethods.acceptState, Empty(), Self.options)
-    #expect(try await Self.alarm(old) == "")
-    #expect(try await old.returns(restored.first))
-    _ = try await restored.second.put(on: old.owner)
-    // The slaves now have the mark of the accepted state.
-    try await old.master.poller.poll()
-    let again = try await old.restart(background: false)
-    #expect(try await again.returns(restored.second))
-    await again.stop()
-    // The copy is older than the accepted state.
-    let older = try await restored.restartWithTheCopy()
-    #expect(try await Self.alarm(older).contains("restored from an older copy"))
+    await #expect(throws: RPCError.self) { try await old.master.journal.compare() }
+    #expect(try await slave.ask(SlaveCloudMethods.listBlocks, BlockRequest()).keys == blocks)
   }
 
   /// The master ends like after a power failure, before it has sent the slaves any mark.
@@ -83,17 +75,6 @@ import Testing
       authority: later.authority, directory: copy, reusing: later.slaves,
       background: false)
     #expect(try await Self.alarm(old).contains("restored from an older copy"))
-  }
-
-  @Test func acceptingACurrentStateIsRefused() async throws {
-    let harness = try await MasterHarness(background: false)
-    _ = try await SampleObject(seed: 1, bytes: 100).put(on: harness.owner)
-    try await harness.master.poller.poll()
-    let person = try harness.channel(.operator, "alice")
-    let error = await rpcError {
-      try await person.unary(MasterCloudMethods.acceptState, Empty(), Self.options)
-    }
-    #expect(error?.reason == .nothingToAccept)
   }
 
   /// Most slaves have marks that no master ever sent.

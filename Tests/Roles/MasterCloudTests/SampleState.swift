@@ -57,6 +57,10 @@ struct SampleState {
         EraseFiles(fileIDs: object.record.files.map(\.fileID), removedUntilMilliseconds: time)))
   }
 
+  func run(until time: UInt64) async throws {
+    try await apply(.tick(Tick(runningMilliseconds: time)))
+  }
+
   func forget(until time: UInt64) async throws {
     try await apply(.forgetHistory(ForgetHistory(replacedUntilMilliseconds: time)))
   }

@@ -43,12 +43,11 @@ import Testing
     let named = numbers.map { ids[$0] }
     let erase = EraseFiles(
       fileIDs: named, removedUntilMilliseconds: .max >> 1,
-      order: order.map { ErasureOrder(number: $0, site: "main", fileIDs: named) },
-      completesOrder: true)
+      order: order.map { ErasureOrder(number: $0, site: "main", subjectIDs: named) })
     try await harness.master.log.propose(.eraseFiles(erase)).check()
   }
 
-  @Test func repairSkipsAnErasedFileAndRebuildsTheOthers() async throws {
+  @Test func anObjectWithErasedFilesIsRepairedUntilItIsWrittenAnew() async throws {
     let harness = try await harness()
     _ = try await object.put(on: harness.owner)
     #expect(await intact(harness) == [0, 1, 2, 3, 4])

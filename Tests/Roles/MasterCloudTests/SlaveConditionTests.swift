@@ -226,7 +226,7 @@ extension RepairTests {
     #expect(!harness.accepts("scs-4", for: .repair))
     let refusal = await rpcError {
       try await ShadowWriter(slaves: harness.master.slaves).write(
-        ShadowBody([1]), named: [UInt8](repeating: 8, count: 16), contents: ShadowContents(),
+        ShadowBody([1]), named: [UInt8](repeating: 8, count: 16),
         to: "scs-4",
         CallOptions(timeout: .seconds(60)))
     }

@@ -34,6 +34,8 @@ actor CrashingLog: ReplicatedLog {
     try await inner.readBarrier(noOlderThan: milliseconds)
   }
   func readBarrier() async throws(RPCError) {}
+  func flushJournal() async throws(RPCError) { try await inner.flushJournal() }
+
   func close() async {}
 }
 

@@ -67,7 +67,7 @@ import Testing
     try await call.finishSending()
     #expect(((try? await call.receiveOnly()) != nil) == isComplete)
     #expect(try await listed(slave).count == (isComplete ? 1 : 0))
-    try await slave.call(SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [name]))
+    try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [name]))
     let status = await slave.service.status()
     #expect((status.shadows, status.deletedShadows, status.storedBytes) == (0, 1, 0))
     let sample = Array(body[Self.part...].prefix(32))

@@ -70,6 +70,7 @@ struct ServedSlave {
   /// Whether a file has these bytes after the expiry and a purge.
   func keeps(_ body: [UInt8]) async throws -> Bool {
     try await service.maintenance.expire()
+    try await service.journalMaintenance.expire()
     _ = try await service.purge(through: 0)
     return try !directory.files(containing: body).isEmpty
   }

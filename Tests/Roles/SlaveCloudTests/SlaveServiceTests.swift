@@ -47,7 +47,9 @@ import Testing
     var settings = Self.settings
     settings.scrubBytesPerSecond = scrubBytesPerSecond
     return SegmentMaintenance(
-      segments: segments, configuration: settings, workers: Workers(logger: log.logger))
+      segments: segments, configuration: settings, workers: Workers(logger: log.logger),
+      running: RunningClock(in: segments.store, lastDeletion: nil, clock: SystemClock()), audit: nil
+    )
   }
 
   private func name(_ number: Int) -> [UInt8] {
@@ -169,15 +171,14 @@ import Testing
     let call = try await channel.open(SlaveCloudMethods.getShadow, options)
     try await call.sendLast(GetShadowRequest(names: [name(1)]))
     await #expect(throws: RPCError.self) { _ = try await call.receiveMessage() }
-    let list = ListShadowsRequest(limit: 10)
+    let list = ListShadowsRequest(limit: 10, bad: true)
     #expect(
-      try await channel.unary(SlaveCloudMethods.listBadShadows, list, options).names == [name(1)])
+      try await channel.unary(SlaveCloudMethods.listShadows, list, options).names == [name(1)])
     let status = try await channel.unary(SlaveCloudMethods.slaveStatus, Empty(), options)
     #expect(status.badShadows == 1 && status.damages == 1 && status.shadows == 20)
-    let deletion = DeleteShadowsRequest(names: [name(1)])
-    #expect(
-      try await channel.unary(SlaveCloudMethods.deleteShadows, deletion, options).deleted == 1)
-    #expect(try await channel.unary(SlaveCloudMethods.listBadShadows, list, options).names == [])
+    let deletion = ShadowNames(names: [name(1)])
+    try await slave.call(SlaveCloudMethods.deleteShadows, deletion)
+    #expect(try await channel.unary(SlaveCloudMethods.listShadows, list, options).names == [])
   }
 
   /// The disk may answer slowly, and other calls share the event loop.
@@ -211,5 +212,12 @@ import Testing
     while await maintenance.scrubIfDue(steps: 100) {}
     #expect(segments.scrub.withLock { $0.progress.lastFullMilliseconds } >= first)
     #expect(segments.scrub.withLock { !$0.isRequested })
+  }
+
+  @Test func aScrubIsFastEnoughForItsPeriod() async throws {
+    let (segments, _) = try segments(CapturedLog())
+    _ = try await segments.store.append(key: name(1), payload: SystemEntropy().bytes(7 * 86_400))
+    #expect(maintenance(of: segments, scrubBytesPerSecond: 1, CapturedLog()).scrubRate == 2)
+    #expect(maintenance(of: segments, scrubBytesPerSecond: 9, CapturedLog()).scrubRate == 9)
   }
 }

@@ -13,25 +13,25 @@ import Testing
   private let body = Array("the bytes of a shadow".utf8)
   private let id = [UInt8](repeating: 1, count: 16)
 
-  private func name(of id: [UInt8], site: String = "main", storedAt time: UInt64 = 5000) -> [UInt8]
-  {
-    ShadowName(id: id, site: site, slave: "scs-1").make(storedAt: time)
+  private func name(of id: [UInt8], site: String = "main") -> [UInt8] {
+    ShadowName(id: id, site: site, slave: "scs-1").make()
   }
 
   @Test func aDeletedShadowIsKeptForFourteenDaysDespiteRestartsAndPurges() async throws {
     let (clock, name) = (ManualClock(), name(of: id))
     var slave = try ServedSlave(clock: clock)
     try await slave.put(body, named: name)
-    try await slave.call(SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [name]))
+    try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [name]))
     #expect(await rpcError { try await slave.put([1], named: name) }?.reason == .shadowNameTaken)
-    await slave.stop()
     clock.advance(seconds: 14 * 86_400 - 1)
+    await slave.stop()
+    clock.advance(seconds: 1000 * 86_400)
     slave = try ServedSlave(in: slave.directory, clock: clock)
     let status = try await slave.call(SlaveCloudMethods.slaveStatus, Empty())
     #expect((status.shadows, status.storedBytes, status.deletedShadows) == (0, 0, 1))
     #expect(try await slave.call(SlaveCloudMethods.listShadows, ListShadowsRequest()).names == [])
     // A repeated deletion does not change the time.
-    try await slave.call(SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [name]))
+    try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [name]))
     #expect(try await slave.keeps(body))
     clock.advance(seconds: 1)
     #expect(try await !slave.keeps(body))
@@ -42,102 +42,54 @@ import Testing
     let (clock, names) = (ManualClock(), [name(of: id)])
     let slave = try ServedSlave(clock: clock)
     try await slave.put(body, named: names[0])
-    try await slave.call(SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: names))
-    let prefix = ShadowNames(names: [Array(names[0].prefix(8))])
-    #expect(try await slave.call(SlaveCloudMethods.findShadows, prefix).names == names)
+    try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: names))
+    let prefix = ListShadowsRequest(prefixes: [Array(names[0].prefix(8))])
+    #expect(try await slave.call(SlaveCloudMethods.listShadows, prefix).names == names)
     #expect(
       try await slave.call(SlaveCloudMethods.restoreShadows, .init(names: names)).names == names)
-    await slave.stop()
     clock.advance(seconds: 100 * 86_400)
+    await slave.stop()
     #expect(try await ServedSlave(in: slave.directory, clock: clock).keeps(body))
   }
 
-  @Test func aGenuineOrderDestroysOnlyTheShadowsOfItsImages() async throws {
-    let (slave, other) = (try ServedSlave(), [UInt8](repeating: 2, count: 16))
-    let plain = ErasureOrder(number: 1, site: "main", fileIDs: [id])
-    let order = slave.authority.signed(plain, at: 6000)
-    // Another image, the same id at another site, and the same file stored again.
-    let spared = [name(of: other), name(of: id, site: "north"), name(of: id, storedAt: 7000)]
-    let erased = name(of: id)
-    for name in spared + [erased] { try await slave.put(name == erased ? body : [1], named: name) }
-    func destroyed(by order: ErasureOrder, of site: String) async throws -> UInt32 {
-      try await slave.call(
-        SlaveCloudMethods.deleteShadows,
-        DeleteShadowsRequest(
-          names: spared + [erased], order: order, site: site, ids: [id, other])
-      ).destroyed
-    }
-    for forged in [plain, try TestAuthority().signed(plain)] {
-      #expect(await rpcError { try await destroyed(by: forged, of: "main") }?.reason == .notOrdered)
-    }
-    #expect(try await destroyed(by: order, of: "north") == 0)
-    #expect(try await destroyed(by: order, of: "main") == 1)
-    #expect(try await !slave.keeps(body))
-    #expect(
-      try await slave.call(SlaveCloudMethods.restoreShadows, .init(names: spared)).names.count == 3)
+  private func slaveWithDeletion(_ clock: ManualClock, on disk: any Disk = SystemDisk())
+    async throws -> ServedSlave
+  {
+    let slave = try ServedSlave(on: disk, clock: clock)
+    try await slave.put(body, named: id)
+    try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [id]))
+    return slave
   }
 
-  @Test(arguments: [false, true])
-  func aGenuineOrderOverwritesOnlyItsFilesInAShadow(isDeleted: Bool) async throws {
-    let (slave, other) = (try ServedSlave(), [UInt8](repeating: 2, count: 16))
-    let (shadow, body) = (name(of: [9]), SystemEntropy().bytes(ShadowParts.partBytes + 300))
-    let erased = ShadowParts.partBytes - 100..<ShadowParts.partBytes + 100
-    // The second one is the same file, stored again after the order.
-    let files = [
-      (name(of: id), erased), (name(of: id, storedAt: 7000), 0..<50), (name(of: other), 50..<99),
-    ]
-    let call = try await slave.channel.open(
-      SlaveCloudMethods.putShadow, CallOptions(timeout: .seconds(120)))
-    let contents = ShadowContents(
-      files: files.map { ShadowFile(name: $0, ranges: [ByteRange($1)]) })
-    try await call.send(
-      PutShadowHeader(name: shadow, bodyBytes: UInt64(body.count), contents: contents))
-    try await call.send(bulk: body)
-    try await call.finishSending()
-    _ = try await call.receiveOnly()
-    if isDeleted { try await slave.call(SlaveCloudMethods.deleteShadows, .init(names: [shadow])) }
-    let plain = ErasureOrder(number: 1, site: "main", fileIDs: [id])
-    func request(_ order: ErasureOrder) -> DeleteShadowsRequest {
-      DeleteShadowsRequest(
-        order: order, site: "main", ids: [id, other], overwritten: isDeleted ? [] : [shadow])
+  @Test(arguments: [1971, 2069] as [UInt64], [false, true])
+  func noDateChangesTheDelay(year: UInt64, losesItsClock: Bool) async throws {
+    let first = try await slaveWithDeletion(ManualClock())
+    await first.stop()
+    if losesItsClock {
+      try SystemDisk().remove(first.directory.path("segments/journal/store.note"))
     }
-    let refusal = await rpcError {
-      try await slave.call(SlaveCloudMethods.deleteShadows, request(plain))
-    }
-    #expect(refusal?.reason == .notOrdered)
-    try await slave.call(
-      SlaveCloudMethods.deleteShadows, request(slave.authority.signed(plain, at: 6000)))
-    for (part, isKept) in [
-      (erased.prefix(100), false), (erased.suffix(100), false), (0..<erased.lowerBound, true),
-      (erased.upperBound..<body.count, true),
-    ] {
-      #expect(try await slave.keeps(Array(body[part.prefix(99)])) == isKept, "\(part)")
-    }
-  }
-
-  /// With false contents, any genuine order would destroy the shadow at once.
-  @Test func contentsCannotBeAttachedToAnotherShadow() async throws {
-    let (slave, stored, expected) = (try ServedSlave(), name(of: [8]), name(of: [9]))
-    try await slave.put(body, named: stored)
-    for victim in [stored, expected] {
-      let call = try await slave.channel.open(
-        SlaveCloudMethods.putShadow, CallOptions(timeout: .seconds(120)))
-      let contents = ShadowContents(files: [ShadowFile(name: name(of: id))])
-      try await call.send(
-        PutShadowHeader(name: victim, bodyBytes: UInt64(body.count), contents: contents))
-      try await call.send(bulk: body)
-      try await call.finishSending()
-      let refusal = await rpcError { try await call.receiveOnly() }
-      #expect(refusal?.reason == (victim == stored ? .shadowNameTaken : nil))
-    }
-    #expect(
-      await rpcError { try await slave.put(body, named: expected) }?.reason == .shadowNameTaken)
-    let order = slave.authority.signed(
-      ErasureOrder(number: 1, site: "main", fileIDs: [id]), at: 6000)
-    try await slave.call(
-      SlaveCloudMethods.deleteShadows,
-      .init(order: order, site: "main", ids: [id], overwritten: [stored]))
+    let clock = ManualClock(wallMilliseconds: (year - 1970) * 365 * 86_400_000)
+    let slave = try ServedSlave(in: first.directory, clock: clock)
+    clock.advance(seconds: 14 * 86_400 - 1)
     #expect(try await slave.keeps(body))
+    let status = await slave.service.status()
+    #expect(status.runningSeconds - status.oldestDeletionSeconds == 14 * 86_400 - 1)
+    clock.advance(seconds: 1)
+    #expect(try await !slave.keeps(body))
+    #expect(await slave.service.status().oldestDeletionSeconds == 0)
+  }
+
+  @Test func neitherAFullDiskNorTheTimeOverridesAnAlarmAboutLoss() async throws {
+    let clock = ManualClock()
+    let disk = FillableDisk()
+    let slave = try await slaveWithDeletion(clock, on: disk)
+    disk.freeBytes = 0
+    #expect(try await slave.keeps(body))
+    slave.audit.isHolding.withLock { $0 = true }
+    clock.advance(seconds: 100 * 86_400)
+    #expect(try await slave.keeps(body))
+    slave.audit.isHolding.withLock { $0 = false }
+    #expect(try await !slave.keeps(body))
   }
 
   @Test func massDeletionRaisesAnAlarmEvenIfItIsSlow() async throws {
@@ -145,7 +97,7 @@ import Testing
     for number in 1...25 {
       let name = name(of: id, site: "site-\(number)")
       try await slave.put(body, named: name)
-      try await slave.call(SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [name]))
+      try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [name]))
       #expect(slave.audit.events.count(where: \.isAlarm) == (number < 20 ? 0 : 1))
     }
   }

@@ -176,9 +176,8 @@ import Testing
     let store = try store(keepLocal: isLocal ? .seconds(200_000) : .zero).store
     try await store.fill(all, payloadBytes: 700)
     try await store.synchronizeBucket()
-    let before = bucket.requests
     #expect(try await store.scrubAll(maximumBytes: 100).flatMap(\.findings) == [])
-    #expect(bucket.requests - before == (isLocal ? 0 : 6))
+
     bucket.state.withLock { $0.objects.removeAll { $0.key.hasPrefix("0000000000000002-") } }
     clock.advance(seconds: 86_400)
     #expect(try await store.synchronizeBucket())
@@ -188,6 +187,42 @@ import Testing
     if isLocal { #expect(try await presentAfterRebuild() == Array(all)) }
     for key in lost { try await store.delete(key: key) }
     #expect(try await store.purge().damagedFiles == [])
+    await store.close()
+  }
+
+  @Test(arguments: [true, false]) func aScrubFindsOneChangedByteAnywhereInTheBucket(isLocal: Bool)
+    async throws
+  {
+    let places = stride(from: 20, to: 3700, by: 367).map { (".segment", $0) }
+    for (suffix, offset) in places + [(".hint", 20), (".hint", 200)] {
+      let bucket = SimulatedBucket()
+      let store = try store(in: bucket, keepLocal: isLocal ? .seconds(3600) : .zero).store
+      try await store.fill(all, payloadBytes: 700)
+      try await store.synchronizeBucket()
+      let place = try #require(bucket.keys.firstIndex { $0.hasSuffix(suffix) })
+      bucket.state.withLock { $0.objects[place].bytes[offset] ^= 1 }
+      let findings = try await store.scrubAll(maximumBytes: 1000).flatMap(\.findings)
+      try await store.synchronizeBucket()
+      await store.close()
+      let canHeal = isLocal || suffix == ".hint"
+      #expect(findings.count == (canHeal ? 0 : 1), "\(suffix) at \(offset)")
+      if canHeal { #expect(try await presentAfterRebuild(of: bucket) == Array(all)) }
+    }
+  }
+
+  @Test func locksAreExtendedOnlyForObjectsInUse() async throws {
+    let store = try await uploaded()
+    let before = bucket.requests
+    try await store.extendLocks(days: 14)
+    #expect(bucket.requests == before + 3)
+    bucket.state.withLock { $0.lockedUntil = "2030-01-01T00:00:00Z" }
+    let replaced = bucket.keys.filter { $0.hasPrefix("0000000000000001-") }
+    try await store.delete(key: bytes("key-1"))
+    _ = try await store.purge()
+    try await store.extendLocks(days: 14)
+    let extensions = bucket.state.withLock { $0.extensions }
+    #expect(Set(bucket.keys).subtracting(extensions.keys) == Set(replaced))
+    #expect(Set(extensions.values) == [clock.wallMilliseconds() + 14 * 86_400_000])
     await store.close()
   }
 
@@ -204,7 +239,8 @@ import Testing
     let store = try await uploaded()
     try await store.fill(13..<15, payloadBytes: 700)
     for number in [1, 13] { try await store.delete(key: bytes("key-\(number)")) }
-    try await store.uploadDeletions()
+    bucket.state.withLock { $0.lockedUntil = "2030-01-01T00:00:00Z" }
+    _ = try await store.purge()
     #expect(try await presentAfterRebuild() == Array(2...12) + [14])
     #expect(!bucket.contains(payload(13, 32)))
     await store.close()

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Keys
 import Logging
+import MasterCloud
 import Messages
 import PictureReading
 import RPC
@@ -108,6 +109,14 @@ public final class TestNetwork: Sendable {
     await cluster.advance { await self.keyUsage()?.count == ring.closed.count }
   }
 
+  /// Lets the master carry out an order for subjects of the site "main".
+  public func erase(_ ids: [[UInt8]]) async throws {
+    let cluster = try await backend.started()
+    let erasure = Erasure(
+      order: ErasureOrder(number: .random(in: 1...1 << 60), site: "main", subjectIDs: ids))
+    await cluster.advance { await cluster.master.leaderReport(erasure: erasure)?.erasure != nil }
+  }
+
   /// The records under each closed key, according to the master.
   public func keyUsage() async -> [KeyUsage]? {
     try? await backend.started().master.leaderReport(erasure: nil)?.usage
@@ -143,6 +152,9 @@ public final class TestNetwork: Sendable {
     while case .bulk(let bytes) = try await call.receive() { sealed += bytes }
     return (record, sealed)
   }
+
+  /// The real master, for tests that act as its thief.
+  public func masterService() async throws -> MasterService { try await backend.started().master }
 
   /// The master's counts of files, series and log entries.
   public func status() async throws -> ClusterStatusReply {

@@ -6,7 +6,12 @@ import RPC
 public final class CapturedAudit: CallAuditor, AuditTrail {
   private let recorded = Locked<[AuditEvent]>([])
 
+  /// Whether an alarm about loss counts as open.
+  public let isHolding = Locked(false)
+
   public init() {}
+
+  public var holdsExpiry: Bool { isHolding.withLock { $0 } }
 
   public var events: [AuditEvent] { recorded.withLock { $0 } }
   public var alarms: [AuditEvent] { recorded.withLock { $0.filter(\.isAlarm) } }

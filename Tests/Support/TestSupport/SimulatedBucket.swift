@@ -9,6 +9,8 @@ public final class SimulatedBucket: Bucket {
     /// All calls from this number on fail. The first of them has its effect.
     public var failsFrom = UInt64.max
     public var lockedUntil: String?
+    /// The ends of extended locks, by key.
+    public var extensions: [String: UInt64] = [:]
     public var ignoresDeletions = false
     public var damagesUploads = false
   }
@@ -81,6 +83,16 @@ public final class SimulatedBucket: Bucket {
       return state.lockedUntil
     }
     if let lock { throw BucketError(.locked(until: lock), name, "\(version.key) is locked") }
+  }
+
+  public func extendLock(of version: ObjectVersion, untilMilliseconds: UInt64) throws(BucketError)
+    -> Bool
+  {
+    try call { state in
+      if state.lockedUntil == nil { return false }
+      state.extensions[version.key] = max(state.extensions[version.key] ?? 0, untilMilliseconds)
+      return true
+    }
   }
 
   public func interrupt() {}

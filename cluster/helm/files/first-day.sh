@@ -37,6 +37,6 @@ if [[ $status != 20? ]]; then
   exit 1
 fi
 # New keys would open no image.
-[ -e kce/key-store ] || echo "this cluster has had keys: restore $PWD/kce/key-store" >&2
+[ -e kce/key-store ] || echo "this cluster has had keys: see the runbook restore" >&2
 until [ -e kce/key-store ]; do sleep 5; done
 touch admitted

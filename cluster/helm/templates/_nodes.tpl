@@ -1,7 +1,7 @@
 {{/* The roles with their numbers of pods, their ports, and the roles that may call them. */}}
 {{- define "roles" -}}
 kce: {count: 1, port: 7400, callers: []}
-voter: {count: {{ len .Values.voters }}, port: 7410, callers: [voter, mo, mu, operator, backup]}
+voter: {count: {{ len .Values.voters }}, port: 7410, callers: [voter, mo, mu, operator]}
 scs: {count: {{ .Values.scs.replicas }}, port: 7431, callers: [voter, operator]}
 mo: {count: 1, port: 7403, callers: [web, gateway, participant, operator]}
 mu: {count: 1, port: 7404, callers: [web, gateway, operator]}
@@ -12,7 +12,6 @@ coordinator:
   {count: {{ min 1 .Values.coordinator.replicas }}, port: 7407, callers: [participant, operator]}
 participant: {count: {{ min 1 .Values.participant.replicas }}, port: 7408, callers: [operator]}
 operator: {count: 1}
-backup: {count: {{ if .Values.backup.publicKey }}1{{ else }}0{{ end }}}
 {{- end }}
 
 {{/* The name in the certificate of a pod. Takes a list: values, role, number from 0. */}}
@@ -30,7 +29,7 @@ backup: {count: {{ if .Values.backup.publicKey }}1{{ else }}0{{ end }}}
 {{- $own := get $values $role }}
 {{- $node := include "node" (list $values $role (last .)) }}
 {{- $kind := regexReplaceAll "-[0-9]+$" $node "" }}
-{{- $isPerson := has $role (list "operator" "backup") -}}
+{{- $isPerson := eq $role "operator" -}}
 cluster = {{ quote $values.cluster }}
 {{- if $isPerson }}
 state_directory = "/home/operator/identity"
@@ -79,7 +78,7 @@ image_owner_node = "mo-1"
 {{- if ne $kind "witness" }}
 {{ $own.settings }}
 {{- end }}
-{{- if has $role (list "voter" "mo" "mu" "operator" "backup") }}
+{{- if has $role (list "voter" "mo" "mu" "operator") }}
 {{- range $number, $voter := $values.voters }}
 {{- $isMaster := hasPrefix "mcs-" $voter }}
 {{- if or $isMaster (eq $role "voter") }}
@@ -116,7 +115,7 @@ listen = "0.0.0.0:9464"
 
 {{/* The arguments of first-day.sh. */}}
 {{- define "members" -}}
-{{- $people := dict "operator" "operator,uploader,reader" "backup" "operator" }}
+{{- $people := dict "operator" "operator,uploader,reader" }}
 {{- range $role, $facts := omit (include "roles" . | fromYaml) "kce" }}
 {{- range $number := until (int $facts.count) }}
 {{- $node := include "node" (list $.Values $role $number) }}

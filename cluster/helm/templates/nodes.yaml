@@ -7,10 +7,9 @@
 {{- $text := include "configuration" (list $ $role $number) }}
 {{- $_ := set $files (printf "%s-%d.toml" $role (add1 $number)) $text }}
 {{- end }}
-{{- with get (dict "kce" "first-day.sh" "voter" "voter.sh" "backup" "backup.sh") $role }}
+{{- with get (dict "kce" "first-day.sh" "voter" "voter.sh") $role }}
 {{- $_ := set $files . ($.Files.Get (print "files/" .)) }}
 {{- end }}
-{{- with $own.publicKey }}{{ $_ := set $files "backup.pub" . }}{{ end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -100,8 +99,8 @@ spec:
             {{- with $own.databaseSecret }}
             - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: {{ . }}, key: password}}}
             {{- end }}
-          {{- if has $role (list "voter" "backup") }}
-          command: [bash, /etc/sfmedir/{{ $role }}.sh]
+          {{- if eq $role "voter" }}
+          command: [bash, /etc/sfmedir/voter.sh]
           {{- else if $isPerson }}
           command: [bash, -c, "trap exit TERM; sleep infinity & wait"]
           {{- else }}

@@ -153,7 +153,7 @@ def kill_two_slaves(cluster):
     cluster.kill("scs-3", "scs-4")
 
 
-@fault("kill two more slaves", "SfmedirImagesLost")
+@fault("kill two more slaves", "SfmedirImagesLost", "SfmedirJournalBehind")
 def kill_more_slaves(cluster):
     cluster.kill("scs-1", "scs-2")
 
@@ -165,21 +165,15 @@ def damage_slave(cluster):
     cluster.call("node", "scrub", "scs-5")
 
 
-@fault("rotate a key after the backup", "SfmedirKeyStoreNotCopied kce-1")
-def rotate_key(cluster):
+@fault("rotate a key, restore an older KCE", "SfmedirKeyStoreOutdated")
+def restore_key_store(cluster):
     shutil.copytree(cluster.disks["kce-1"].folder, cluster.folder / "copies" / "kce-1")
     cluster.call("keys", "rotate", "image")
-
-
-@fault("restore the KCE from before that", "SfmedirKeyStoreOutdated")
-def restore_key_store(cluster):
     # Masters fetch keys once a minute and at their start. Restarts save these minutes.
     masters = cluster.of_role("mcs")
     with cluster.stopped(*masters):
         pass
     cluster.wait_until_well(WAIT_SECONDS)
-    # Running owners and users would return the missing key.
-    cluster.kill(*cluster.of_role("mo", "mu"))
     cluster.restore_disks("kce-1")
     with cluster.stopped(*masters):
         # If the KCE is not ready yet, the alert comes a minute later.
@@ -196,13 +190,6 @@ def block_renewal(cluster):
         shutil.copytree(old, cluster.disks["scs-5"].folder / "identity", dirs_exist_ok=True)
 
 
-@fault("let the KCE forget its backups of days", "SfmedirBackupOld kce-1")
-def age_backup(cluster):
-    with cluster.stopped("kce-1"):
-        old = cluster.template.folder / "state" / "kce-1" / "key-store"
-        shutil.copy(old, cluster.disks["kce-1"].folder)
-
-
 @fault("take emergency access", "SfmedirAuditAlarm kce-1")
 def take_emergency_access(cluster):
     cluster.call("emergency", "--reason", "a test")
@@ -217,8 +204,6 @@ def restore_retired_records(cluster):
     cluster.wait_until_well(WAIT_SECONDS)
     cluster.call("keys", "rotate", "image")
     cluster.call("keys", "rewrap", "--wait")
-    key = cluster.folder / "safe.key.pub"
-    cluster.call("backup", "--out", cluster.folder / "rewrapped.backup", "--to", key)
     cluster.call("keys", "retire", "image", 1)
     cluster.restore_disks(*voters)
 
@@ -231,7 +216,7 @@ def kill_daemons(cluster):
     cluster.kill("kce-1", "mu-1")
 
 
-@fault("fill the disk of an audit journal", "SfmedirAuditFails mo-1")
+@fault("fill the disk of an audit journal", "SfmedirAuditFails mo-1", "SfmedirDaemonFails mo-1")
 def fill_audit_disk(cluster):
     disk = cluster.disks["mo-1"]
     shell("mount", "-o", "remount,size=16m", str(disk.folder))
@@ -265,8 +250,8 @@ SCENARIOS = {
     "slaves": [restore_master, kill_two_slaves, kill_more_slaves, damage_slave],
     "bucket": [lose_bucket],
     "state": [change_state, raise_term],
-    "restore": [restore_voters, age_backup, kill_daemons],
-    "keys": [rotate_key, restore_key_store, block_renewal],
+    "restore": [restore_voters, kill_daemons],
+    "keys": [restore_key_store, block_renewal],
     "retired": [take_emergency_access, restore_retired_records],
     "audit": [fill_audit_disk, block_audit_export, damage_campaign],
 }

@@ -1,4 +1,4 @@
-"""A cluster of the chaos tests with metrics, images, a backup and a Prometheus."""
+"""A cluster of the chaos tests with metrics, images and a Prometheus."""
 
 import contextlib
 import itertools
@@ -44,9 +44,6 @@ class MonitoredCluster(Cluster):
         # Coordinator and participant have metrics of calls only after their first call.
         self.call("campaign", "status", program="sfmedir-learn")
         run(*self.client("federation", "status", program="sfmedir-learn"), check=False)
-        key = self.folder / "safe.key"
-        self.call("backup", "--make-key", key)
-        self.call("backup", "--out", self.folder / "first.backup", "--to", f"{key}.pub")
         wait_for("a scrape of each node", lambda: set(self.roles) - self.nodes_with("up == 1"),
                  until=is_empty)
 

@@ -40,7 +40,8 @@ def missing_metrics(cluster):
         "sfmedir_repair_pending_shadows": ["mcs-1"],
         "sfmedir_slave_reachable": ["mcs-1"],
         "sfmedir_store_shadows": cluster.of_role("scs"),
-        "sfmedir_key_store_backup_timestamp_seconds": cluster.of_role("kce"),
+        "sfmedir_journal_copies": ["mcs-1"],
+        "sfmedir_daemon_failing": cluster.roles,
     }
     return [
         f"{metric} of {node}"

@@ -52,6 +52,7 @@ class Server:
             "weed", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-volume.max=100",
             "-master.volumeSizeLimitMB=1024", "-master.telemetry=false", *ports, "-s3",
             "-s3.config=s3.json", f"-s3.port={self.port}", f"-s3.port.grpc={free_port()}",
+            f"-s3.port.iceberg={free_port()}",
             f"-s3.key.file={self.key}", f"-s3.cert.file={self.authority}"], {}
 
     def _minio(self):
@@ -80,6 +81,15 @@ class Server:
                  f'authority_file = "{self.authority}"']
         lines += [f'credentials_file = "{self.credentials}"'] * has_file
         return "\n".join(lines + [f"{key} = {value!r}" for key, value in numbers.items()]) + "\n"
+
+    def overwrite(self, key, body):
+        (self.folder / "object").write_bytes(body)
+        assert self._call(f"/{key}", "-T", self.folder / "object") is not None
+
+    def end_of_lock(self, key):
+        """The day, as YYYY-MM-DD."""
+        retention = ElementTree.fromstring(self._call(f"/{key}?retention="))
+        return retention.findtext("{*}RetainUntilDate")[:10]
 
     def contents(self):
         """The bytes of all versions of all objects, by key and version."""

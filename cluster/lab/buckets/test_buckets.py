@@ -2,15 +2,18 @@
 
 import itertools
 import os
+import re
 import shutil
 import signal
 import statistics
+import struct
 import time
 from pathlib import Path
 
 import pytest
 
 from cluster.lab.buckets.servers import Proxy, Server, metadata_service
+from cluster.lab.erasures import NO_DELAY, erase_fully
 from cluster.lab.harness import noise_png, wait_for
 
 AT_ONCE = {"upload_after_seconds": 1, "keep_local_seconds": 0}
@@ -42,10 +45,10 @@ def slaves(cluster):
 
 
 def wait_until_uploaded(cluster, **limit):
-    """Until each slave has only an empty segment on its disk."""
+    """Until each slave has only empty segments on its disk."""
     def is_uploaded():
         try:
-            files = list(cluster.folder.glob("state/scs-*/segments/*.segment"))
+            files = list(cluster.folder.glob("state/scs-*/segments/**/*.segment"))
             return all(file.stat().st_size == 64 for file in files)
         except FileNotFoundError:
             return False
@@ -199,6 +202,48 @@ def test_a_role_gives_credentials_and_wrong_settings_are_explained(lab, monkeypa
         assert text in found, f"--check says '{found}' instead of '{text}'"
 
 
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_scrub_finds_one_rotten_byte_in_two_buckets(lab, kind):
+    server = Server(lab, kind)
+    cluster = lab.cluster(*NO_SPARE, scs=server.settings(**AT_ONCE))
+    folder = lab.folder()
+    for number in range(30):
+        noise_png(folder / f"{number}.png", side=400 if number == 15 else 48)
+    cluster.command("upload", folder)
+    wait_until_uploaded(cluster)
+    cluster.command("status", "--wait", 120)
+    for (key, _), body in server.contents().items():
+        if not re.fullmatch(r"scs-[12]/[^/]*\.segment", key):
+            continue
+        for record in re.finditer(b"SFMR\x01\x01", body):
+            if struct.unpack_from("<I", body, record.start() + 16)[0] > 50_000:
+                rotten = bytearray(body)
+                rotten[record.start() + 30_000] ^= 1
+                server.overwrite(key, rotten)
+    for slave in ("scs-1", "scs-2"):
+        cluster.command("admin", "node", "scrub", slave)
+        log = cluster.folder / f"logs/{slave}.log"
+        wait_for(f"the finding of {slave}", lambda: "scrubbing found damage" in log.read_text())
+    wait_for("the damage in the status",
+             lambda: [line["bad_shadows"] for line in slaves(cluster)] == [1, 1, 0])
+    assert cluster.attempt("status")[0] == 1
+
+
+@pytest.mark.parametrize("kind", ["seaweedfs", "minio"])
+def test_a_slave_extends_the_locks_of_shadows_and_journal(lab, kind):
+    server = Server(lab, kind, is_locked=True)
+    cluster = lab.cluster(*NO_SPARE, scs=server.settings(**AT_ONCE))
+    add_picture(lab, cluster)
+    wait_until_uploaded(cluster)
+    keys = {key for key, _ in server.contents() if re.fullmatch(r"scs-1/.*\.(segment|hint)", key)}
+    assert {"/journal/" in key for key in keys} == {True, False}
+    # The test may pass midnight.
+    days = {time.strftime("%Y-%m-%d", time.gmtime(time.time() + 14 * 86_400 + later))
+            for later in (0, 600)}
+    cluster.dev("restart", "scs-1")
+    wait_for("the longer locks", lambda: {server.end_of_lock(key) for key in keys} <= days)
+
+
 def add_and_watch(lab, cluster, server):
     """Stores a picture, and returns its id and a piece of each shadow."""
     wait_until_uploaded(cluster)
@@ -219,10 +264,10 @@ def assert_erased(server, pieces):
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_erasure_leaves_no_byte_in_any_version(lab, kind):
     server = Server(lab, kind)
-    cluster = lab.cluster(*NO_SPARE, scs=server.settings(**AT_ONCE))
+    cluster = lab.cluster(*NO_SPARE, scs=NO_DELAY + server.settings(**AT_ONCE))
     stored = dict([add_picture(lab, cluster)])
     image, pieces = add_and_watch(lab, cluster, server)
-    cluster.command("rm", "--erase", "--wait", image)
+    erase_fully(cluster, image)
     assert_erased(server, pieces)
     assert_all(lab, cluster, stored)
 
@@ -230,9 +275,9 @@ def test_an_erasure_leaves_no_byte_in_any_version(lab, kind):
 @pytest.mark.parametrize("kind", ["seaweedfs", "minio"])
 def test_a_receipt_names_the_end_of_an_object_lock(lab, kind):
     server = Server(lab, kind, is_locked=True)
-    cluster = lab.cluster(*NO_SPARE, scs=server.settings(**AT_ONCE))
+    cluster = lab.cluster(*NO_SPARE, scs=NO_DELAY + server.settings(**AT_ONCE))
     image, _ = add_and_watch(lab, cluster, server)
-    receipt = str(cluster.command("rm", "--erase", "--wait", image, check=False))
+    receipt = erase_fully(cluster, image)
     tomorrow = time.strftime("%Y-%m-%d", time.gmtime(time.time() + 86_400))
     assert f"keeps deleted shadows until {tomorrow}" in receipt, f"{kind}: {receipt}"
 
@@ -242,7 +287,7 @@ def test_kills_between_requests_lose_nothing(lab):
     """Kills a slave after each of its requests, before it has the answer."""
     server = Server(lab, "minio")
     proxy = Proxy(lab, server)
-    cluster = lab.cluster(*NO_SPARE, scs=server.settings(proxy.port, **AT_ONCE))
+    cluster = lab.cluster(*NO_SPARE, scs=NO_DELAY + server.settings(proxy.port, **AT_ONCE))
     stored = {}
 
     def interrupted(step, work):
@@ -259,12 +304,12 @@ def test_kills_between_requests_lose_nothing(lab):
         proxy.before_answer = lambda path: None
         was_killed = next(counter) > step
         wait_for("the restart of scs-1", lambda: killed or not was_killed)
-        cluster.command("status", "--wait", 120)
+        cluster.wait_until_working("erased")
         # Without scs-3, each image needs the shadow of scs-1.
         cluster.dev("kill", "scs-3")
         assert_all(lab, cluster, stored)
         cluster.up()
-        cluster.command("status", "--wait", 120)
+        cluster.wait_until_working("erased")
         return was_killed
 
     def store(step):
@@ -281,8 +326,7 @@ def test_kills_between_requests_lose_nothing(lab):
         pieces = [body[start:start + 32] for name, body in server.contents().items()
                   if name not in before and name[0].startswith("scs-1/")
                   for start in range(2000, len(body) - 2000, 7000)]
-        was_killed = interrupted(
-            step, lambda: cluster.command("rm", "--erase", "--wait", images[paths[1]]))
+        was_killed = interrupted(step, lambda: erase_fully(cluster, images[paths[1]]))
         left = b"".join(server.contents().values())
         assert sum(piece in left for piece in pieces) < len(pieces), "nothing is erased"
         return was_killed
@@ -290,19 +334,3 @@ def test_kills_between_requests_lose_nothing(lab):
     for work in (store, erase):
         count = next(step for step in itertools.count(1) if not work(step)) - 1
         print(f"  {work.__name__}: {count} kills without harm")
-
-
-def test_backups_in_a_file_and_in_a_bucket_are_equal(lab):
-    server = Server(lab, "seaweedfs")
-    cluster = lab.cluster("--no-web", "--masters", 1)
-    folder = lab.folder()
-    add_picture(lab, cluster)
-    config, key = cluster.folder / "cli.toml", folder / "safe.key"
-    config.write_text(config.read_text() + server.settings())
-    cluster.command("admin", "backup", "--make-key", key)
-    [line] = cluster.command("admin", "backup", "--folder", folder, "--to", f"{key}.pub")
-    for name, words in {"file": [line["path"]], "bucket": ["latest", "--bucket", config]}.items():
-        cluster.sfmedir("admin", "restore", *words, "--key", key, "--out", folder / name)
-    restored = [{path.name: path.read_bytes() for path in (folder / name).iterdir()}
-                for name in ("file", "bucket")]
-    assert restored[0] == restored[1] != {}, "the bucket has another backup"

@@ -23,7 +23,7 @@ def folder(lab, monkeypatch):
     shutil.copytree(ROOT / "cluster/config", lab.root / "config")
     copy = shutil.copytree(
         ROOT / "cluster/containers", lab.root / "containers",
-        ignore=shutil.ignore_patterns("nodes", "pictures", ".*"))
+        ignore=shutil.ignore_patterns("nodes", "pictures", "sheet", ".*"))
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     monkeypatch.chdir(copy)
     run("./configure.sh")
@@ -39,6 +39,7 @@ def test_the_cluster_of_the_readme_finds_a_picture_and_accepts_a_link(folder):
         "--count", 1)
     run("bash", "-euo", "pipefail", "-c", script(folder / "README.md", "## On one host"),
         seconds=900, stdout=None, stderr=None)
+    assert (folder / "sheet/recovery-sheet.txt").stat().st_size
     run(*OPERATOR, "--volume", f"{volume}:ro", "operator", "bash", "-euc",
         "cd; sfmedir query /pictures/* -k 1 --out found; cmp found/* /pictures/*",
         seconds=COMMAND_SECONDS)

@@ -72,9 +72,9 @@ def test_the_voters_are_in_three_zones(account):
     assert len({node.zone for node in account.nodes if node.role in ("mcs", "witness")}) == 3
 
 
-def test_only_slaves_and_the_operator_have_a_bucket(account):
+def test_only_slaves_have_a_bucket(account):
     for node in account.nodes:
-        assert ("Bucket" in node.resources) == (node.role in ("scs", "operator")), node.name
+        assert ("Bucket" in node.resources) == (node.role == "scs"), node.name
 
 
 def test_each_machine_is_private_and_encrypted_and_has_a_volume_in_its_zone(account):

@@ -40,6 +40,11 @@ def store(rows, *options):
     sfmedir("upload", rows[0]["path"], "--wait", *options)
 
 
+def status():
+    """The exit code does not count, because so many labels raise an alarm."""
+    return sfmedir("status", check=False)
+
+
 def label(rows, *options):
     labels = [{"path": row["path"], "diagnosis": row["class"]} for row in rows]
     sfmedir("label", "--import", write_table("labels.csv", labels), *options)
@@ -62,7 +67,7 @@ def one_site(train, test, _):
     store(train + test)
     measure("no labels", test, train + test)
     label(train)
-    wait_for("a head", lambda: any(head["pictures"] for line in sfmedir("status")
+    wait_for("a head", lambda: any(head["pictures"] for line in status()
                                    for head in line.get("heads", [])))
     measure("labels", test, train + test)
 
@@ -119,7 +124,7 @@ def compare(file, pooled):
 
 def four_sites(train, test, lab):
     classes, groups = (sorted({row[key] for row in train}) for key in ("class", "group"))
-    encoder = next(line["encoder_version"] for line in sfmedir("status") if "encoder" in line)
+    encoder = next(line["encoder_version"] for line in status() if "encoder" in line)
     terms = json.loads((pathlib.Path(__file__).parents[1] / "train/head-terms.json").read_text())
     terms |= {"name": "heads", "classes": classes,
               "head": {"label": "diagnosis", "encoder": encoder},
@@ -146,7 +151,7 @@ def four_sites(train, test, lab):
     config.write_text(f'pooled_heads = ["{head}"]\n' + config.read_text())
     sfmedir("dev", "restart", "mu-1")
     wait_for("the user's index",
-             lambda: any(line.get("index_complete_milliseconds") for line in sfmedir("status")))
+             lambda: any(line.get("index_complete_milliseconds") for line in status()))
     measure("head of four sites", test, stored)
     compare(pathlib.Path("head.safetensors").read_bytes(), pooled_weights(train, classes))
 

@@ -27,6 +27,7 @@ class DevCluster:
     def __init__(self, programs, folder, *options):
         self.programs, self.folder = pathlib.Path(programs), pathlib.Path(folder)
         self.config = self.folder / "cli.toml"
+        self.sheet = self.folder / "secrets/recovery-sheet.txt"
         self._options = options
 
     def __enter__(self):
@@ -50,6 +51,13 @@ class DevCluster:
     def command(self, *words, config=None, **options):
         """Runs `sfmedir WORDS` as the cluster's person, or as the person of `config`."""
         return self.sfmedir(*words, "--config", config or self.config, **options)
+
+    def wait_until_working(self, *expected):
+        """Waits until the cluster is healthy, apart from alarms with the expected names."""
+        lines = self.command("status", "--wait", 120, check=False)
+        alarms = {line["action"] for line in lines if line["type"] == "alarm"}
+        if not (lines and lines[-1].get("works") and alarms <= set(expected)):
+            raise Failure(f"the cluster is not healthy: {lines}")
 
     def attempt(self, *words, config=None):
         """Like `command`, but returns the exit code, the JSON lines and the messages."""

@@ -48,21 +48,25 @@ class Officers:
         self.run("eva", script(GUIDE, "## Share files", "## Read the audit"))
 
     def split_and_restore(self):
-        """Splits the seal key, deletes the KCE's state, and restores it from a backup."""
+        """Splits the seal key, deletes the KCE's state, and restores it from the slaves."""
         machine = self._key_control
         machine.run(script(RUNBOOK, "## Split the seal key"))
         for number, name in enumerate(("eva", "omar", "ida"), 1):
-            machine.run(f"install -D -t /media/{name} /run/shares/share-{number}")
+            machine.run(f"install -D -t /media/{name} /run/shares/share-{number}"
+                        f" /run/shares/recovery-sheet-{number}.txt")
         self._unseal()
-        self._admin.run("sfmedir admin backup --out today.backup --to safe.key.pub")
-        machine.put(self._admin.home / "today.backup", self._admin.home / "safe.key")
+        self._admin.run(script(ROOT / "docs/operations.md", "#### Copy the slaves"))
+        self._admin.run("scp -q -r slaves kce-1:")
         machine.run("systemctl stop sfmedir-kce; rm -r /var/lib/sfmedir/kce/*")
         machine.run(script(RUNBOOK, "## Restore on a new machine"))
-        self._unseal()
+        self._wait_until_healthy()
 
     def _unseal(self):
         is_sealed = "[[ $(systemctl show -P StatusText sfmedir-kce) = 'sealed: 0'* ]]"
         self._key_control.retry("a sealed KCE", is_sealed)
         self._key_control.run(script(RUNBOOK, "## Unseal"))
         self._key_control.run("systemctl start sfmedir-kce", seconds=120)
-        self._admin.run("sfmedir status --wait 120")
+        self._wait_until_healthy()
+
+    def _wait_until_healthy(self):
+        self._admin.retry("a healthy cluster", "sfmedir admin acknowledge; sfmedir status")

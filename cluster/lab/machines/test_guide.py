@@ -220,7 +220,7 @@ def test_operators_who_follow_the_guides_lose_no_call_and_no_picture(lab, plan, 
         site.under_load("replace_master", "the leader was replaced", site.replace_master)
         site.cut_power()
         machines["admin"].run("sfmedir status --wait 120")
-        machines["admin"].run(script(GUIDE, "### Check a backup"))
+        machines["admin"].run(script(GUIDE, "### Check the archive"))
 
         site.timed("officers", "officers shared, erased and audited", site.share_and_erase)
         site.timed("restore_kce", "the KCE was restored with three shares", site.restore_kce)

@@ -20,7 +20,6 @@ WITHOUT_ALERT = {
     "hand-over",
     "kce-sealed",
     "key-stolen",
-    "quorum-lost",
     "seal-key-command",
     "unknown-shadows",
     "voter-stolen",

@@ -4,6 +4,7 @@ import secrets
 import shutil
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -31,7 +32,7 @@ def assert_index(cluster, stored, *options):
     for file, path in list(stored.items())[-3:]:
         lines = cluster.command("query", path, "-k", 1, *options)
         assert lines[0].get("image_id") == file, f"a picture does not find itself: {lines}"
-    cluster.command("status", "--wait", 120)
+    cluster.wait_until_working("erased")
 
 
 @pytest.mark.timeout(3600)
@@ -72,6 +73,7 @@ def test_an_erasure_leaves_no_byte_in_the_files_of_a_server(lab, shards):
     others = "SELECT string_agg(xmin::text, ' ' ORDER BY id) FROM SCHEMA.records WHERE id <> "
     before = server.sql(f"{others}'\\x{object_id}'")
     receipt = cluster.command("rm", "--erase", "--wait", file)
+    cluster.command("admin", "acknowledge")
     assert not (left := server.files_with(pieces)), f"{left} has erased bytes after {receipt}"
     assert server.sql(f"{others}'\\x{object_id}'") == before, "the index was fetched again"
     assert_index(cluster, stored)
@@ -144,9 +146,9 @@ def test_the_index_follows_restores_of_the_database_and_of_the_masters(lab):
     assert_index(cluster, stored)
     cluster.dev("down")
     server.stop("fast")
-    master, copies = cluster.folder / "state/mcs-1", lab.folder()
-    for folder in (server.data, master):
-        shutil.copytree(folder, copies / folder.name)
+    copies = lab.folder()
+    shutil.copytree(server.data, copies / "data")
+    before = int(1000 * time.time())
     server.start()
     cluster.up()
     later = stored | add(lab, cluster, 3)
@@ -161,10 +163,9 @@ def test_the_index_follows_restores_of_the_database_and_of_the_masters(lab):
     server.sql("DROP schema SCHEMA CASCADE")
     assert_index(cluster, later)
     cluster.dev("down")
-    shutil.rmtree(master)
-    shutil.move(copies / "mcs-1", master)
-    cluster.up(check=False)
-    cluster.command("admin", "node", "accept-state", "--yes")
+    cluster.sfmedir("restore", *cluster.folder.glob("state/scs-*"), "--key", cluster.sheet,
+                    "--master", cluster.folder / "config/mcs-1.toml", "--force", "--before", before)
+    cluster.up()
     wait_for("the list of the restored masters", lambda: listed(cluster) == set(stored))
 
 

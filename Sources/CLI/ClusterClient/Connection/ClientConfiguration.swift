@@ -20,11 +20,9 @@ package struct ClientConfiguration: Sendable {
   package var web: Address?
   package var participant: Address?
   /// The names that these daemons' certificates must have; nil accepts any node with the role.
-  var gatewayNode: String?
-  var webNode: String?
-  var participantNode: String?
-  /// Where backups are copied to.
-  package var bucket: BucketSettings?
+  package var gatewayNode: String?
+  package var webNode: String?
+  package var participantNode: String?
   var masterList: MasterList
   /// Those in the file, and those that earlier commands have learned.
   package var masters: [ServiceClient.Endpoint]
@@ -137,9 +135,6 @@ package struct ClientConfiguration: Sendable {
     participantNode = participant == nil ? nil : try file.nodeName("participant_node")
     masterList = MasterList(configured: try file.masters(), stateDirectory: stateDirectory)
     masters = masterList.configured + masterList.learned()
-    if file.has("bucket") {
-      bucket = try file.table("bucket").bucket(defaultPrefix: "backups/\(cluster)")
-    }
     try file.finish()
   }
 }

@@ -8,9 +8,9 @@ import Messages
 /// They name subjects only by the SHA-256 of files and are sorted, so that equal archives in
 /// different clusters have equal tables.
 package struct SiteTables {
-  static let labelFile = "labels.csv"
-  static let objectionFile = "objections.csv"
-  static let listFile = "lists.csv"
+  package static let labelFile = "labels.csv"
+  package static let objectionFile = "objections.csv"
+  package static let listFile = "lists.csv"
   static let objectionColumns = ["patient", "sha256"]
   static let listColumns = ["list", "author", "name", "sha256", "frame", "label", "note"]
 
@@ -46,21 +46,27 @@ package struct SiteTables {
       .subtracting(placing.map(\.entry.studyID))
   }
 
-  package func write(to folder: String) throws {
-    let tables = [
+  /// The tables by the names of their files.
+  package var texts: [String: [UInt8]] {
+    let patients = objections.sorted().map { [$0, ""] }
+    return [
       Self.labelFile: [LabelTable.exactColumns] + labelRows,
-      Self.objectionFile: [Self.objectionColumns] + objectionRows,
+      Self.objectionFile: [Self.objectionColumns] + patients + withheldFileRows,
       Self.listFile: [Self.listColumns] + listRows,
-    ]
-    for (name, rows) in tables {
-      let bytes = rows.flatMap { CSVWriter.line($0.map(ExactCell.cell)) }
-      try Runtime.disk.write(bytes, to: "\(folder)/\(name)")
-    }
+    ].mapValues(Self.text)
+  }
+
+  package static func text(of rows: [[String]]) -> [UInt8] {
+    rows.flatMap { CSVWriter.line($0.map(ExactCell.cell)) }
+  }
+
+  package func write(to folder: String) throws {
+    for (name, bytes) in texts { try Runtime.disk.write(bytes, to: "\(folder)/\(name)") }
   }
 
   /// The file with the lowest digest names its patient, its study and its series. An uncorrected
   /// study names no patient, because an import could then label the wrong person.
-  private var labelRows: [[String]] {
+  package var labelRows: [[String]] {
     var written: Set<[UInt8]> = []
     var rows: [[String]] = []
     let uncorrected = uncorrectedStudies
@@ -77,15 +83,15 @@ package struct SiteTables {
   }
 
   /// A file is named only if no Patient ID covers it.
-  private var objectionRows: [[String]] {
+  package var withheldFileRows: [[String]] {
     let unnamed = files.filter {
       $0.entry.withheld && objections.isDisjoint(with: $0.metadata.patientIDs.prefix(1))
     }
-    return objections.sorted().map { [$0, ""] } + unnamed.map { ["", $0.metadata.fileDigest.hex] }
+    return unnamed.map { ["", $0.metadata.fileDigest.hex] }
   }
 
   /// An empty list has one row without a file.
-  private var listRows: [[String]] {
+  package var listRows: [[String]] {
     lists.flatMap { list -> [[String]] in
       let entries = list.entries.compactMap { entry in
         digests[entry.fileID].map {

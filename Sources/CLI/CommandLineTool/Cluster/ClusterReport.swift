@@ -6,78 +6,44 @@ import Terminal
 
 /// The state of all daemons, as they report it.
 struct ClusterReport: Sendable {
-  struct Daemon: Sendable {
-    let role: Role
-    let address: String
-    var node = ""
-    var status: NodeStatusReply?
-    /// Only masters and the witness have one.
-    var consensus: ConsensusStatusReply?
-    /// Empty if there is no problem.
-    var problem = ""
-    var isReachable = true
-    /// Empty if it is unknown.
-    var version = ""
-    var workers: [WorkerStatus] = []
-    var alarms: [RecentAlarm] = []
-
-    var leads: Bool { consensus.map { !$0.node.isEmpty && $0.leader == $0.node } ?? false }
-
-    var state: String { !isReachable ? "unreachable" : problem.isEmpty ? "ok" : "problem" }
-    var name: String { node.isEmpty ? role.rawValue : node }
-
-    /// Those with a problem other than the daemon's own, which has its own line.
-    var otherFailingWorkers: [WorkerStatus] {
-      workers.filter { worker in
-        let isKnown = worker.problem.hasSuffix(problem) || problem.hasSuffix(worker.problem)
-        return !worker.problem.isEmpty && (problem.isEmpty || !isKnown)
-      }
-    }
-
-    /// A job that fails for less time is usually waiting for a failover or a restart.
-    private static let toleratedFailureSeconds: UInt64 = 300
-
-    /// Asks for the version and the background jobs.
-    mutating func inspect(_ channel: Channel, _ timeout: Duration) async {
-      let reply = try? await channel.unary(
-        DaemonMethods.daemonStatus, Empty(), CallOptions(timeout: timeout))
-      add(reply ?? DaemonStatusReply())
-    }
-
-    mutating func add(_ reply: DaemonStatusReply) {
-      (version, workers) = (reply.version.shortened(toBytes: 40), reply.workers)
-      alarms = Array(reply.alarms.prefix(20))
-      guard problem.isEmpty,
-        let stuck = workers.first(where: { $0.failingSeconds >= Self.toleratedFailureSeconds })
-      else { return }
-      problem = "its job '\(stuck.name)' \(stuck.state)"
-    }
-  }
-
   var cluster: String
   var operatorExpiresMilliseconds: UInt64
-  var daemons: [Daemon] = []
+  /// The site of the person who asks.
+  var site = Identity.mainSite
+  var daemons: [DaemonReport] = []
   var state: ClusterStatusReply?
 
   /// As the slaves report themselves.
-  var slaves: [Daemon] = []
+  var slaves: [DaemonReport] = []
   var keys: ListKeysReply?
+  /// The register of daemons, with their last reports.
+  var register: ProgressReply?
 
-  var isHealthy: Bool { isSound && !awaitsAudits }
+  var isHealthy: Bool { works && alarms.isEmpty }
+  /// Whether the cluster is healthy apart from its alarms.
+  var works: Bool { isSound && !awaitsAudits }
   var awaitsOnlyAudits: Bool { isSound && awaitsAudits }
 
+  /// Whether a daemon has not reported since the key control entity has started.
+  var awaitsReports: Bool { daemons.contains { $0.isUsed && $0.address.isEmpty } }
+
   private var isSound: Bool {
-    guard let state, daemons.allSatisfy({ $0.state == "ok" }) else { return false }
+    guard let state, (daemons + slaves).allSatisfy({ $0.works || !$0.isUsed }) else { return false }
     return state.slaves.allSatisfy(Self.isWell) && state.missingKeys.isEmpty
-      && (state.repair ?? RepairStatus()).lostFiles == 0
+      && (state.repair ?? RepairStatus()).lostFiles == 0 && state.storeProblem == nil
   }
 
   private var awaitsAudits: Bool {
     state?.slaves.contains { $0.reachable && $0.awaitsAudit } ?? false
   }
 
-  var alarms: [(node: String, alarm: RecentAlarm)] {
-    (daemons + slaves).flatMap { daemon in daemon.alarms.map { (daemon.name, $0) } }
+  /// The open alarms.
+  var alarms: [(node: String, alarm: RaisedAlarm)] {
+    (daemons + slaves).flatMap { daemon in daemon.openAlarms.map { (daemon.name, $0) } }
+  }
+
+  func isAtOwnSite(_ daemon: DaemonReport) -> Bool {
+    daemon.node.isEmpty || Identity.site(of: daemon.node) == site
   }
 
   var newestCommitIndex: UInt64 { daemons.compactMap(\.consensus?.commitIndex).max() ?? 0 }
@@ -87,137 +53,40 @@ struct ClusterReport: Sendable {
     daemons.allSatisfy { ($0.consensus?.commitIndex ?? .max) >= index }
   }
 
-  static func gather(_ cluster: ClusterConnection, timeout: Duration) async -> ClusterReport {
-    let isOperator = cluster.person.roles.contains(.operator)
-    async let keyControl = isOperator ? keyControl(cluster, timeout) : nil
-    async let masters = isOperator ? masters(cluster, timeout) : []
-    async let state = state(cluster, timeout)
-    async let owners = cluster.configuration.imageOwners.concurrentMap {
-      await node($0, .imageOwner, ImageOwnerMethods.ownerStatus, cluster, timeout)
+  /// The daemons of the register that concern a person, and that have no row yet.
+  func unlistedDaemons(for person: Identity) -> [DaemonReport] {
+    let listed = daemons + slaves
+    return (register?.nodes ?? []).compactMap { entry in
+      guard let role = Role(rawValue: entry.role), !listed.contains(where: entry.describes),
+        person.roles.contains(.operator)
+          || role.servesOneSite && Identity.site(of: entry.node) == person.site
+      else { return nil }
+      let isSpare = state != nil && [.master, .witness, .slave].contains(role)
+      return DaemonReport(role: role, address: entry.address, node: entry.node, isUsed: !isSpare)
     }
-    async let users = cluster.configuration.imageUsers.concurrentMap {
-      await node($0, .imageUser, ImageUserMethods.userStatus, cluster, timeout)
-    }
-    var report = ClusterReport(
-      cluster: cluster.configuration.cluster,
-      operatorExpiresMilliseconds: cluster.certificateExpiresMilliseconds)
-    if let (daemon, keys) = await keyControl { (report.daemons, report.keys) = ([daemon], keys) }
-    report.daemons += await masters
-    report.state = await state
-    report.daemons += comparingModels(await owners + users)
-    report.slaves = await (isOperator ? report.state?.slaves ?? [] : []).concurrentMap { slave in
-      var daemon = Daemon(role: .slave, address: slave.address, node: slave.node)
-      guard slave.reachable, let address = Address(slave.address) else { return daemon }
-      // Firewalls may keep this machine from the slaves.
-      await daemon.inspect(
-        cluster.channel(to: address, role: .slave, node: slave.node), min(timeout, .seconds(2)))
-      return daemon
-    }
-    return report
   }
 
-  /// Reports a problem of each daemon whose models differ from those of the first that answers.
-  private static func comparingModels(_ daemons: [Daemon]) -> [Daemon] {
-    guard let first = daemons.compactMap(\.status).first else { return daemons }
-    return daemons.map { daemon in
-      guard let status = daemon.status, daemon.problem.isEmpty else { return daemon }
+  /// Adds these rows. Daemons that have not answered are judged by their reports.
+  mutating func addRegistered(_ others: [DaemonReport]) {
+    let entries = register?.nodes ?? []
+    let holding = register?.holding ?? []
+    func completed(_ daemon: DaemonReport) -> DaemonReport {
+      guard let entry = entries.first(where: { $0.describes(daemon) }) else { return daemon }
       var daemon = daemon
-      daemon.problem = first.differences(from: status).joined(separator: "; ")
+      daemon.add(entry, isHolding: holding.contains(entry.node))
       return daemon
     }
-  }
-
-  private static func keyControl(
-    _ cluster: ClusterConnection, _ timeout: Duration
-  ) async -> (Daemon, ListKeysReply?) {
-    var daemon = Daemon(role: .keyControl, address: "\(cluster.configuration.keyControl)")
-    do {
-      let keys = try await cluster.keyControl().unary(
-        KeyControlMethods.listKeys, Empty(), CallOptions(timeout: timeout))
-      await daemon.inspect(cluster.keyControl(), timeout)
-      return (daemon, keys)
-    } catch {
-      (daemon.isReachable, daemon.problem) = (false, error.message)
-      return (daemon, nil)
-    }
-  }
-
-  private static func state(
-    _ cluster: ClusterConnection, _ timeout: Duration
-  ) async -> ClusterStatusReply? {
-    try? await cluster.master().unary(
-      MasterCloudMethods.clusterStatus, Empty(), CallOptions(timeout: timeout))
-  }
-
-  /// The voters that the known masters name; the known masters if none answers.
-  private static func masters(_ cluster: ClusterConnection, _ timeout: Duration) async -> [Daemon] {
-    let daemons = await cluster.configuration.masters.concurrentMap { endpoint in
-      let channel = cluster.channel(to: endpoint.address, role: .master, node: endpoint.node)
-      return await voter(.master, endpoint.address, endpoint.node ?? "", channel, timeout)
-    }
-    let newest = daemons.compactMap(\.consensus).max { $0.commitIndex < $1.commitIndex }
-    guard let voters = newest?.voters.filter({ !$0.leaving }), !voters.isEmpty else {
-      return daemons
-    }
-    if newest?.problem == nil { cluster.remember(voters) }
-    var strangers = daemons.filter { daemon in
-      daemon.isReachable && !voters.contains { $0.node == daemon.node }
-    }
-    for index in strangers.indices {
-      strangers[index].problem = "it is no voter of this cluster: stop it, or add it"
-    }
-    let sorted = voters.filter { !$0.witness } + voters.filter(\.witness)
-    return await strangers
-      + sorted.concurrentMap {
-        voter -> Daemon in
-        if let asked = daemons.first(where: { $0.node == voter.node }) { return asked }
-        let role = voter.witness ? Role.witness : .master
-        guard let address = Address(voter.address) else {
-          return Daemon(
-            role: role, address: "-", node: voter.node, problem: "its address is unknown",
-            isReachable: false)
-        }
-        let channel = cluster.channel(to: address, role: role, node: voter.node)
-        return await Self.voter(role, address, voter.node, channel, timeout)
+    for var daemon in others {
+      let reports = entries.contains { $0.describes(daemon) && $0.reports }
+      if daemon.isUsed, daemon.channel == nil, !reports {
+        daemon.isReachable = false
+        daemon.problem =
+          "\(daemon.node) does not report to the key control entity: start it, or revoke it"
       }
-  }
-
-  private static func voter(
-    _ role: Role, _ address: Address, _ node: String, _ channel: Channel, _ timeout: Duration
-  ) async -> Daemon {
-    var daemon = Daemon(role: role, address: "\(address)", node: node)
-    do {
-      let status = try await channel.unary(
-        ConsensusMethods.consensusStatus, Empty(), CallOptions(timeout: timeout))
-      if !status.node.isEmpty { daemon.node = status.node }
-      daemon.consensus = status
-      daemon.problem = status.problem ?? ""
-      await daemon.inspect(channel, timeout)
-    } catch {
-      daemon.isReachable = false
-      daemon.problem = error.message
+      daemons.append(daemon)
     }
-    return daemon
-  }
-
-  private static func node(
-    _ endpoint: ServiceClient.Endpoint, _ role: Role, _ method: Method<Empty, NodeStatusReply>,
-    _ cluster: ClusterConnection, _ timeout: Duration
-  ) async -> Daemon {
-    let address = endpoint.address
-    var daemon = Daemon(role: role, address: "\(address)", node: endpoint.node ?? "")
-    do {
-      let status = try await cluster.channel(to: address, role: role).unary(
-        method, Empty(), CallOptions(timeout: timeout))
-      daemon.node = status.node
-      daemon.status = status
-      daemon.problem = status.problem
-      await daemon.inspect(cluster.channel(to: address, role: role), timeout)
-    } catch {
-      daemon.isReachable = false
-      daemon.problem = error.message
-    }
-    return daemon
+    daemons = daemons.map(completed)
+    slaves = slaves.map(completed)
   }
 
   static func state(of slave: SlaveHealth) -> String {
@@ -245,6 +114,7 @@ struct ClusterReport: Sendable {
 
   func print(to output: Output) {
     emit(to: output)
+    ClusterAnswers(report: self).print(to: output)
     output.print(daemonTable)
     if let state {
       output.print()
@@ -269,7 +139,7 @@ struct ClusterReport: Sendable {
         for line in status.searchLines { output.print(printable(line)) }
       }
     }
-    for daemon in daemons {
+    for daemon in daemons + slaves {
       for worker in daemon.otherFailingWorkers {
         let line = "job '\(worker.name)' of \(daemon.name) \(worker.state)"
         output.print(output.styled(printable(line), .yellow))
@@ -278,9 +148,9 @@ struct ClusterReport: Sendable {
     output.print(
       "your certificate is valid until \(Units.time(milliseconds: operatorExpiresMilliseconds))")
     SafetyReport(report: self).print(to: output)
-    for daemon in daemons where !daemon.problem.isEmpty {
-      let problem = printable(String(daemon.problem.trimmingPrefix("\(daemon.address): ")))
-      output.print(output.styled("\(daemon.role) \(daemon.address): \(problem)", .red))
+    for daemon in daemons + slaves where !daemon.problem.isEmpty {
+      let problem = daemon.problem.trimmingPrefix("\(daemon.address): ")
+      output.print(output.styled(printable("\(daemon.name) \(daemon.address): \(problem)"), .red))
     }
   }
 
@@ -295,7 +165,7 @@ struct ClusterReport: Sendable {
         + (groups.count > 1 ? ": " + nodes.map(\.name).joined(separator: ", ") : "")
     }
     guard let level = state?.level else { return lines }
-    let voters = daemons.filter { $0.role == .master || $0.role == .witness }
+    let voters = daemons.filter { $0.isUsed && [.master, .witness].contains($0.role) }
     let supported = voters.map { $0.consensus?.highestLevel ?? 0 }.min() ?? 0
     lines.append(
       "cluster level \(level)"
@@ -400,21 +270,26 @@ struct ClusterReport: Sendable {
 
   private func emit(to output: Output) {
     for daemon in daemons { output.emit(Self.line(of: daemon)) }
-    for (node, alarm) in alarms {
-      var line = JSONObject("alarm", of: alarm)
-      line["node"] = .string(node)
+    for daemon in daemons + slaves {
+      for alarm in daemon.alarms { output.emit(alarm.line(of: daemon.name)) }
+    }
+    for slave in state?.slaves ?? [] {
+      var line = Self.line(of: slave)
+      line["problem"] = .string(slaves.first { $0.node == slave.node }?.problem ?? "")
       output.emit(line)
     }
-    for slave in state?.slaves ?? [] { output.emit(Self.line(of: slave)) }
     var line = state.map { JSONObject("cluster", of: $0).withImageKeys } ?? ["type": "cluster"]
     (line["cluster"], line["node"], line["slaves"]) = (.string(cluster), nil, nil)
     line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresMilliseconds)
-    line["backup_at_milliseconds"] = JSONValue(keys?.backupAtMilliseconds ?? 0)
+    ClusterAnswers(report: self).add(to: &line)
+    line["delayed_erasures"] = .array(
+      SafetyReport(report: self).delayedErasures.map { JSONValue($0) })
+    line["works"] = .bool(works)
     line["healthy"] = .bool(isHealthy)
     output.emit(line)
   }
 
-  static func line(of daemon: Daemon) -> JSONObject {
+  static func line(of daemon: DaemonReport) -> JSONObject {
     var line: JSONObject = [
       "type": "daemon", "role": .string(daemon.role.rawValue), "address": .string(daemon.address),
       "state": .string(daemon.state), "node": .string(daemon.node),
@@ -453,6 +328,12 @@ struct ClusterReport: Sendable {
     line["state"] = .string(state(of: slave))
     line["condition"] = .string(SlaveText.name(of: slave.condition))
     return line
+  }
+}
+
+extension NodeProgress {
+  fileprivate func describes(_ daemon: DaemonReport) -> Bool {
+    daemon.node.isEmpty ? daemon.address == address : daemon.node == node
   }
 }
 

@@ -29,7 +29,7 @@ struct NodeCommand: AsyncParsableCommand {
       NodeListCommand.self, NodeAddCommand.self, NodeRemoveCommand.self, NodeDrainCommand.self,
       NodeReplaceCommand.self,
       NodeActivateCommand.self, NodeScrubCommand.self,
-      NodeTransferCommand.self, NodeAcceptStateCommand.self,
+      NodeTransferCommand.self,
     ],
     defaultSubcommand: NodeListCommand.self)
 }

@@ -1,14 +1,16 @@
+import Audit
 import Base
+import ClusterClient
 import Keys
 import Messages
 import Terminal
 
-/// The lines of `sfmedir status` about backups, keys, unknown shadows and alarms.
+/// The lines of `sfmedir status` about keys, unknown shadows and alarms.
 struct SafetyReport {
   let report: ClusterReport
 
   func print(to output: Output) {
-    if let keys = report.keys { printBackup(keys, to: output) }
+
     let slaves = report.state?.slaves ?? []
     let unknown = slaves.filter { $0.unknownShadows > 0 }.map {
       "\($0.unknownShadows) on \($0.node)"
@@ -25,29 +27,85 @@ struct SafetyReport {
       warnings.append(
         "the leader has not checked the shadows on \(awaited.joined(separator: ", ")) yet")
     }
-    var faults = report.alarms.map {
-      "alarm of \($0) at \(Units.time(milliseconds: $1.atMilliseconds)): \($1.action): \($1.detail)"
+    if report.keys?.hasSheetOnDisk == true {
+      warnings.append(
+        "the recovery sheet is still in the key control entity's folder: print it, then delete it")
     }
+    let unasked = report.slaves.filter { daemon in
+      daemon.channel == nil && slaves.contains { $0.node == daemon.node && $0.reachable }
+    }
+    if !unasked.isEmpty {
+      warnings.append(
+        "this machine cannot reach \(unasked.map(\.node).joined(separator: ", "));"
+          + " only the key control entity reports their alarms")
+    }
+    for line in lines(open: false) { output.print(printable(line)) }
+    var faults = alarmLines
     if let missing = report.state?.missingKeys, !missing.isEmpty {
       faults.append(missing.missingKeysText)
     }
     if report.state == nil, report.daemons.contains(where: { $0.role == .master }) {
       faults.append(
-        "no master serves; if the voters cannot be started, see the runbook quorum-lost")
+        "no master serves; if the voters cannot be started, see the runbook restore")
     }
     for line in warnings { output.print(output.styled(printable(line), .yellow)) }
     for line in faults { output.print(output.styled(printable(line), .red)) }
   }
 
-  private func printBackup(_ keys: ListKeysReply, to output: Output) {
-    let time = keys.backupAtMilliseconds
-    guard time > 0 else { return output.print("no backup yet; see 'sfmedir admin backup --help'") }
-    let line = "last backup at \(Units.time(milliseconds: time))"
-    if keys.changedAtMilliseconds > time {
-      output.print(output.styled("\(line); keys, grants or members have changed since", .yellow))
-    } else {
-      let isOld = time + 3 * 3_600_000 < Runtime.clock.wallMilliseconds()
-      output.print(isOld ? output.styled("\(line), more than 3 hours ago", .yellow) : line)
+  /// The daemons with an open alarm about loss. Their own answers are newer than their reports.
+  private var holding: [String] {
+    let asked = (report.daemons + report.slaves).filter { $0.channel != nil }.map(\.node)
+    let reported = Set(report.register?.holding ?? []).subtracting(asked)
+    return reported.union(report.alarms.filter(\.alarm.isLoss).map(\.node)).sorted()
+  }
+
+  var delayedErasures: [UInt64] { holding.isEmpty ? [] : report.register?.delayedErasures ?? [] }
+
+  /// The open alarms, and what follows from them.
+  var alarmLines: [String] {
+    var lines = lines(open: true)
+    if !lines.isEmpty {
+      lines.append("follow the runbook audit-alarm; then run 'sfmedir admin acknowledge'")
     }
+    if !holding.isEmpty {
+      lines.append(
+        "nothing expires while an alarm about loss is open at \(holding.joined(separator: ", "))")
+    }
+    if !delayedErasures.isEmpty {
+      lines.append("this delays erasure \(delayedErasures.map { "\($0)" }.joined(separator: ", "))")
+    }
+    return lines
+  }
+
+  /// Daemons that have the same alarm share a line.
+  private func lines(open: Bool) -> [String] {
+    let all = (report.daemons + report.slaves).flatMap { daemon in
+      daemon.alarms.filter { $0.isOpen == open }.map { (node: daemon.name, alarm: $0) }
+    }
+    let groups = Dictionary(grouping: all) {
+      [$0.alarm.action, $0.alarm.detail, $0.alarm.acknowledgedBy]
+    }
+    return groups.values.sorted { $0[0].alarm.atMilliseconds < $1[0].alarm.atMilliseconds }.map {
+      $0[0].alarm.text(of: $0.map(\.node).joined(separator: ", "))
+    }
+  }
+}
+
+extension RaisedAlarm {
+  func text(of node: String) -> String {
+    var text = isOpen ? "" : "acknowledged by \(acknowledgedBy): "
+    text += "alarm of \(node)"
+    if atMilliseconds > 0 { text += " at \(Units.time(milliseconds: atMilliseconds))" }
+    text += ": \(action): \(detail)"
+    if count > 1 {
+      text += " (\(count) times since \(Units.time(milliseconds: firstAtMilliseconds)))"
+    }
+    return text
+  }
+
+  func line(of node: String) -> JSONObject {
+    var line = JSONObject(isOpen ? "alarm" : "acknowledged", of: self)
+    line["node"] = .string(node)
+    return line
   }
 }

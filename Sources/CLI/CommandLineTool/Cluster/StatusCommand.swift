@@ -10,25 +10,31 @@ struct StatusCommand: ClusterCommand {
     commandName: "status",
     abstract: "Show the state of daemons, files and keys.",
     discussion: """
-      The cluster is healthy if all daemons work, and no key and no shadow of any file is known \
-      to be missing. The admin of a site sees its daemons, the slaves and the files.
+      The first lines say whether your site can store and find, up to when everything is safe, and \
+      when all bytes were read. The cluster is healthy if all registered daemons work, no alarm is \
+      open, and no key and no shadow of any file is known to be missing. The admin of a site sees \
+      its daemons, the slaves and the files.
 
       EXAMPLE
         sfmedir status
 
       JSON: a line {"type":"daemon"} for each daemon with role, address, state (ok, unreachable, \
-      problem), node, version, master, model_version, image_key_version, index_key_version, \
-      certificate_expires_milliseconds, problem, workers, for owners and users encoder, \
+      problem, unused), node, version, master, model_version, image_key_version, \
+      index_key_version, certificate_expires_milliseconds, problem, workers, \
+      for owners and users encoder, \
       encoder_version, images_to_recode, images_to_embed and heads (key, classes, pictures, \
       precision, precision_without, obstacle, campaign, by_descriptors), and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \
-      a line {"type":"alarm"} for each recent alarm with node, \(RecentAlarm.keys); \
+      a line {"type":"alarm"} for each open alarm, and {"type":"acknowledged"} for each closed one \
+      of the last 30 days, with node, \(RaisedAlarm.keys); \
       a line {"type":"slave"} for each slave with state (ok, full, bad shadows, \
-      distrusted, read-only, draining, drained, unreachable, given up, lost), \
+      distrusted, read-only, draining, drained, unreachable, given up, lost), problem, \
       \(SlaveHealth.keys); one {"type":"cluster"} with cluster, patients, studies, series, \
       images, removed_images, \
       image_bytes, shadows, pending_uploads, pending_deletions, applied_index, level, repair \
-      {\(RepairStatus.keys.withImageKeys)}, missing_keys, backup_at_milliseconds, \
+      {\(RepairStatus.keys.withImageKeys)}, missing_keys, journal {\(JournalStatus.keys)}, \
+      placement_problem, tolerated_slaves, can_store, can_find, slaves_may_fail, \
+      all_read_milliseconds, delayed_erasures, works (healthy apart from alarms), \
       operator_certificate_expires_milliseconds, healthy. With --workers \
       only a line {"type":"worker"} for each job with node, \(WorkerStatus.keys).
 
@@ -39,7 +45,7 @@ struct StatusCommand: ClusterCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Wait up to this time until the cluster is healthy and all voters have the log.",
+      "Wait up to this time until the cluster works and all voters have the log.",
       valueName: "seconds"))
   var wait = 0
 
@@ -61,14 +67,16 @@ struct StatusCommand: ClusterCommand {
         if let open { cluster = open } else { cluster = try await connection.connect(output) }
         if !cluster.person.roles.contains(.operator) { try cluster.require(.admin) }
         open = cluster
-        let report = await ClusterReport.gather(cluster, timeout: connection.timeouts.small)
-        if report.isHealthy, commitIndex == nil { commitIndex = report.newestCommitIndex }
-        let isSettled = report.isHealthy && report.allVotersHave(commitIndex ?? 0)
+        let report = await ClusterSurvey.gather(cluster, timeout: connection.timeouts.small)
+        if report.works, commitIndex == nil { commitIndex = report.newestCommitIndex }
+        // Waiting closes no alarm.
+        let isSettled = report.works && report.allVotersHave(commitIndex ?? 0)
         // A master that has just started, or a slave, is audited within seconds.
-        let patience = report.awaitsOnlyAudits ? connection.timeouts.small : .zero
+        var patience = report.awaitsOnlyAudits ? connection.timeouts.small : .zero
+        if report.awaitsReports { patience = min(connection.timeouts.small, .seconds(4)) }
         if isSettled || Instant.now >= deadline + patience {
           if workers {
-            await printWorkers(report, cluster, output)
+            printWorkers(report, output)
           } else {
             report.print(to: output)
           }
@@ -83,25 +91,13 @@ struct StatusCommand: ClusterCommand {
     }
   }
 
-  private func printWorkers(_ report: ClusterReport, _ cluster: ClusterConnection, _ output: Output)
-    async
-  {
-    var others: [ClusterReport.Daemon] = []
-    for case (let role, let address?) in [
-      (Role.gateway, cluster.configuration.gateway), (.web, cluster.configuration.web),
-      (.participant, cluster.configuration.participant),
-    ] { others.append(ClusterReport.Daemon(role: role, address: "\(address)")) }
-    others = await others.concurrentMap { [timeout = connection.timeouts.small] in
-      var daemon = $0
-      guard let address = Address(daemon.address) else { return daemon }
-      await daemon.inspect(cluster.channel(to: address, role: daemon.role), timeout)
-      return daemon
-    }
+  private func printWorkers(_ report: ClusterReport, _ output: Output) {
     var table = Table([
       .init("node"), .init("job"), .init("steps", .right), .init("failed", .right),
       .init("state", isCut: true),
     ])
-    for daemon in report.daemons + report.slaves + others {
+    for daemon in report.daemons + report.slaves
+    where !daemon.role.servesOneSite || report.isAtOwnSite(daemon) {
       if daemon.workers.isEmpty { table.add([daemon.name, "-", "-", "-", "does not answer"]) }
       for worker in daemon.workers {
         var line = JSONObject("worker", of: worker)

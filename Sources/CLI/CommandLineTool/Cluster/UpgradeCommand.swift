@@ -11,7 +11,7 @@ struct UpgradeCommand: ClusterCommand {
     discussion: """
       Run this after all masters and the witness run the new version. Until then the cluster stays \
       at its level, and you can go back to the old version. Afterwards a master of the old version \
-      refuses to start. Make a backup first. 'sfmedir status' shows the versions and the level.
+      refuses to start. 'sfmedir status' shows the versions and the level.
 
       EXAMPLE
         sfmedir admin upgrade

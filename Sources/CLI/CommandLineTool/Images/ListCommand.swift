@@ -168,7 +168,7 @@ struct ListCommand: ClusterCommand {
     var failures = files.filter { !$0.isUnreadable }.map { file in
       CommandFailure(
         .someFailed, "the record of \(file.fileID.hex) cannot be decrypted: \(file.problem)",
-        advice: "if 'sfmedir status' reports missing keys, see the runbook keys-missing; "
+        advice: "if 'sfmedir status' reports missing keys, see the runbook restore; "
           + "else 'sfmedir history' shows who has changed it")
     }
     if case let count = files.count(where: \.isUnreadable), count > 0 {

@@ -11,8 +11,8 @@ struct RemoveCommand: ClusterCommand {
     discussion: """
       Removed files are hidden at once. They can be restored for 14 days (undo_days of the \
       masters) and are erased then; 'sfmedir ls --removed' lists them. Erasing sooner takes \
-      several officers and ends with a signed receipt. An officer who is no uploader must name \
-      files by their whole ids.
+      several officers and ends with a signed receipt. An officer who is no uploader must give \
+      whole ids. Slaves destroy the last byte after their own undo_days.
 
       EXAMPLE
         sfmedir rm ef3a5c81d2e1
@@ -23,7 +23,7 @@ struct RemoveCommand: ClusterCommand {
       not_found, failed, not_tried), one of image_id, series_id, study_id and patient_id, files, \
       remark, error, advice, code, reason; then one {"type":"summary"} with removed (files), \
       series, studies, patients, failed, not_tried, command_id. With --undo: restored instead of \
-      removed. With --erase: a line as in 'sfmedir admin erasure list' for each 1000 files.
+      removed. With --erase: a line as in 'sfmedir admin erasure list' for each 1000 ids.
 
       Exit codes: 0 all done; 1 some were not found or failed; 66 the only id was not found; 69 or \
       75 no owner or no leader replied to the first call; 75 signatures are missing.
@@ -34,7 +34,7 @@ struct RemoveCommand: ClusterCommand {
 
   @Flag(help: "Restore a file, or what the last removal took from a series, study or patient.")
   var undo = false
-  @Flag(help: "As officers: erase files of your site for good, removed or not.") var erase = false
+  @Flag(help: "As officers: erase for good, with removed and replaced copies.") var erase = false
   @Option(
     help: ArgumentHelp("With --erase: erase all files and keys of this site.", valueName: "site"))
   var wholeSite: String?
@@ -76,10 +76,10 @@ struct RemoveCommand: ClusterCommand {
         ErasureOrder(
           site: wholeSite ?? "", wholeSite: wholeSite != nil, unknownShadows: unknownShadows)
       ]
-      : try await fileIDs(in: calls.cluster).calls().map { ErasureOrder(fileIDs: $0) }
+      : try await subjectIDs(in: calls.cluster).calls().map { ErasureOrder(subjectIDs: $0) }
     if requests.count > 1 {
       output.remark(
-        "these files take \(requests.count) erasures; officers sign one after the other")
+        "these ids take \(requests.count) erasures; officers sign one after the other")
     }
     var status = ExitStatus.success
     for request in requests {
@@ -96,13 +96,13 @@ struct RemoveCommand: ClusterCommand {
   }
 
   /// The order is always the same, so that a repeated command finds the decision that was signed.
-  private func fileIDs(in cluster: ClusterConnection) async throws -> [[UInt8]] {
+  private func subjectIDs(in cluster: ClusterConnection) async throws -> [[UInt8]] {
     var ids: [[UInt8]] = []
     var others = targets
     others.words = []
     for word in targets.words {
-      if let prefix = IDPrefix(word), prefix.whole != nil {
-        ids += try await cluster.fileIDs(of: prefix)
+      if let id = IDPrefix(word)?.whole, Subject(id) != nil {
+        ids.append(id)
       } else {
         others.words.append(word)
       }
@@ -111,7 +111,10 @@ struct RemoveCommand: ClusterCommand {
       try cluster.require(.uploader)
       let owner = try cluster.remote(.imageOwner)
       for named in try await others.resolved(by: IDCompletion(owner)) {
-        ids += try await owner.fileIDs(of: named.target)
+        let request = ListEntriesRequest(target: named.target, onlySubjects: true)
+        let found = try await owner.call(ImageOwnerMethods.listEntries, request).subjectIDs
+        if found.isEmpty { throw CommandFailure.unknown(named.text) }
+        ids += found
       }
     }
     var seen: Set<[UInt8]> = []

@@ -44,7 +44,7 @@ struct CollectionAddCommand: ClusterCommand {
     try await calls.waitForDaemons()
     output.emit("key", key)
     output.print(
-      "\(printable(key.scope)) is ready; make a backup now, because older ones lack its key")
+      "\(printable(key.scope)) is ready")
     return .success
   }
 }

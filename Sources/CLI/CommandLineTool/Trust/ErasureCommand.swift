@@ -23,25 +23,30 @@ struct ErasureCommand: AsyncParsableCommand {
 
 extension Erasure {
   fileprivate var state: String {
-    receipt != nil ? "finished" : outcome != nil ? "purging" : "deleting"
+    let names = ["hiding", "purging", "deleting", "waiting", "destroying", "finished"]
+    return names.dropFirst(Int(stage.rawValue)).first ?? "unknown"
   }
+
+  /// A repeated erasure keeps its former receipt, which does not hold until the next purge.
+  fileprivate var validReceipt: Receipt? { [.hiding, .purging].contains(stage) ? nil : receipt }
 
   fileprivate var line: JSONObject {
     let (order, outcome) = (order ?? ErasureOrder(), outcome ?? ErasureOutcome())
     func list(_ texts: [String]) -> JSONValue { JSONValue(texts) }
     return [
       "type": "erasure", "number": JSONValue(order.number), "site": .string(order.site),
-      "whole_site": .bool(order.wholeSite), "image_ids": list(order.fileIDs.map(\.hex)),
+      "whole_site": .bool(order.wholeSite), "ids": list(order.subjectIDs.map(\.hex)),
       "signed_by": list(decision?.signatures.map(\.officer) ?? []), "state": .string(state),
       "erased": JSONValue(outcome.erasedFiles),
       "unknown_ids": list(outcome.unknownIDs.map(\.hex)), "awaited": list(awaited),
-      "receipt": .string(receipt?.text ?? ""),
+      "receipt": .string(validReceipt?.text ?? ""),
+      "due_at_milliseconds": JSONValue(dueAtMilliseconds),
     ]
   }
 }
 
 struct ReceiptOptions: ParsableArguments, Sendable {
-  @Flag(help: "Wait until every node has erased the bytes, and print the signed receipt.")
+  @Flag(help: "Wait until sites and masters have purged, and print the signed receipt.")
   var wait = false
   @Option(
     help: ArgumentHelp(
@@ -76,11 +81,11 @@ struct ReceiptOptions: ParsableArguments, Sendable {
       }
       erasure = first
       let awaited = first.awaited.isEmpty ? "the receipt" : first.awaited.joined(separator: ", ")
-      return first.receipt != nil || !waits
+      return first.validReceipt != nil || !waits
         ? nil : "\(first.state): waiting for \(awaited)"
     }
     output.emit(erasure.line)
-    guard let signed = erasure.receipt else {
+    guard let signed = erasure.validReceipt else {
       output.print("erasure \(number) is \(erasure.state); \(later)")
       return .success
     }
@@ -112,8 +117,9 @@ struct ErasureListCommand: ClusterCommand {
       EXAMPLE
         sfmedir admin erasure list
 
-      JSON: for each a line {"type":"erasure"} with number, site, whole_site, image_ids, \
-      signed_by, state (deleting, purging, finished), erased, unknown_ids, awaited, receipt.
+      JSON: for each a line {"type":"erasure"} with number, site, whole_site, ids, signed_by, \
+      state (hiding, purging, deleting, waiting, destroying, finished), erased, unknown_ids, \
+      awaited, receipt, due_at_milliseconds.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -124,18 +130,21 @@ struct ErasureListCommand: ClusterCommand {
       TrustMethods.listErasures, ListErasuresRequest(), during: "listing the erasures")
     var table = Table([
       .init("number"), .init("ordered"), .init("site"), .init("what"), .init("signed by"),
-      .init("state"), .init("waits for", isCut: true),
+      .init("state"), .init("due"), .init("waits for", isCut: true),
     ])
     for erasure in erasures {
       let order = erasure.order ?? ErasureOrder()
       output.emit(erasure.line)
-      let unknown = erasure.outcome?.unknownIDs.count ?? 0
-      let count = order.fileIDs.count
-      let files = (unknown > 0 ? "\(count - unknown) of " : "") + Units.count(count, "file")
+      var counts = SubjectCounts(of: order.subjectIDs)
+      counts.files = erasure.outcome?.erasedFiles ?? counts.files
+      let files = counts.text
       table.add([
         "\(order.number)", Units.time(milliseconds: order.orderedAtMilliseconds), order.site,
         order.unknownShadows ? "unknown shadows" : order.wholeSite ? "the whole site" : files,
-        erasure.decision?.signers ?? "", erasure.state, erasure.awaited.joined(separator: ", "),
+        erasure.decision?.signers ?? "", erasure.state,
+        erasure.validReceipt == nil
+          ? "" : String(Units.time(milliseconds: erasure.dueAtMilliseconds).prefix(10)),
+        erasure.awaited.joined(separator: ", "),
       ])
     }
     if erasures.isEmpty { output.print("nothing was erased yet") } else { output.print(table) }
@@ -148,6 +157,9 @@ struct ErasureReceiptCommand: ClusterCommand {
     commandName: "receipt",
     abstract: "Show or save the signed receipt of an erasure.",
     discussion: """
+      The first receipt names the day on which the slaves destroy the last byte. Fetch the \
+      completed one after that day.
+
       Anybody can check a saved receipt: openssl pkeyutl -verify -rawin -digest sha256 -certin \
       -inkey FILE.pem -sigfile FILE.sig -in FILE
 

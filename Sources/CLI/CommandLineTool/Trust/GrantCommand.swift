@@ -132,7 +132,7 @@ struct GrantWithdrawCommand: ClusterCommand {
     try await calls.waitForDaemons()
     output.emit("grant", grant)
     output.print(
-      printable("\(grant.collection) is closed to \(receiver) and has a new key; make a backup now")
+      printable("\(grant.collection) is closed to \(receiver) and has a new key")
     )
     return .success
   }

@@ -136,7 +136,6 @@ struct KeysRotateCommand: ClusterCommand {
           + (kind == .authority ? "is trusted, and signs from tomorrow on" : "is now current"))
     }
     try await calls.waitForDaemons()
-    output.print("make a backup now: older ones lack the new key")
     return .success
   }
 }
@@ -195,7 +194,7 @@ struct KeysRewrapCommand: ClusterCommand {
     output.emit(["type": "summary", "seconds": JSONValue(began.secondsAgo)])
     if !keys.isEmpty {
       output.print(
-        "done after \(Units.duration(seconds: began.secondsAgo)); after the next backup, "
+        "done after \(Units.duration(seconds: began.secondsAgo)); now "
           + "'sfmedir admin keys retire' destroys the older versions"
       )
     }
@@ -208,9 +207,8 @@ struct KeysRetireCommand: ClusterCommand {
     commandName: "retire",
     abstract: "Destroy a version of a key that no record needs.",
     discussion: """
-      Takes several officers, and a backup that was made after the rewrap. Returns when the \
-      daemons have purged everything under this version from their files. Backups that exist \
-      already still have the version.
+      Takes several officers. Returns when the daemons have purged everything under this version \
+      from their files. The slaves keep the roots that have it for their undo_days.
 
       Retiring an image key ends the undo of all changes whose former values are sealed under it. \
       Unless the key is stolen, wait for undo_days after the rewrap.

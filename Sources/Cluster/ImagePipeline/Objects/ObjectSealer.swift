@@ -29,7 +29,9 @@ public struct ObjectSealer: Sendable {
       var found = file.pictures
       if found.contains(where: { $0.description == nil }), file.spooled == nil {
         let job = ReadJob(.listed, frames: found.map(\.frame), model: model)
-        found = try await readers.read(file.sharedFile, job, for: nil).pictures
+        found = try await readers.read(file.sharedFile, job, for: nil).pictures.map {
+          ($0.frame, $0.description)
+        }
       }
       for picture in found {
         guard let description = picture.description else { continue }
@@ -60,7 +62,7 @@ public struct ObjectSealer: Sendable {
     for (number, prepared) in zip(UInt32(0)..., files) {
       let file = ObjectFile(
         number: number, fileID: prepared.id.bytes, instanceToken: prepared.instanceToken,
-        salt: spooled?.salt ?? entropy.bytes(ObjectLimits.saltBytes))
+        salt: prepared.salt ?? entropy.bytes(ObjectLimits.saltBytes))
       record.files.append(file)
       descriptions.append(describe(prepared, as: file, key, objectKeys.shared).encoded())
       guard spooled == nil else { continue }

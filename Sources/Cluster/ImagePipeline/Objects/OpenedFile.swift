@@ -11,12 +11,12 @@ public final class OpenedFile: Sendable {
   public let metadata: FileMetadata
   /// The length of its encrypted content.
   public let sealedBytes: UInt64
-  private let description: PlainDescription
+  let description: PlainDescription
   /// The file in the shadows up to its pixels, if the description has that.
   private let storedHeader: [UInt8]
   private let keys: ObjectKeys
   private let number: UInt32
-  private let salt: [UInt8]
+  let salt: [UInt8]
 
   public static let maximumHeaderBytes = 32 << 20
 
@@ -81,8 +81,7 @@ public final class OpenedFile: Sendable {
       if needsWork { throw PipelineError.malformedRecord("a file of this size has no remainder") }
       return .large(stored)
     }
-    let count = stored.sealedBytes
-    let bytes = if let sealed { sealed } else { try await source(0..<count).next(count) }
+    let bytes = if let sealed { sealed } else { try await sealedContent(from: source) }
     // The size of the file does not bound the work on a remainder.
     return .whole(
       try await compute(sizeBytes: description.needsRemainder ? .max : contentBytes) {
@@ -93,8 +92,7 @@ public final class OpenedFile: Sendable {
   /// Returns the file that the metadata describe. This takes time in proportion to its size, so do
   /// not call it on an event loop.
   public func decrypt(_ sealed: [UInt8]) throws(PipelineError) -> [UInt8] {
-    var file: [UInt8]
-    do { file = try cipher.open(sealed) } catch { throw PipelineError(error) }
+    var file = try storedContent(sealed)
     let attached = Array(file.suffix(Int(description.shared.attachedBytes)))
     if !attached.isEmpty { file.removeLast(attached.count) }
     guard sha256(file) == description.shared.fileDigest else { throw .digestMismatch }
@@ -105,6 +103,36 @@ public final class OpenedFile: Sendable {
       sha256(original) == metadata.fileDigest
     else { throw .malformedRecord("its remainder does not give the original file") }
     return original
+  }
+
+  /// Decrypts the first stripe in the beginning of the encrypted content, or the whole file if it
+  /// is complete and small. Do not call it on an event loop.
+  public func verify(beginning sealed: [UInt8]) throws(PipelineError) {
+    if sealed.count == sealedBytes, contentBytes <= 8 << 20 {
+      _ = try decrypt(sealed)
+      return
+    }
+    let cipher = cipher
+    // The table of a file of many gigabytes is longer than a sample.
+    guard cipher.tableBytes <= 32 << 10 else { return }
+    do throws(ImageCipherError) {
+      guard sealed.count > cipher.tableBytes else { throw .wrongTable }
+      let offsets = try cipher.offsets(
+        table: Array(sealed.prefix(cipher.tableBytes)), sealedBytes: Int(clamping: sealedBytes))
+      guard offsets[1] <= sealed.count else { throw .wrongTable }
+      _ = try cipher.open(Array(sealed[offsets[0]..<offsets[1]]), stripe: 0)
+    } catch { throw PipelineError(error) }
+  }
+
+  /// Reads the whole encrypted content.
+  public func sealedContent(from source: @escaping SealedSource) async throws -> [UInt8] {
+    let count = try stored(at: source).sealedBytes
+    return try await source(0..<count).next(count)
+  }
+
+  /// The content as the shadows hold it, with an attached remainder.
+  func storedContent(_ sealed: [UInt8]) throws(PipelineError) -> [UInt8] {
+    do { return try cipher.open(sealed) } catch { throw PipelineError(error) }
   }
 
   /// The DICOM file that the metadata describe, up to its pixels or a little further.

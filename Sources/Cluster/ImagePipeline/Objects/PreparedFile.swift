@@ -5,6 +5,7 @@ import ImageCipher
 import Imaging
 import Messages
 import PictureReading
+import Similarity
 
 /// A file before encryption, split into the part for other sites and the part for its own.
 public struct PreparedFile: Sendable {
@@ -24,7 +25,9 @@ public struct PreparedFile: Sendable {
   let spooled: SpooledFile?
   private(set) var description: PlainDescription
   /// The frames that searches may find.
-  let pictures: [Reading.Picture]
+  let pictures: [(frame: UInt32, description: PictureDescription?)]
+  /// A file keeps its salt when it is written anew.
+  private(set) var salt: [UInt8]?
 
   public var metadata: FileMetadata { description.metadata }
   public var identity: FileIdentity { description.identity ?? FileIdentity(metadata: metadata) }
@@ -82,7 +85,8 @@ public struct PreparedFile: Sendable {
     id = naming.fileID(fileDigest: file.digest)
     labels = file.labels
     spooled = file.spooled
-    pictures = reading.pictures.filter { $0.exclusion == nil }
+    pictures = reading.pictures.filter { $0.exclusion == nil }.map { ($0.frame, $0.description) }
+    salt = file.spooled?.salt
     if format == .dicom { try describeDicom(file, reading, naming) }
     describePictures(reading)
     if !rejectedInstances.isEmpty {
@@ -104,6 +108,27 @@ public struct PreparedFile: Sendable {
     // The name of a picture often has the id of its patient.
     description.identity = identity
     description.shared.fileName = "\(id).\(format.rawValue)"
+  }
+
+  /// A stored file of one frame, for another object. This is CPU-bound too.
+  ///
+  /// - Parameter sealed: its encrypted content.
+  public init(_ stored: OpenedFile, sealed: [UInt8], naming: SiteNaming) throws(PipelineError) {
+    // A master could omit the remainder, which has a seal of its own.
+    guard !stored.description.needsRemainder || !stored.description.remainder.isEmpty else {
+      throw .malformedRecord("its remainder is missing")
+    }
+    id = stored.id
+    labels = []
+    spooled = nil
+    salt = stored.salt
+    bytes = try stored.storedContent(sealed)
+    description = stored.description
+    pictures = stored.metadata.noCase.isEmpty ? [(0, nil)] : []
+    let dicom = stored.metadata.dicom ?? DicomAttributes()
+    instanceToken = naming.token(.instance, dicom.instanceUid)
+    tokens = [naming.token(.series, dicom.seriesUid), naming.token(.accession, dicom.accession)]
+      .filter { !$0.isEmpty }
   }
 
   private mutating func describePictures(_ reading: Reading) {

@@ -88,6 +88,24 @@ public final class CaseView: Sendable {
   /// Opens and seals the descriptors, embeddings and regions of the object.
   public func pictureCipher() -> PictureCipher { PictureCipher(joined.keys) }
 
+  /// Opens what reading a file does not need: all rows, the summary for other sites, and the
+  /// pictures with their regions.
+  public func verify() throws(PipelineError) {
+    if let flaw { throw flaw }
+    _ = try Self.summary(of: record, ObjectKeys(shared: joined.keys.shared))
+    let cipher = pictureCipher()
+    for picture in visiblePictures {
+      let regions = DescribedRegions(
+        file: picture.file, frame: picture.frame, encoder: picture.encoder,
+        sealedRegions: picture.sealedRegions)
+      let embedding = cipher.embedding(of: picture, encoder: picture.encoder)
+      guard cipher.descriptor(of: picture) != nil,
+        picture.sealedEmbedding.isEmpty || embedding != nil,
+        picture.sealedRegions.isEmpty || cipher.regions(regions) != nil
+      else { throw .sealBroken("a picture of file \(picture.file)") }
+    }
+  }
+
   /// A row that an earlier record of this object had in a newer version, or with other content. A
   /// master has then replayed or omitted it, or was restored from a backup.
   public func replayedRow(since earlier: ObjectRecord) -> RowName? {
@@ -104,6 +122,12 @@ public final class CaseView: Sendable {
 
   /// The stored labels of patient, study and series, and those of a file, each with its level.
   public func storedLabels(of file: FileID? = nil) -> [Label] { levels(of: file).flatMap { $0 } }
+
+  /// The stored labels, and the patient of a file without DICOM attributes, which only its study
+  /// may know.
+  public func exportedLabels(of file: FileID?) -> [Label] {
+    labels().filter { $0.key == Label.patient && $0.level == .unspecified } + storedLabels(of: file)
+  }
 
   /// The labels that apply to a file, or without one to the series. For each key the narrowest
   /// level counts.
@@ -175,7 +199,8 @@ extension FileEntry {
     self.init(
       fileID: file.fileID, site: record.site,
       sealedBytes: record.fileCount == 1 ? record.sealedBytes : file.sealedBytes,
-      storedAtMilliseconds: record.storedAtMilliseconds, problem: problem,
+      storedAtMilliseconds: record.storedAtMilliseconds.addingClamped(
+        UInt64(record.fileDelays.dropFirst(Int(file.number)).first ?? 0)), problem: problem,
       removedAtMilliseconds: file.removedAtMilliseconds)
   }
 }

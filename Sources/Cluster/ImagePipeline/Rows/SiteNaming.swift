@@ -111,6 +111,13 @@ public struct SiteNaming: Sendable {
     }
     return key.withBytes { hmacSHA256(key: $0, parts: [message]) }
   }
+
+  /// Whether the file's attributes name another patient than its study has now.
+  public func namesFormerPatient(_ file: FileEntry) -> Bool {
+    let named = FileMetadata(dicom: file.metadata?.dicom).patient
+    guard !named.id.isEmpty, let study = StudyID(file.studyID) else { return false }
+    return patientID(named, in: study).bytes != file.patientID
+  }
 }
 
 /// The patient, the study and the series of some files.

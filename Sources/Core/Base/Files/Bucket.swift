@@ -22,6 +22,9 @@ public protocol Bucket: Sendable {
   func versions() throws(BucketError) -> [ObjectVersion]
   /// Removes this version for good. Succeeds if it does not exist.
   func remove(_ version: ObjectVersion) throws(BucketError)
+  /// Lets Object Lock keep a version at least until then. Returns false, and changes nothing, if
+  /// the version has never had a retention.
+  func extendLock(of version: ObjectVersion, untilMilliseconds: UInt64) throws(BucketError) -> Bool
   /// Makes the calls fail that are running now.
   func interrupt()
 }

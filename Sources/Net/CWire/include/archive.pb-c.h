@@ -398,7 +398,7 @@ struct  Sfmedir__V1__ObjectFile
    */
   uint64_t removed_at_milliseconds;
   /*
-   * Officers have erased it, so the shadows have zeros in its place.
+   * Officers have erased it, so its object must be written anew at once.
    */
   protobuf_c_boolean erased;
   /*
@@ -479,10 +479,16 @@ struct  Sfmedir__V1__ObjectRecord
    */
   size_t n_rows;
   Sfmedir__V1__SealedRow **rows;
+  /*
+   * Only in an object that was written anew: for each file, how many milliseconds after
+   * `stored_at_milliseconds` it was stored. The master sets it.
+   */
+  size_t n_file_delays;
+  uint32_t *file_delays;
 };
 #define SFMEDIR__V1__OBJECT_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_record__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, {0,NULL}, 0, {0,NULL}, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, {0,NULL}, 0, {0,NULL}, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL }
 
 
 /* Sfmedir__V1__SubjectCounts methods */

@@ -12,7 +12,8 @@ PROTOBUF_C__BEGIN_DECLS
 #include "common.pb-c.h"
 
 typedef struct Sfmedir__V1__WorkerStatus Sfmedir__V1__WorkerStatus;
-typedef struct Sfmedir__V1__RecentAlarm Sfmedir__V1__RecentAlarm;
+typedef struct Sfmedir__V1__RaisedAlarm Sfmedir__V1__RaisedAlarm;
+typedef struct Sfmedir__V1__RaisedAlarms Sfmedir__V1__RaisedAlarms;
 typedef struct Sfmedir__V1__DaemonStatusReply Sfmedir__V1__DaemonStatusReply;
 
 
@@ -51,16 +52,44 @@ struct  Sfmedir__V1__WorkerStatus
     , (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
-struct  Sfmedir__V1__RecentAlarm
+/*
+ * The alarms of one kind at one daemon, since the last acknowledgement before them.
+ */
+struct  Sfmedir__V1__RaisedAlarm
 {
   ProtobufCMessage base;
   char *action;
+  /*
+   * Detail and time of the last one.
+   */
   char *detail;
   uint64_t at_milliseconds;
+  uint64_t first_at_milliseconds;
+  uint64_t count;
+  /*
+   * Data may be lost, so nothing expires while the alarm is open.
+   */
+  protobuf_c_boolean is_loss;
+  /*
+   * A person's name. Empty while the alarm is open.
+   */
+  char *acknowledged_by;
+  uint64_t acknowledged_at_milliseconds;
 };
-#define SFMEDIR__V1__RECENT_ALARM__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__recent_alarm__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+#define SFMEDIR__V1__RAISED_ALARM__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__raised_alarm__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
+
+
+struct  Sfmedir__V1__RaisedAlarms
+{
+  ProtobufCMessage base;
+  size_t n_alarms;
+  Sfmedir__V1__RaisedAlarm **alarms;
+};
+#define SFMEDIR__V1__RAISED_ALARMS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__raised_alarms__descriptor) \
+    , 0,NULL }
 
 
 struct  Sfmedir__V1__DaemonStatusReply
@@ -76,29 +105,38 @@ struct  Sfmedir__V1__DaemonStatusReply
   size_t n_workers;
   Sfmedir__V1__WorkerStatus **workers;
   /*
-   * The last audit alarm of each kind, within a day and since the daemon's start.
+   * The open alarms, and those that were acknowledged within 30 days.
    */
   size_t n_alarms;
-  Sfmedir__V1__RecentAlarm **alarms;
+  Sfmedir__V1__RaisedAlarm **alarms;
+  /*
+   * Why the daemon cannot do its work, or empty.
+   */
+  char *problem;
+  char *node;
 };
 #define SFMEDIR__V1__DAEMON_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__daemon_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 /* Sfmedir__V1__WorkerStatus methods */
 void   sfmedir__v1__worker_status__init
                      (Sfmedir__V1__WorkerStatus         *message);
-/* Sfmedir__V1__RecentAlarm methods */
-void   sfmedir__v1__recent_alarm__init
-                     (Sfmedir__V1__RecentAlarm         *message);
+/* Sfmedir__V1__RaisedAlarm methods */
+void   sfmedir__v1__raised_alarm__init
+                     (Sfmedir__V1__RaisedAlarm         *message);
+/* Sfmedir__V1__RaisedAlarms methods */
+void   sfmedir__v1__raised_alarms__init
+                     (Sfmedir__V1__RaisedAlarms         *message);
 /* Sfmedir__V1__DaemonStatusReply methods */
 void   sfmedir__v1__daemon_status_reply__init
                      (Sfmedir__V1__DaemonStatusReply         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__worker_status__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__recent_alarm__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__raised_alarm__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__raised_alarms__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__daemon_status_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__daemon__descriptor;
 

@@ -10,6 +10,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 
 #include "common.pb-c.h"
+#include "journal.pb-c.h"
 #include "keys.pb-c.h"
 #include "trust.pb-c.h"
 
@@ -25,8 +26,6 @@ typedef struct Sfmedir__V1__KeysRequest Sfmedir__V1__KeysRequest;
 typedef struct Sfmedir__V1__ChangedKeys Sfmedir__V1__ChangedKeys;
 typedef struct Sfmedir__V1__GrantRequest Sfmedir__V1__GrantRequest;
 typedef struct Sfmedir__V1__ListGrantsReply Sfmedir__V1__ListGrantsReply;
-typedef struct Sfmedir__V1__KeyStoreHeader Sfmedir__V1__KeyStoreHeader;
-typedef struct Sfmedir__V1__BackupRecord Sfmedir__V1__BackupRecord;
 typedef struct Sfmedir__V1__AnswerGrantRequest Sfmedir__V1__AnswerGrantRequest;
 typedef struct Sfmedir__V1__StoredAuthority Sfmedir__V1__StoredAuthority;
 typedef struct Sfmedir__V1__KeyStoreState Sfmedir__V1__KeyStoreState;
@@ -130,11 +129,6 @@ struct  Sfmedir__V1__FetchKeysReply
    */
   Sfmedir__V1__SignedInventory *inventory;
   /*
-   * Not empty: the key store lacks keys that the caller's inventory has, and delivers nothing. The
-   * caller seals the keys that it has to this X-Wing public key and returns them.
-   */
-  ProtobufCBinaryData return_key;
-  /*
    * The accepted ones. Only for masters, which refuse users without a grant.
    */
   size_t n_grants;
@@ -142,7 +136,7 @@ struct  Sfmedir__V1__FetchKeysReply
 };
 #define SFMEDIR__V1__FETCH_KEYS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_keys_reply__descriptor) \
-    , NULL, 0,NULL, NULL, {0,NULL}, 0,NULL }
+    , NULL, 0,NULL, NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__KeySummary
@@ -165,17 +159,13 @@ struct  Sfmedir__V1__ListKeysReply
   size_t n_keys;
   Sfmedir__V1__KeySummary **keys;
   /*
-   * When the last backup was made, or 0.
+   * The recovery sheet still lies in the state folder.
    */
-  uint64_t backup_at_milliseconds;
-  /*
-   * The last change that a backup must have.
-   */
-  uint64_t changed_at_milliseconds;
+  protobuf_c_boolean has_sheet_on_disk;
 };
 #define SFMEDIR__V1__LIST_KEYS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_keys_reply__descriptor) \
-    , 0,NULL, 0, 0 }
+    , 0,NULL, 0 }
 
 
 /*
@@ -246,40 +236,6 @@ struct  Sfmedir__V1__ListGrantsReply
     , 0,NULL, 0,NULL }
 
 
-/*
- * Sent before the key store as on disk, sealed with the key control entity's seal key.
- */
-struct  Sfmedir__V1__KeyStoreHeader
-{
-  ProtobufCMessage base;
-  uint64_t size_bytes;
-};
-#define SFMEDIR__V1__KEY_STORE_HEADER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_header__descriptor) \
-    , 0 }
-
-
-/*
- * A backup that is complete.
- */
-struct  Sfmedir__V1__BackupRecord
-{
-  ProtobufCMessage base;
-  /*
-   * Set by the key control entity.
-   */
-  uint64_t at_milliseconds;
-  /*
-   * The closed keys that no record in the backup needs.
-   */
-  size_t n_unneeded_keys;
-  Sfmedir__V1__KnownKey **unneeded_keys;
-};
-#define SFMEDIR__V1__BACKUP_RECORD__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__backup_record__descriptor) \
-    , 0, 0,NULL }
-
-
 struct  Sfmedir__V1__AnswerGrantRequest
 {
   ProtobufCMessage base;
@@ -320,9 +276,9 @@ struct  Sfmedir__V1__KeyStoreState
   ProtobufCMessage base;
   char *cluster;
   /*
-   * The last change that a backup must have.
+   * Grows with each change that the root must have.
    */
-  uint64_t changed_at_milliseconds;
+  uint64_t root_serial;
   /*
    * Oldest first. The n-th one has version n.
    */
@@ -345,13 +301,17 @@ struct  Sfmedir__V1__KeyStoreState
   size_t n_erasures;
   Sfmedir__V1__Erasure **erasures;
   Sfmedir__V1__PurgeRound *purge;
-  Sfmedir__V1__BackupRecord *last_backup;
   size_t n_releases;
   Sfmedir__V1__Release **releases;
+  /*
+   * The daemons whose last report had an open alarm about loss.
+   */
+  size_t n_holding;
+  char **holding;
 };
 #define SFMEDIR__V1__KEY_STORE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_state__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0,NULL }
 
 
 /* Sfmedir__V1__JoinRequest methods */
@@ -390,12 +350,6 @@ void   sfmedir__v1__grant_request__init
 /* Sfmedir__V1__ListGrantsReply methods */
 void   sfmedir__v1__list_grants_reply__init
                      (Sfmedir__V1__ListGrantsReply         *message);
-/* Sfmedir__V1__KeyStoreHeader methods */
-void   sfmedir__v1__key_store_header__init
-                     (Sfmedir__V1__KeyStoreHeader         *message);
-/* Sfmedir__V1__BackupRecord methods */
-void   sfmedir__v1__backup_record__init
-                     (Sfmedir__V1__BackupRecord         *message);
 /* Sfmedir__V1__AnswerGrantRequest methods */
 void   sfmedir__v1__answer_grant_request__init
                      (Sfmedir__V1__AnswerGrantRequest         *message);
@@ -419,8 +373,6 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__keys_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__changed_keys__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__grant_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_grants_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__key_store_header__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__backup_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__answer_grant_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_authority__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor;

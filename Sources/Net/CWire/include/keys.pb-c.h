@@ -40,7 +40,11 @@ typedef enum _Sfmedir__V1__KeyKind {
   /*
    * Signs certificates. It never leaves the key control entity.
    */
-  SFMEDIR__V1__KEY_KIND__KEY_KIND_AUTHORITY = 5
+  SFMEDIR__V1__KEY_KIND__KEY_KIND_AUTHORITY = 5,
+  /*
+   * Seals the root. It is derived from the recovery key, and never leaves the key control entity.
+   */
+  SFMEDIR__V1__KEY_KIND__KEY_KIND_ROOT = 6
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__KEY_KIND)
 } Sfmedir__V1__KeyKind;
 /*

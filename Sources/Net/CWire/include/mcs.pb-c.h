@@ -11,6 +11,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "journal.pb-c.h"
 #include "keys.pb-c.h"
 
 typedef struct Sfmedir__V1__PutObjectHeader Sfmedir__V1__PutObjectHeader;
@@ -28,6 +29,8 @@ typedef struct Sfmedir__V1__SearchCodesRequest Sfmedir__V1__SearchCodesRequest;
 typedef struct Sfmedir__V1__SearchResult Sfmedir__V1__SearchResult;
 typedef struct Sfmedir__V1__FetchFilesRequest Sfmedir__V1__FetchFilesRequest;
 typedef struct Sfmedir__V1__FetchFilesHeader Sfmedir__V1__FetchFilesHeader;
+typedef struct Sfmedir__V1__SampleObjectsRequest Sfmedir__V1__SampleObjectsRequest;
+typedef struct Sfmedir__V1__ObjectSample Sfmedir__V1__ObjectSample;
 typedef struct Sfmedir__V1__ChangePosition Sfmedir__V1__ChangePosition;
 typedef struct Sfmedir__V1__StreamChangesRequest Sfmedir__V1__StreamChangesRequest;
 typedef struct Sfmedir__V1__ObjectChange Sfmedir__V1__ObjectChange;
@@ -37,6 +40,8 @@ typedef struct Sfmedir__V1__ReportResultsRequest Sfmedir__V1__ReportResultsReque
 typedef struct Sfmedir__V1__DescribedRegions Sfmedir__V1__DescribedRegions;
 typedef struct Sfmedir__V1__ObjectRegions Sfmedir__V1__ObjectRegions;
 typedef struct Sfmedir__V1__ListRecordsRequest Sfmedir__V1__ListRecordsRequest;
+typedef struct Sfmedir__V1__ListRewritesRequest Sfmedir__V1__ListRewritesRequest;
+typedef struct Sfmedir__V1__ListRewritesReply Sfmedir__V1__ListRewritesReply;
 typedef struct Sfmedir__V1__SetCodesRequest Sfmedir__V1__SetCodesRequest;
 typedef struct Sfmedir__V1__SetCodesReply Sfmedir__V1__SetCodesReply;
 typedef struct Sfmedir__V1__CodingCount Sfmedir__V1__CodingCount;
@@ -60,7 +65,6 @@ typedef struct Sfmedir__V1__RemoveSlaveRequest Sfmedir__V1__RemoveSlaveRequest;
 typedef struct Sfmedir__V1__SetQuotaRequest Sfmedir__V1__SetQuotaRequest;
 typedef struct Sfmedir__V1__SiteUsage Sfmedir__V1__SiteUsage;
 typedef struct Sfmedir__V1__ListSitesReply Sfmedir__V1__ListSitesReply;
-typedef struct Sfmedir__V1__StateCopyHeader Sfmedir__V1__StateCopyHeader;
 
 
 /* --- enums --- */
@@ -105,10 +109,16 @@ struct  Sfmedir__V1__PutObjectHeader
    * A person stores the files, so an erasure of their instances does not keep them out.
    */
   protobuf_c_boolean overrides_erasure;
+  /*
+   * Not empty: the object takes the place of the objects with these rows, and has exactly their files
+   * that are not gone. The commit then has only versions of the object's row, the oldest first.
+   */
+  size_t n_replaces;
+  Sfmedir__V1__RowVersion **replaces;
 };
 #define SFMEDIR__V1__PUT_OBJECT_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_object_header__descriptor) \
-    , NULL, NULL, 0 }
+    , NULL, NULL, 0, 0,NULL }
 
 
 struct  Sfmedir__V1__PutObjectReply
@@ -403,6 +413,61 @@ struct  Sfmedir__V1__FetchFilesHeader
     , 0,NULL }
 
 
+struct  Sfmedir__V1__SampleObjectsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 32 objects of the caller's site. Empty: a random one.
+   */
+  size_t n_object_ids;
+  ProtobufCBinaryData *object_ids;
+  /*
+   * Until the answer has this size, each object comes with all its descriptions and the beginning
+   * of a random file. The others come with the description of a random file.
+   */
+  uint64_t thorough_bytes;
+  /*
+   * Those of the objects that come with the beginning of each file.
+   */
+  size_t n_whole_ids;
+  ProtobufCBinaryData *whole_ids;
+};
+#define SFMEDIR__V1__SAMPLE_OBJECTS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__sample_objects_request__descriptor) \
+    , 0,NULL, 0, 0,NULL }
+
+
+/*
+ * A part of the answer about one object. An object without visible files has none.
+ */
+struct  Sfmedir__V1__ObjectSample
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData object_id;
+  /*
+   * Only in the first part: the record with its regions and both summaries.
+   */
+  Sfmedir__V1__ObjectRecord *record;
+  /*
+   * With their descriptions.
+   */
+  size_t n_files;
+  Sfmedir__V1__ObjectFile **files;
+  /*
+   * The first 576 KiB of the encrypted content of the last file before this part.
+   */
+  ProtobufCBinaryData content;
+  /*
+   * Why the object cannot be read, and whether waiting will not help.
+   */
+  char *problem;
+  protobuf_c_boolean is_damaged;
+};
+#define SFMEDIR__V1__OBJECT_SAMPLE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_sample__descriptor) \
+    , {0,NULL}, NULL, 0,NULL, {0,NULL}, (char *)protobuf_c_empty_string, 0 }
+
+
 /*
  * The position of a reader of StreamChanges. The reader does not interpret it. It sends the last
  * one that it received, or an empty one at first.
@@ -585,6 +650,55 @@ struct  Sfmedir__V1__ListRecordsRequest
 #define SFMEDIR__V1__LIST_RECORDS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_records_request__descriptor) \
     , {0,NULL}, 0, 0, SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET, {0} }
+
+
+struct  Sfmedir__V1__ListRewritesRequest
+{
+  ProtobufCMessage base;
+  /*
+   * Return object ids after this one.
+   */
+  ProtobufCBinaryData after;
+  /*
+   * From the last reply, or 0.
+   */
+  uint64_t scanned_until_milliseconds;
+  /*
+   * A series is merged when it has got no object for this long.
+   */
+  uint64_t quiet_milliseconds;
+};
+#define SFMEDIR__V1__LIST_REWRITES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_rewrites_request__descriptor) \
+    , {0,NULL}, 0, 0 }
+
+
+struct  Sfmedir__V1__ListRewritesReply
+{
+  ProtobufCMessage base;
+  /*
+   * Objects with the bytes of erased or expired files, in order; at most 1000.
+   */
+  size_t n_object_ids;
+  ProtobufCBinaryData *object_ids;
+  /*
+   * Series with several small objects that have become quiet since the last reply.
+   */
+  size_t n_series_ids;
+  ProtobufCBinaryData *series_ids;
+  uint64_t scanned_until_milliseconds;
+  /*
+   * Objects that were stored earlier are not merged.
+   */
+  uint64_t oldest_milliseconds;
+  /*
+   * Further series wait.
+   */
+  protobuf_c_boolean more;
+};
+#define SFMEDIR__V1__LIST_REWRITES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_rewrites_reply__descriptor) \
+    , 0,NULL, 0,NULL, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__SetCodesRequest
@@ -880,10 +994,19 @@ struct  Sfmedir__V1__ClusterStatusReply
   uint64_t patients;
   uint64_t studies;
   uint64_t series;
+  Sfmedir__V1__JournalStatus *journal;
+  /*
+   * Why a new object would find no slaves, or empty.
+   */
+  char *placement_problem;
+  /*
+   * By the configuration, each complete object survives the loss of at least so many slaves.
+   */
+  uint32_t tolerated_slaves;
 };
 #define SFMEDIR__V1__CLUSTER_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__cluster_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0, 0,NULL, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0, 0,NULL, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Sfmedir__V1__UpgradeClusterReply
@@ -1148,38 +1271,6 @@ struct  Sfmedir__V1__ListSitesReply
     , 0,NULL }
 
 
-/*
- * Sent before the bytes of the masters' state, a SQLite file.
- */
-struct  Sfmedir__V1__StateCopyHeader
-{
-  ProtobufCMessage base;
-  uint64_t size_bytes;
-  /*
-   * The SHA-256 of the following bytes.
-   */
-  ProtobufCBinaryData digest;
-  /*
-   * The last applied entry.
-   */
-  uint64_t applied_index;
-  uint64_t files;
-  /*
-   * As in BackupRecord.
-   */
-  size_t n_unneeded_keys;
-  Sfmedir__V1__KnownKey **unneeded_keys;
-  /*
-   * The keys that records of the copy need, and that the cluster does not have; at most 100.
-   */
-  size_t n_missing_keys;
-  Sfmedir__V1__KeyUsage **missing_keys;
-};
-#define SFMEDIR__V1__STATE_COPY_HEADER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__state_copy_header__descriptor) \
-    , 0, {0,NULL}, 0, 0, 0,NULL, 0,NULL }
-
-
 /* Sfmedir__V1__PutObjectHeader methods */
 void   sfmedir__v1__put_object_header__init
                      (Sfmedir__V1__PutObjectHeader         *message);
@@ -1225,6 +1316,12 @@ void   sfmedir__v1__fetch_files_request__init
 /* Sfmedir__V1__FetchFilesHeader methods */
 void   sfmedir__v1__fetch_files_header__init
                      (Sfmedir__V1__FetchFilesHeader         *message);
+/* Sfmedir__V1__SampleObjectsRequest methods */
+void   sfmedir__v1__sample_objects_request__init
+                     (Sfmedir__V1__SampleObjectsRequest         *message);
+/* Sfmedir__V1__ObjectSample methods */
+void   sfmedir__v1__object_sample__init
+                     (Sfmedir__V1__ObjectSample         *message);
 /* Sfmedir__V1__ChangePosition methods */
 void   sfmedir__v1__change_position__init
                      (Sfmedir__V1__ChangePosition         *message);
@@ -1252,6 +1349,12 @@ void   sfmedir__v1__object_regions__init
 /* Sfmedir__V1__ListRecordsRequest methods */
 void   sfmedir__v1__list_records_request__init
                      (Sfmedir__V1__ListRecordsRequest         *message);
+/* Sfmedir__V1__ListRewritesRequest methods */
+void   sfmedir__v1__list_rewrites_request__init
+                     (Sfmedir__V1__ListRewritesRequest         *message);
+/* Sfmedir__V1__ListRewritesReply methods */
+void   sfmedir__v1__list_rewrites_reply__init
+                     (Sfmedir__V1__ListRewritesReply         *message);
 /* Sfmedir__V1__SetCodesRequest methods */
 void   sfmedir__v1__set_codes_request__init
                      (Sfmedir__V1__SetCodesRequest         *message);
@@ -1321,9 +1424,6 @@ void   sfmedir__v1__site_usage__init
 /* Sfmedir__V1__ListSitesReply methods */
 void   sfmedir__v1__list_sites_reply__init
                      (Sfmedir__V1__ListSitesReply         *message);
-/* Sfmedir__V1__StateCopyHeader methods */
-void   sfmedir__v1__state_copy_header__init
-                     (Sfmedir__V1__StateCopyHeader         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__shadow_state__descriptor;
@@ -1342,6 +1442,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__search_codes_request__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__search_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_files_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_files_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__sample_objects_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__object_sample__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_position__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stream_changes_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__object_change__descriptor;
@@ -1351,6 +1453,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__report_results_request__des
 extern const ProtobufCMessageDescriptor sfmedir__v1__described_regions__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__object_regions__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_rewrites_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_rewrites_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_codes_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_codes_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__coding_count__descriptor;
@@ -1374,7 +1478,6 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__remove_slave_request__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_quota_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_usage__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_sites_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__state_copy_header__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor;
 
 PROTOBUF_C__END_DECLS

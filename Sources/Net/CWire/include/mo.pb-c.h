@@ -756,10 +756,14 @@ struct  Sfmedir__V1__ListEntriesRequest
    * For an export: the stored labels of all levels, also those that a narrower level overrides.
    */
   protobuf_c_boolean with_stored_labels;
+  /*
+   * Return only what an erasure of the target must name.
+   */
+  protobuf_c_boolean only_subjects;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, 0 }
+    , {0,NULL}, 0, 0, 0, NULL, 0, 0 }
 
 
 /*
@@ -807,10 +811,15 @@ struct  Sfmedir__V1__ListEntriesReply
   size_t n_files;
   Sfmedir__V1__FileEntry **files;
   protobuf_c_boolean more;
+  /*
+   * Only with `only_subjects`.
+   */
+  size_t n_subject_ids;
+  ProtobufCBinaryData *subject_ids;
 };
 #define SFMEDIR__V1__LIST_ENTRIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_entries_reply__descriptor) \
-    , 0,NULL, 0 }
+    , 0,NULL, 0, 0,NULL }
 
 
 /*

@@ -11,10 +11,10 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "archive.pb-c.h"
 #include "common.pb-c.h"
+#include "journal.pb-c.h"
 #include "keys.pb-c.h"
 #include "trust.pb-c.h"
 
-typedef struct Sfmedir__V1__ShadowPlacement Sfmedir__V1__ShadowPlacement;
 typedef struct Sfmedir__V1__BeginUpload Sfmedir__V1__BeginUpload;
 typedef struct Sfmedir__V1__CommitUpload Sfmedir__V1__CommitUpload;
 typedef struct Sfmedir__V1__AbortUpload Sfmedir__V1__AbortUpload;
@@ -33,7 +33,8 @@ typedef struct Sfmedir__V1__RemoveSlave Sfmedir__V1__RemoveSlave;
 typedef struct Sfmedir__V1__RaiseLevel Sfmedir__V1__RaiseLevel;
 typedef struct Sfmedir__V1__SetQuota Sfmedir__V1__SetQuota;
 typedef struct Sfmedir__V1__KeepInventory Sfmedir__V1__KeepInventory;
-typedef struct Sfmedir__V1__AcceptState Sfmedir__V1__AcceptState;
+typedef struct Sfmedir__V1__ContinueCheckpoint Sfmedir__V1__ContinueCheckpoint;
+typedef struct Sfmedir__V1__Tick Sfmedir__V1__Tick;
 typedef struct Sfmedir__V1__LogCommand Sfmedir__V1__LogCommand;
 typedef struct Sfmedir__V1__LogOutcome Sfmedir__V1__LogOutcome;
 typedef struct Sfmedir__V1__RaftRequestVote Sfmedir__V1__RaftRequestVote;
@@ -62,27 +63,6 @@ typedef struct Sfmedir__V1__CheckJoinReply Sfmedir__V1__CheckJoinReply;
 
 /* --- messages --- */
 
-struct  Sfmedir__V1__ShadowPlacement
-{
-  ProtobufCMessage base;
-  /*
-   * 1...s
-   */
-  uint32_t index;
-  /*
-   * The node name of the slave.
-   */
-  char *slave;
-  /*
-   * The name of the shadow on that slave, 16 bytes (docs/formats/segment.md).
-   */
-  ProtobufCBinaryData name;
-};
-#define SFMEDIR__V1__SHADOW_PLACEMENT__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shadow_placement__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, {0,NULL} }
-
-
 /*
  * Names the shadows before they are written, so that any leader can remove those of an incomplete
  * upload.
@@ -103,10 +83,14 @@ struct  Sfmedir__V1__BeginUpload
    * As in its record.
    */
   uint32_t file_count;
+  /*
+   * The object replaces others, so no quota refuses it.
+   */
+  protobuf_c_boolean is_rewrite;
 };
 #define SFMEDIR__V1__BEGIN_UPLOAD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__begin_upload__descriptor) \
-    , {0,NULL}, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0 }
+    , {0,NULL}, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__CommitUpload
@@ -127,10 +111,12 @@ struct  Sfmedir__V1__CommitUpload
    */
   Sfmedir__V1__RowCommit *commit;
   protobuf_c_boolean overrides_erasure;
+  size_t n_replaces;
+  Sfmedir__V1__RowVersion **replaces;
 };
 #define SFMEDIR__V1__COMMIT_UPLOAD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__commit_upload__descriptor) \
-    , NULL, 0, {0,NULL}, 0, 0,NULL, NULL, 0 }
+    , NULL, 0, {0,NULL}, 0, 0,NULL, NULL, 0, 0,NULL }
 
 
 /*
@@ -170,26 +156,21 @@ struct  Sfmedir__V1__EraseFiles
   size_t n_file_ids;
   ProtobufCBinaryData *file_ids;
   /*
-   * Without an order: only files that were removed up to this time, in milliseconds since 1970.
+   * Without an order: only files that were removed before this running time.
    */
   uint64_t removed_until_milliseconds;
   /*
-   * Only files that it covers, with all their copies.
+   * Instead of both: the next files that the order covers. The order is complete when none is left.
    */
   Sfmedir__V1__ErasureOrder *order;
   /*
-   * Later commands with this order have no effect.
+   * With a complete order: delete the former versions of the lists that its purge has changed.
    */
-  protobuf_c_boolean completes_order;
-  /*
-   * For an order that covers a whole site: all files of these objects; at most 1000.
-   */
-  size_t n_object_ids;
-  ProtobufCBinaryData *object_ids;
+  protobuf_c_boolean forgets_lists;
 };
 #define SFMEDIR__V1__ERASE_FILES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erase_files__descriptor) \
-    , 0,NULL, 0, NULL, 0, 0,NULL }
+    , 0,NULL, 0, NULL, 0 }
 
 
 /*
@@ -229,7 +210,7 @@ struct  Sfmedir__V1__ForgetHistory
 {
   ProtobufCMessage base;
   /*
-   * Those that were replaced up to this time, in milliseconds since 1970.
+   * Those that were replaced before this running time.
    */
   uint64_t replaced_until_milliseconds;
   /*
@@ -416,16 +397,32 @@ struct  Sfmedir__V1__KeepInventory
 
 
 /*
- * An operator accepts a state that was restored from an older copy. Marks of earlier generations
- * are ignored from now on.
+ * Writes the next part of a checkpoint of the journal, or its manifest. Begins one if none runs.
  */
-struct  Sfmedir__V1__AcceptState
+struct  Sfmedir__V1__ContinueCheckpoint
 {
   ProtobufCMessage base;
-  uint64_t generation;
+  /*
+   * The sequence numbers of blocks that no slave has any more; at most 1000.
+   */
+  size_t n_lost;
+  uint64_t *lost;
 };
-#define SFMEDIR__V1__ACCEPT_STATE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__accept_state__descriptor) \
+#define SFMEDIR__V1__CONTINUE_CHECKPOINT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__continue_checkpoint__descriptor) \
+    , 0,NULL }
+
+
+/*
+ * Advances the cluster's running time, by which removed files and former versions expire.
+ */
+struct  Sfmedir__V1__Tick
+{
+  ProtobufCMessage base;
+  uint64_t running_milliseconds;
+};
+#define SFMEDIR__V1__TICK__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__tick__descriptor) \
     , 0 }
 
 
@@ -443,7 +440,7 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_REMOVE_SLAVE = 11,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_QUOTA = 12,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_KEEP_INVENTORY = 15,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_ACCEPT_STATE = 16,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_CONTINUE_CHECKPOINT = 16,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ADD_SLAVE = 17,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RAISE_LEVEL = 18,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ERASE_FILES = 20,
@@ -467,18 +464,21 @@ struct  Sfmedir__V1__LogCommand
    */
   ProtobufCBinaryData client;
   uint64_t sequence;
+  /*
+   * As in JournalBlock.
+   */
+  uint32_t copies;
   Sfmedir__V1__LogCommand__CommandCase command_case;
   union {
     Sfmedir__V1__AbortMove *abort_move;
     Sfmedir__V1__AbortUpload *abort_upload;
-    Sfmedir__V1__AcceptState *accept_state;
     Sfmedir__V1__AddSlave *add_slave;
     Sfmedir__V1__BeginMove *begin_move;
     Sfmedir__V1__BeginUpload *begin_upload;
     Sfmedir__V1__CommitMove *commit_move;
     Sfmedir__V1__CommitRows *commit_rows;
     Sfmedir__V1__CommitUpload *commit_upload;
-    Sfmedir__V1__Empty *tick;
+    Sfmedir__V1__ContinueCheckpoint *continue_checkpoint;
     Sfmedir__V1__EraseFiles *erase_files;
     Sfmedir__V1__ForgetHistory *forget_history;
     Sfmedir__V1__KeepInventory *keep_inventory;
@@ -489,11 +489,12 @@ struct  Sfmedir__V1__LogCommand
     Sfmedir__V1__SetQuota *set_quota;
     Sfmedir__V1__SetSlaveCondition *set_slave_condition;
     Sfmedir__V1__ShadowsCollected *shadows_collected;
+    Sfmedir__V1__Tick *tick;
   };
 };
 #define SFMEDIR__V1__LOG_COMMAND__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__log_command__descriptor) \
-    , 0, {0,NULL}, 0, SFMEDIR__V1__LOG_COMMAND__COMMAND__NOT_SET, {0} }
+    , 0, {0,NULL}, 0, 0, SFMEDIR__V1__LOG_COMMAND__COMMAND__NOT_SET, {0} }
 
 
 /*
@@ -701,8 +702,8 @@ struct  Sfmedir__V1__RaftMessages
   size_t n_messages;
   Sfmedir__V1__RaftMessage **messages;
   /*
-   * The identity of the sender's log; 0 if it has not learned the voters yet. A recovery from a
-   * lost quorum changes it (docs/design/recovery.md).
+   * The identity of the sender's log; 0 if it has not learned the voters yet. A restore of the
+   * masters changes it (docs/design/raft.md).
    */
   uint64_t log_identity;
 };
@@ -898,9 +899,6 @@ struct  Sfmedir__V1__CheckJoinReply
     , 0, (char *)protobuf_c_empty_string }
 
 
-/* Sfmedir__V1__ShadowPlacement methods */
-void   sfmedir__v1__shadow_placement__init
-                     (Sfmedir__V1__ShadowPlacement         *message);
 /* Sfmedir__V1__BeginUpload methods */
 void   sfmedir__v1__begin_upload__init
                      (Sfmedir__V1__BeginUpload         *message);
@@ -955,9 +953,12 @@ void   sfmedir__v1__set_quota__init
 /* Sfmedir__V1__KeepInventory methods */
 void   sfmedir__v1__keep_inventory__init
                      (Sfmedir__V1__KeepInventory         *message);
-/* Sfmedir__V1__AcceptState methods */
-void   sfmedir__v1__accept_state__init
-                     (Sfmedir__V1__AcceptState         *message);
+/* Sfmedir__V1__ContinueCheckpoint methods */
+void   sfmedir__v1__continue_checkpoint__init
+                     (Sfmedir__V1__ContinueCheckpoint         *message);
+/* Sfmedir__V1__Tick methods */
+void   sfmedir__v1__tick__init
+                     (Sfmedir__V1__Tick         *message);
 /* Sfmedir__V1__LogCommand methods */
 void   sfmedir__v1__log_command__init
                      (Sfmedir__V1__LogCommand         *message);
@@ -1023,7 +1024,6 @@ void   sfmedir__v1__check_join_reply__init
                      (Sfmedir__V1__CheckJoinReply         *message);
 /* --- descriptors --- */
 
-extern const ProtobufCMessageDescriptor sfmedir__v1__shadow_placement__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__abort_upload__descriptor;
@@ -1042,7 +1042,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__remove_slave__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__raise_level__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_quota__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__keep_inventory__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__accept_state__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__continue_checkpoint__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__tick__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__log_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__raft_request_vote__descriptor;

@@ -10,21 +10,20 @@ PROTOBUF_C__BEGIN_DECLS
 
 
 #include "common.pb-c.h"
-#include "trust.pb-c.h"
+#include "journal.pb-c.h"
 
-typedef struct Sfmedir__V1__ShadowFile Sfmedir__V1__ShadowFile;
-typedef struct Sfmedir__V1__ShadowContents Sfmedir__V1__ShadowContents;
 typedef struct Sfmedir__V1__PutShadowHeader Sfmedir__V1__PutShadowHeader;
 typedef struct Sfmedir__V1__PutShadowReply Sfmedir__V1__PutShadowReply;
 typedef struct Sfmedir__V1__GetShadowRequest Sfmedir__V1__GetShadowRequest;
 typedef struct Sfmedir__V1__GetShadowHeader Sfmedir__V1__GetShadowHeader;
 typedef struct Sfmedir__V1__ShadowNames Sfmedir__V1__ShadowNames;
-typedef struct Sfmedir__V1__DeleteShadowsRequest Sfmedir__V1__DeleteShadowsRequest;
-typedef struct Sfmedir__V1__DeleteShadowsReply Sfmedir__V1__DeleteShadowsReply;
 typedef struct Sfmedir__V1__ListShadowsRequest Sfmedir__V1__ListShadowsRequest;
 typedef struct Sfmedir__V1__ListShadowsReply Sfmedir__V1__ListShadowsReply;
 typedef struct Sfmedir__V1__MasterMark Sfmedir__V1__MasterMark;
 typedef struct Sfmedir__V1__StoredMark Sfmedir__V1__StoredMark;
+typedef struct Sfmedir__V1__PutBlocksHeader Sfmedir__V1__PutBlocksHeader;
+typedef struct Sfmedir__V1__BlockRequest Sfmedir__V1__BlockRequest;
+typedef struct Sfmedir__V1__ListBlocksReply Sfmedir__V1__ListBlocksReply;
 typedef struct Sfmedir__V1__SlaveStatusReply Sfmedir__V1__SlaveStatusReply;
 
 
@@ -32,38 +31,6 @@ typedef struct Sfmedir__V1__SlaveStatusReply Sfmedir__V1__SlaveStatusReply;
 
 
 /* --- messages --- */
-
-/*
- * Where the shadow of an object has the shares of one file.
- */
-struct  Sfmedir__V1__ShadowFile
-{
-  ProtobufCMessage base;
-  /*
-   * Made like the name of a shadow, from the id of the file.
-   */
-  ProtobufCBinaryData name;
-  size_t n_ranges;
-  Sfmedir__V1__ByteRange **ranges;
-};
-#define SFMEDIR__V1__SHADOW_FILE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shadow_file__descriptor) \
-    , {0,NULL}, 0,NULL }
-
-
-/*
- * It lets the slave check an order to erase some files of an object.
- */
-struct  Sfmedir__V1__ShadowContents
-{
-  ProtobufCMessage base;
-  size_t n_files;
-  Sfmedir__V1__ShadowFile **files;
-};
-#define SFMEDIR__V1__SHADOW_CONTENTS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shadow_contents__descriptor) \
-    , 0,NULL }
-
 
 struct  Sfmedir__V1__PutShadowHeader
 {
@@ -77,11 +44,10 @@ struct  Sfmedir__V1__PutShadowHeader
    * Of the state that has this name.
    */
   Sfmedir__V1__MasterMark *mark;
-  Sfmedir__V1__ShadowContents *contents;
 };
 #define SFMEDIR__V1__PUT_SHADOW_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_shadow_header__descriptor) \
-    , {0,NULL}, 0, NULL, NULL }
+    , {0,NULL}, 0, NULL }
 
 
 struct  Sfmedir__V1__PutShadowReply
@@ -138,51 +104,6 @@ struct  Sfmedir__V1__ShadowNames
     , 0,NULL }
 
 
-struct  Sfmedir__V1__DeleteShadowsRequest
-{
-  ProtobufCMessage base;
-  /*
-   * At most 1000.
-   */
-  size_t n_names;
-  ProtobufCBinaryData *names;
-  /*
-   * With an order the slave destroys the shadows at once, if their names show that they belong to
-   * these objects of this site and the order covers them. It keeps all others for its undo_days.
-   */
-  Sfmedir__V1__ErasureOrder *order;
-  char *site;
-  /*
-   * Of objects; without names, of files.
-   */
-  size_t n_ids;
-  ProtobufCBinaryData *ids;
-  /*
-   * With an order and without names: overwrite the files in these shadows, at most 1000, and in all
-   * deleted ones. A shadow is destroyed with its last file.
-   */
-  size_t n_overwritten;
-  ProtobufCBinaryData *overwritten;
-};
-#define SFMEDIR__V1__DELETE_SHADOWS_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_shadows_request__descriptor) \
-    , 0,NULL, NULL, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
-
-
-struct  Sfmedir__V1__DeleteShadowsReply
-{
-  ProtobufCMessage base;
-  /*
-   * The shadows that the slave keeps for its undo_days.
-   */
-  uint32_t deleted;
-  uint32_t destroyed;
-};
-#define SFMEDIR__V1__DELETE_SHADOWS_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_shadows_reply__descriptor) \
-    , 0, 0 }
-
-
 struct  Sfmedir__V1__ListShadowsRequest
 {
   ProtobufCMessage base;
@@ -191,10 +112,24 @@ struct  Sfmedir__V1__ListShadowsRequest
    */
   ProtobufCBinaryData after;
   uint32_t limit;
+  /*
+   * Return the recently deleted shadows instead, in the order of their deletion.
+   * `after` is then empty, or the position of the last reply.
+   */
+  protobuf_c_boolean deleted;
+  /*
+   * Return only the shadows that the slave knows to be unreadable.
+   */
+  protobuf_c_boolean bad;
+  /*
+   * Not empty: return up to 10 names for each of these, deleted ones too. At most 1000, of 8 bytes.
+   */
+  size_t n_prefixes;
+  ProtobufCBinaryData *prefixes;
 };
 #define SFMEDIR__V1__LIST_SHADOWS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_shadows_request__descriptor) \
-    , {0,NULL}, 0 }
+    , {0,NULL}, 0, 0, 0, 0,NULL }
 
 
 struct  Sfmedir__V1__ListShadowsReply
@@ -204,14 +139,14 @@ struct  Sfmedir__V1__ListShadowsReply
   ProtobufCBinaryData *names;
   protobuf_c_boolean more;
   /*
-   * The orders by which files in these shadows were overwritten. Restored masters may lack them.
+   * For deleted shadows: where the next call continues, and whether the slave has forgotten some.
    */
-  size_t n_orders;
-  Sfmedir__V1__ErasureOrder **orders;
+  ProtobufCBinaryData position;
+  protobuf_c_boolean has_gap;
 };
 #define SFMEDIR__V1__LIST_SHADOWS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_shadows_reply__descriptor) \
-    , 0,NULL, 0, 0,NULL }
+    , 0,NULL, 0, {0,NULL}, 0 }
 
 
 /*
@@ -222,7 +157,7 @@ struct  Sfmedir__V1__MasterMark
 {
   ProtobufCMessage base;
   /*
-   * Counts how often an operator accepted a restored state.
+   * Each restore of the masters raises it.
    */
   uint64_t generation;
   /*
@@ -256,6 +191,53 @@ struct  Sfmedir__V1__StoredMark
 #define SFMEDIR__V1__STORED_MARK__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_mark__descriptor) \
     , NULL, (char *)protobuf_c_empty_string }
+
+
+struct  Sfmedir__V1__PutBlocksHeader
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000, with 32 MiB in all.
+   */
+  size_t n_blocks;
+  Sfmedir__V1__BlockHeader **blocks;
+  Sfmedir__V1__MasterMark *mark;
+};
+#define SFMEDIR__V1__PUT_BLOCKS_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_blocks_header__descriptor) \
+    , 0,NULL, NULL }
+
+
+struct  Sfmedir__V1__BlockRequest
+{
+  ProtobufCMessage base;
+  /*
+   * A block's name and its checksum, 48 bytes. ListBlocks returns the keys after it.
+   */
+  ProtobufCBinaryData key;
+};
+#define SFMEDIR__V1__BLOCK_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__block_request__descriptor) \
+    , {0,NULL} }
+
+
+struct  Sfmedir__V1__ListBlocksReply
+{
+  ProtobufCMessage base;
+  /*
+   * In order, without deleted and damaged blocks.
+   */
+  size_t n_keys;
+  ProtobufCBinaryData *keys;
+  protobuf_c_boolean more;
+  /*
+   * Stays the same while keys are only added at the end.
+   */
+  uint64_t revision;
+};
+#define SFMEDIR__V1__LIST_BLOCKS_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_blocks_reply__descriptor) \
+    , 0,NULL, 0, 0 }
 
 
 struct  Sfmedir__V1__SlaveStatusReply
@@ -317,18 +299,21 @@ struct  Sfmedir__V1__SlaveStatusReply
    * Absent if all segments are on its disk.
    */
   Sfmedir__V1__SlaveBucket *bucket;
+  /*
+   * A clock that advances only while the slave runs, in seconds from an arbitrary start.
+   */
+  uint64_t running_seconds;
+  /*
+   * The earliest deletion of a shadow or block that is not destroyed yet, by that clock; 0: none.
+   */
+  uint64_t oldest_deletion_seconds;
+  uint32_t undo_days;
 };
 #define SFMEDIR__V1__SLAVE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, NULL }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, NULL, 0, 0, 0 }
 
 
-/* Sfmedir__V1__ShadowFile methods */
-void   sfmedir__v1__shadow_file__init
-                     (Sfmedir__V1__ShadowFile         *message);
-/* Sfmedir__V1__ShadowContents methods */
-void   sfmedir__v1__shadow_contents__init
-                     (Sfmedir__V1__ShadowContents         *message);
 /* Sfmedir__V1__PutShadowHeader methods */
 void   sfmedir__v1__put_shadow_header__init
                      (Sfmedir__V1__PutShadowHeader         *message);
@@ -344,12 +329,6 @@ void   sfmedir__v1__get_shadow_header__init
 /* Sfmedir__V1__ShadowNames methods */
 void   sfmedir__v1__shadow_names__init
                      (Sfmedir__V1__ShadowNames         *message);
-/* Sfmedir__V1__DeleteShadowsRequest methods */
-void   sfmedir__v1__delete_shadows_request__init
-                     (Sfmedir__V1__DeleteShadowsRequest         *message);
-/* Sfmedir__V1__DeleteShadowsReply methods */
-void   sfmedir__v1__delete_shadows_reply__init
-                     (Sfmedir__V1__DeleteShadowsReply         *message);
 /* Sfmedir__V1__ListShadowsRequest methods */
 void   sfmedir__v1__list_shadows_request__init
                      (Sfmedir__V1__ListShadowsRequest         *message);
@@ -362,24 +341,32 @@ void   sfmedir__v1__master_mark__init
 /* Sfmedir__V1__StoredMark methods */
 void   sfmedir__v1__stored_mark__init
                      (Sfmedir__V1__StoredMark         *message);
+/* Sfmedir__V1__PutBlocksHeader methods */
+void   sfmedir__v1__put_blocks_header__init
+                     (Sfmedir__V1__PutBlocksHeader         *message);
+/* Sfmedir__V1__BlockRequest methods */
+void   sfmedir__v1__block_request__init
+                     (Sfmedir__V1__BlockRequest         *message);
+/* Sfmedir__V1__ListBlocksReply methods */
+void   sfmedir__v1__list_blocks_reply__init
+                     (Sfmedir__V1__ListBlocksReply         *message);
 /* Sfmedir__V1__SlaveStatusReply methods */
 void   sfmedir__v1__slave_status_reply__init
                      (Sfmedir__V1__SlaveStatusReply         *message);
 /* --- descriptors --- */
 
-extern const ProtobufCMessageDescriptor sfmedir__v1__shadow_file__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__shadow_contents__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__shadow_names__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__master_mark__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_mark__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__put_blocks_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__block_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_blocks_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__slave_cloud__descriptor;
 

@@ -29,11 +29,13 @@ typedef struct Sfmedir__V1__PurgeResult Sfmedir__V1__PurgeResult;
 typedef struct Sfmedir__V1__Bulletin Sfmedir__V1__Bulletin;
 typedef struct Sfmedir__V1__ParticipantKey Sfmedir__V1__ParticipantKey;
 typedef struct Sfmedir__V1__ErasureOrder Sfmedir__V1__ErasureOrder;
+typedef struct Sfmedir__V1__SlaveDeletion Sfmedir__V1__SlaveDeletion;
 typedef struct Sfmedir__V1__ErasureOutcome Sfmedir__V1__ErasureOutcome;
 typedef struct Sfmedir__V1__Receipt Sfmedir__V1__Receipt;
 typedef struct Sfmedir__V1__Erasure Sfmedir__V1__Erasure;
 typedef struct Sfmedir__V1__ListErasuresRequest Sfmedir__V1__ListErasuresRequest;
 typedef struct Sfmedir__V1__LeaderReport Sfmedir__V1__LeaderReport;
+typedef struct Sfmedir__V1__NodeVerdict Sfmedir__V1__NodeVerdict;
 typedef struct Sfmedir__V1__NodeReport Sfmedir__V1__NodeReport;
 typedef struct Sfmedir__V1__ReportReply Sfmedir__V1__ReportReply;
 typedef struct Sfmedir__V1__NodeProgress Sfmedir__V1__NodeProgress;
@@ -42,6 +44,33 @@ typedef struct Sfmedir__V1__ProgressReply Sfmedir__V1__ProgressReply;
 
 /* --- enums --- */
 
+/*
+ * An erasure passes these stages in order (docs/design/archive.md, section 7).
+ */
+typedef enum _Sfmedir__V1__ErasureStage {
+  /*
+   * Masters drop the records.
+   */
+  SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING = 0,
+  /*
+   * Sites and masters purge their files. The first receipt follows.
+   */
+  SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_PURGING = 1,
+  /*
+   * Objects are written anew, and slaves delete the old shadows and blocks.
+   */
+  SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_DELETING = 2,
+  /*
+   * Slaves keep these for their undo_days.
+   */
+  SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_WAITING = 3,
+  /*
+   * All daemons purge their files.
+   */
+  SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_DESTROYING = 4,
+  SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_FINISHED = 5
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ERASURE_STAGE)
+} Sfmedir__V1__ErasureStage;
 
 /* --- messages --- */
 
@@ -229,7 +258,7 @@ struct  Sfmedir__V1__Revocation
 
 
 /*
- * An emergency access.
+ * An emergency access, or an officer whom the seal key has appointed.
  */
 struct  Sfmedir__V1__Alarm
 {
@@ -243,10 +272,11 @@ struct  Sfmedir__V1__Alarm
    */
   char *person;
   char *reason;
+  protobuf_c_boolean is_appointment;
 };
 #define SFMEDIR__V1__ALARM__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__alarm__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -334,6 +364,14 @@ struct  Sfmedir__V1__Bulletin
   size_t n_released;
   char **released;
   /*
+   * As in KeyStoreState.
+   */
+  uint64_t root_serial;
+  /*
+   * A daemon has an open alarm about loss.
+   */
+  protobuf_c_boolean holds_expiry;
+  /*
    * The host:port of the coordinator of campaigns. Empty until it has reported.
    */
   char *coordinator;
@@ -345,7 +383,7 @@ struct  Sfmedir__V1__Bulletin
 };
 #define SFMEDIR__V1__BULLETIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__bulletin__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 struct  Sfmedir__V1__ParticipantKey
@@ -363,7 +401,7 @@ struct  Sfmedir__V1__ParticipantKey
 
 
 /*
- * Either some files of a site, or all that it has, or the shadows that no object has.
+ * Either some subjects of a site, or all that it has, or the shadows that no object has.
  */
 struct  Sfmedir__V1__ErasureOrder
 {
@@ -374,15 +412,12 @@ struct  Sfmedir__V1__ErasureOrder
   uint64_t number;
   char *site;
   /*
-   * At most 1000.
+   * Patients, studies, series and files; at most 1000.
    */
-  size_t n_file_ids;
-  ProtobufCBinaryData *file_ids;
+  size_t n_subject_ids;
+  ProtobufCBinaryData *subject_ids;
   protobuf_c_boolean whole_site;
   protobuf_c_boolean unknown_shadows;
-  /*
-   * The order does not cover the shadows of objects that are stored later.
-   */
   uint64_t ordered_at_milliseconds;
   /*
    * The officers who have signed its decision.
@@ -399,7 +434,24 @@ struct  Sfmedir__V1__ErasureOrder
 
 
 /*
- * The masters' part of an erasure.
+ * When a slave had deleted all bytes of an erasure.
+ */
+struct  Sfmedir__V1__SlaveDeletion
+{
+  ProtobufCMessage base;
+  char *slave;
+  /*
+   * As in SlaveStatusReply.
+   */
+  uint64_t running_seconds;
+};
+#define SFMEDIR__V1__SLAVE_DELETION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_deletion__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * The leader's part in one stage of an erasure.
  */
 struct  Sfmedir__V1__ErasureOutcome
 {
@@ -407,27 +459,43 @@ struct  Sfmedir__V1__ErasureOutcome
   uint64_t number;
   uint64_t erased_files;
   /*
-   * Ids of the order that were no files of its site.
+   * Ids of the order that named nothing at its site.
    */
   size_t n_unknown_ids;
   ProtobufCBinaryData *unknown_ids;
   /*
-   * Slaves that have not destroyed their shadows yet.
+   * Slaves that have not completed the stage.
    */
   size_t n_awaited_slaves;
   char **awaited_slaves;
   /*
-   * Shadows that the slaves keep for their undo_days, because the order does not cover them.
+   * Objects that an owner has yet to write anew; at most 10.
    */
-  uint64_t kept_shadows;
+  size_t n_awaited_objects;
+  ProtobufCBinaryData *awaited_objects;
   /*
    * Shadows on the slaves that no object has.
    */
   uint64_t unknown_shadows;
+  Sfmedir__V1__ErasureStage stage;
+  /*
+   * The longest of all slaves.
+   */
+  uint32_t undo_days;
+  /*
+   * The slaves that have completed the stage "deleting" or "waiting".
+   */
+  size_t n_deletions;
+  Sfmedir__V1__SlaveDeletion **deletions;
+  /*
+   * Studies that an erased patient has had, and that another patient has now; at most 100.
+   */
+  size_t n_moved_studies;
+  ProtobufCBinaryData *moved_studies;
 };
 #define SFMEDIR__V1__ERASURE_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_outcome__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0, 0 }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__Receipt
@@ -454,12 +522,12 @@ struct  Sfmedir__V1__Erasure
   Sfmedir__V1__ErasureOrder *order;
   Sfmedir__V1__Decision *decision;
   /*
-   * Both are set when records and shadows are deleted.
+   * Both are set when the records are dropped.
    */
   Sfmedir__V1__ErasureOutcome *outcome;
   uint64_t purge_round;
   /*
-   * Set when all daemons have purged their files.
+   * Set after the first purge, and replaced after the second.
    */
   Sfmedir__V1__Receipt *receipt;
   /*
@@ -467,15 +535,15 @@ struct  Sfmedir__V1__Erasure
    */
   size_t n_awaited;
   char **awaited;
+  Sfmedir__V1__ErasureStage stage;
   /*
-   * The slaves that had deleted their shadows when the outcome arrived.
+   * When the slaves are expected to have destroyed the last byte. Set with the first receipt.
    */
-  size_t n_slaves;
-  char **slaves;
+  uint64_t due_at_milliseconds;
 };
 #define SFMEDIR__V1__ERASURE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure__descriptor) \
-    , NULL, NULL, NULL, 0, NULL, 0,NULL, 0,NULL }
+    , NULL, NULL, NULL, 0, NULL, 0,NULL, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0 }
 
 
 struct  Sfmedir__V1__ListErasuresRequest
@@ -519,6 +587,31 @@ struct  Sfmedir__V1__LeaderReport
     , 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL }
 
 
+/*
+ * How a daemon judges itself, for people who cannot call it.
+ */
+struct  Sfmedir__V1__NodeVerdict
+{
+  ProtobufCMessage base;
+  /*
+   * As in DaemonStatusReply.
+   */
+  char *problem;
+  /*
+   * The actions of its open alarms.
+   */
+  size_t n_alarms;
+  char **alarms;
+  /*
+   * One of these alarms is about loss.
+   */
+  protobuf_c_boolean has_loss;
+};
+#define SFMEDIR__V1__NODE_VERDICT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_verdict__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL, 0 }
+
+
 struct  Sfmedir__V1__NodeReport
 {
   ProtobufCMessage base;
@@ -547,10 +640,11 @@ struct  Sfmedir__V1__NodeReport
    */
   size_t n_voters;
   char **voters;
+  Sfmedir__V1__NodeVerdict *verdict;
 };
 #define SFMEDIR__V1__NODE_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_report__descriptor) \
-    , 0, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, NULL, 0,NULL }
+    , 0, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, NULL, 0,NULL, NULL }
 
 
 struct  Sfmedir__V1__ReportReply
@@ -561,9 +655,9 @@ struct  Sfmedir__V1__ReportReply
    */
   Sfmedir__V1__Bulletin *bulletin;
   /*
-   * For the leading master: an erasure that is open, or that a restored state lacks.
+   * For the leading master: an erasure that waits for it, without decision and receipt.
    */
-  Sfmedir__V1__ErasureOrder *erasure;
+  Sfmedir__V1__Erasure *erasure;
 };
 #define SFMEDIR__V1__REPORT_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_reply__descriptor) \
@@ -584,17 +678,21 @@ struct  Sfmedir__V1__NodeProgress
    * It has applied the newest bulletin.
    */
   protobuf_c_boolean is_current;
+  /*
+   * From its last report.
+   */
+  Sfmedir__V1__NodeVerdict *verdict;
 };
 #define SFMEDIR__V1__NODE_PROGRESS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_progress__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, NULL }
 
 
 struct  Sfmedir__V1__ProgressReply
 {
   ProtobufCMessage base;
   /*
-   * All daemons of the register that are not revoked.
+   * All daemons of the register that are not revoked. An admin gets those of the own site.
    */
   size_t n_nodes;
   Sfmedir__V1__NodeProgress **nodes;
@@ -608,10 +706,17 @@ struct  Sfmedir__V1__ProgressReply
    */
   size_t n_usage;
   Sfmedir__V1__KeyUsage **usage;
+  /*
+   * The daemons with an open alarm about loss, and the numbers of the erasures that this delays.
+   */
+  size_t n_holding;
+  char **holding;
+  size_t n_delayed_erasures;
+  uint64_t *delayed_erasures;
 };
 #define SFMEDIR__V1__PROGRESS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__progress_reply__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL }
 
 
 /* Sfmedir__V1__MemberRecord methods */
@@ -665,6 +770,9 @@ void   sfmedir__v1__participant_key__init
 /* Sfmedir__V1__ErasureOrder methods */
 void   sfmedir__v1__erasure_order__init
                      (Sfmedir__V1__ErasureOrder         *message);
+/* Sfmedir__V1__SlaveDeletion methods */
+void   sfmedir__v1__slave_deletion__init
+                     (Sfmedir__V1__SlaveDeletion         *message);
 /* Sfmedir__V1__ErasureOutcome methods */
 void   sfmedir__v1__erasure_outcome__init
                      (Sfmedir__V1__ErasureOutcome         *message);
@@ -680,6 +788,9 @@ void   sfmedir__v1__list_erasures_request__init
 /* Sfmedir__V1__LeaderReport methods */
 void   sfmedir__v1__leader_report__init
                      (Sfmedir__V1__LeaderReport         *message);
+/* Sfmedir__V1__NodeVerdict methods */
+void   sfmedir__v1__node_verdict__init
+                     (Sfmedir__V1__NodeVerdict         *message);
 /* Sfmedir__V1__NodeReport methods */
 void   sfmedir__v1__node_report__init
                      (Sfmedir__V1__NodeReport         *message);
@@ -694,6 +805,7 @@ void   sfmedir__v1__progress_reply__init
                      (Sfmedir__V1__ProgressReply         *message);
 /* --- descriptors --- */
 
+extern const ProtobufCEnumDescriptor    sfmedir__v1__erasure_stage__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__member_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__member_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__create_token_request__descriptor;
@@ -711,11 +823,13 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__participant_key__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__slave_deletion__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__receipt__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_erasures_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_report__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__report_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_progress__descriptor;

@@ -423,6 +423,7 @@ public struct ObjectRecord: WireMessage, Equatable {
   public var tokens: [[UInt8]] = []
   public var rejected: [[UInt8]] = []
   public var rows: [SealedRow] = []
+  public var fileDelays: [UInt32] = []
 
   public init() {}
   public init(
@@ -430,7 +431,7 @@ public struct ObjectRecord: WireMessage, Equatable {
     sealedSummary: [UInt8] = [], sharedSummary: [UInt8] = [], sealedBytes: UInt64 = 0,
     lastMac: [UInt8] = [], storedAtMilliseconds: UInt64 = 0, fileCount: UInt32 = 0,
     partBytes: [UInt64] = [], files: [ObjectFile] = [], tokens: [[UInt8]] = [],
-    rejected: [[UInt8]] = [], rows: [SealedRow] = []
+    rejected: [[UInt8]] = [], rows: [SealedRow] = [], fileDelays: [UInt32] = []
   ) {
     self.objectID = objectID
     self.site = site
@@ -446,6 +447,7 @@ public struct ObjectRecord: WireMessage, Equatable {
     self.tokens = tokens
     self.rejected = rejected
     self.rows = rows
+    self.fileDelays = fileDelays
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectRecord>) { sfmedir__v1__object_record__init(c) }
@@ -464,6 +466,7 @@ public struct ObjectRecord: WireMessage, Equatable {
     try a.copy(&tokens, &c.tokens, &c.n_tokens)
     try a.copy(&rejected, &c.rejected, &c.n_rejected)
     try a.copy(&rows, &c.rows, &c.n_rows)
+    try a.copy(&fileDelays, &c.file_delays, &c.n_file_delays)
   }
 }
 

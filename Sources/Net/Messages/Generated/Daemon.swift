@@ -34,40 +34,78 @@ public struct WorkerStatus: WireMessage, Equatable {
   }
 }
 
-public struct RecentAlarm: WireMessage, Equatable {
+public struct RaisedAlarm: WireMessage, Equatable {
   public var action: String = ""
   public var detail: String = ""
   public var atMilliseconds: UInt64 = 0
+  public var firstAtMilliseconds: UInt64 = 0
+  public var count: UInt64 = 0
+  public var isLoss: Bool = false
+  public var acknowledgedBy: String = ""
+  public var acknowledgedAtMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    action: String = "", detail: String = "", atMilliseconds: UInt64 = 0
+    action: String = "", detail: String = "", atMilliseconds: UInt64 = 0,
+    firstAtMilliseconds: UInt64 = 0, count: UInt64 = 0, isLoss: Bool = false,
+    acknowledgedBy: String = "", acknowledgedAtMilliseconds: UInt64 = 0
   ) {
     self.action = action
     self.detail = detail
     self.atMilliseconds = atMilliseconds
+    self.firstAtMilliseconds = firstAtMilliseconds
+    self.count = count
+    self.isLoss = isLoss
+    self.acknowledgedBy = acknowledgedBy
+    self.acknowledgedAtMilliseconds = acknowledgedAtMilliseconds
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RecentAlarm>) { sfmedir__v1__recent_alarm__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RecentAlarm, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RaisedAlarm>) { sfmedir__v1__raised_alarm__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RaisedAlarm, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&action, &c.action)
     try a.copy(&detail, &c.detail)
     try a.copy(&atMilliseconds, &c.at_milliseconds)
+    try a.copy(&firstAtMilliseconds, &c.first_at_milliseconds)
+    try a.copy(&count, &c.count)
+    try a.copy(&isLoss, &c.is_loss)
+    try a.copy(&acknowledgedBy, &c.acknowledged_by)
+    try a.copy(&acknowledgedAtMilliseconds, &c.acknowledged_at_milliseconds)
+  }
+}
+
+public struct RaisedAlarms: WireMessage, Equatable {
+  public var alarms: [RaisedAlarm] = []
+
+  public init() {}
+  public init(
+    alarms: [RaisedAlarm] = []
+  ) {
+    self.alarms = alarms
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RaisedAlarms>) { sfmedir__v1__raised_alarms__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RaisedAlarms, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&alarms, &c.alarms, &c.n_alarms)
   }
 }
 
 public struct DaemonStatusReply: WireMessage, Equatable {
   public var version: String = ""
   public var workers: [WorkerStatus] = []
-  public var alarms: [RecentAlarm] = []
+  public var alarms: [RaisedAlarm] = []
+  public var problem: String = ""
+  public var node: String = ""
 
   public init() {}
   public init(
-    version: String = "", workers: [WorkerStatus] = [], alarms: [RecentAlarm] = []
+    version: String = "", workers: [WorkerStatus] = [], alarms: [RaisedAlarm] = [],
+    problem: String = "", node: String = ""
   ) {
     self.version = version
     self.workers = workers
     self.alarms = alarms
+    self.problem = problem
+    self.node = node
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DaemonStatusReply>) { sfmedir__v1__daemon_status_reply__init(c) }
@@ -75,6 +113,8 @@ public struct DaemonStatusReply: WireMessage, Equatable {
     try a.copy(&version, &c.version)
     try a.copy(&workers, &c.workers, &c.n_workers)
     try a.copy(&alarms, &c.alarms, &c.n_alarms)
+    try a.copy(&problem, &c.problem)
+    try a.copy(&node, &c.node)
   }
 }
 
@@ -82,4 +122,6 @@ public struct DaemonStatusReply: WireMessage, Equatable {
 public enum DaemonMethods {
   public static let daemonStatus = Method<Empty, DaemonStatusReply>(
     "sfmedir.v1.Daemon/DaemonStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let acknowledgeAlarms = Method<RaisedAlarms, RaisedAlarms>(
+    "sfmedir.v1.Daemon/AcknowledgeAlarms", clientStreams: false, serverStreams: false, idempotency: .idempotent)
 }

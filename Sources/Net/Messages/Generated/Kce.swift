@@ -98,18 +98,16 @@ public struct FetchKeysReply: WireMessage, Equatable {
   public var keys: SealedKeys?
   public var codeSpaces: [String] = []
   public var inventory: SignedInventory?
-  public var returnKey: [UInt8] = []
   public var grants: [Grant] = []
 
   public init() {}
   public init(
     keys: SealedKeys? = nil, codeSpaces: [String] = [], inventory: SignedInventory? = nil,
-    returnKey: [UInt8] = [], grants: [Grant] = []
+    grants: [Grant] = []
   ) {
     self.keys = keys
     self.codeSpaces = codeSpaces
     self.inventory = inventory
-    self.returnKey = returnKey
     self.grants = grants
   }
 
@@ -118,7 +116,6 @@ public struct FetchKeysReply: WireMessage, Equatable {
     try a.copy(&keys, &c.keys)
     try a.copy(&codeSpaces, &c.code_spaces, &c.n_code_spaces)
     try a.copy(&inventory, &c.inventory)
-    try a.copy(&returnKey, &c.return_key)
     try a.copy(&grants, &c.grants, &c.n_grants)
   }
 }
@@ -144,23 +141,20 @@ public struct KeySummary: WireMessage, Equatable {
 
 public struct ListKeysReply: WireMessage, Equatable {
   public var keys: [KeySummary] = []
-  public var backupAtMilliseconds: UInt64 = 0
-  public var changedAtMilliseconds: UInt64 = 0
+  public var hasSheetOnDisk: Bool = false
 
   public init() {}
   public init(
-    keys: [KeySummary] = [], backupAtMilliseconds: UInt64 = 0, changedAtMilliseconds: UInt64 = 0
+    keys: [KeySummary] = [], hasSheetOnDisk: Bool = false
   ) {
     self.keys = keys
-    self.backupAtMilliseconds = backupAtMilliseconds
-    self.changedAtMilliseconds = changedAtMilliseconds
+    self.hasSheetOnDisk = hasSheetOnDisk
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListKeysReply>) { sfmedir__v1__list_keys_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListKeysReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&keys, &c.keys, &c.n_keys)
-    try a.copy(&backupAtMilliseconds, &c.backup_at_milliseconds)
-    try a.copy(&changedAtMilliseconds, &c.changed_at_milliseconds)
+    try a.copy(&hasSheetOnDisk, &c.has_sheet_on_disk)
   }
 }
 
@@ -240,41 +234,6 @@ public struct ListGrantsReply: WireMessage, Equatable {
   }
 }
 
-public struct KeyStoreHeader: WireMessage, Equatable {
-  public var sizeBytes: UInt64 = 0
-
-  public init() {}
-  public init(
-    sizeBytes: UInt64 = 0
-  ) {
-    self.sizeBytes = sizeBytes
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreHeader>) { sfmedir__v1__key_store_header__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__KeyStoreHeader, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&sizeBytes, &c.size_bytes)
-  }
-}
-
-public struct BackupRecord: WireMessage, Equatable {
-  public var atMilliseconds: UInt64 = 0
-  public var unneededKeys: [KnownKey] = []
-
-  public init() {}
-  public init(
-    atMilliseconds: UInt64 = 0, unneededKeys: [KnownKey] = []
-  ) {
-    self.atMilliseconds = atMilliseconds
-    self.unneededKeys = unneededKeys
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BackupRecord>) { sfmedir__v1__backup_record__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__BackupRecord, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&atMilliseconds, &c.at_milliseconds)
-    try a.copy(&unneededKeys, &c.unneeded_keys, &c.n_unneeded_keys)
-  }
-}
-
 public struct AnswerGrantRequest: WireMessage, Equatable {
   public var collection: String = ""
   public var accepts: Bool = false
@@ -318,7 +277,7 @@ public struct StoredAuthority: WireMessage, Equatable {
 
 public struct KeyStoreState: WireMessage, Equatable {
   public var cluster: String = ""
-  public var changedAtMilliseconds: UInt64 = 0
+  public var rootSerial: UInt64 = 0
   public var authorities: [StoredAuthority] = []
   public var keys: [KnownKey] = []
   public var grants: [Grant] = []
@@ -329,19 +288,19 @@ public struct KeyStoreState: WireMessage, Equatable {
   public var voters: [String] = []
   public var erasures: [Erasure] = []
   public var purge: PurgeRound?
-  public var lastBackup: BackupRecord?
   public var releases: [Release] = []
+  public var holding: [String] = []
 
   public init() {}
   public init(
-    cluster: String = "", changedAtMilliseconds: UInt64 = 0, authorities: [StoredAuthority] = [],
+    cluster: String = "", rootSerial: UInt64 = 0, authorities: [StoredAuthority] = [],
     keys: [KnownKey] = [], grants: [Grant] = [], members: [MemberRecord] = [],
     revocations: [Revocation] = [], decisions: [Decision] = [], alarms: [Alarm] = [],
     voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil,
-    lastBackup: BackupRecord? = nil, releases: [Release] = []
+    releases: [Release] = [], holding: [String] = []
   ) {
     self.cluster = cluster
-    self.changedAtMilliseconds = changedAtMilliseconds
+    self.rootSerial = rootSerial
     self.authorities = authorities
     self.keys = keys
     self.grants = grants
@@ -352,14 +311,14 @@ public struct KeyStoreState: WireMessage, Equatable {
     self.voters = voters
     self.erasures = erasures
     self.purge = purge
-    self.lastBackup = lastBackup
     self.releases = releases
+    self.holding = holding
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreState>) { sfmedir__v1__key_store_state__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__KeyStoreState, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&cluster, &c.cluster)
-    try a.copy(&changedAtMilliseconds, &c.changed_at_milliseconds)
+    try a.copy(&rootSerial, &c.root_serial)
     try a.copy(&authorities, &c.authorities, &c.n_authorities)
     try a.copy(&keys, &c.keys, &c.n_keys)
     try a.copy(&grants, &c.grants, &c.n_grants)
@@ -370,8 +329,8 @@ public struct KeyStoreState: WireMessage, Equatable {
     try a.copy(&voters, &c.voters, &c.n_voters)
     try a.copy(&erasures, &c.erasures, &c.n_erasures)
     try a.copy(&purge, &c.purge)
-    try a.copy(&lastBackup, &c.last_backup)
     try a.copy(&releases, &c.releases, &c.n_releases)
+    try a.copy(&holding, &c.holding, &c.n_holding)
   }
 }
 
@@ -383,14 +342,10 @@ public enum KeyControlMethods {
     "sfmedir.v1.KeyControl/Renew", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let fetchKeys = Method<FetchKeysRequest, FetchKeysReply>(
     "sfmedir.v1.KeyControl/FetchKeys", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let returnKeys = Method<SealedKeys, Empty>(
-    "sfmedir.v1.KeyControl/ReturnKeys", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listKeys = Method<Empty, ListKeysReply>(
     "sfmedir.v1.KeyControl/ListKeys", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let copyKeyStore = Method<Empty, KeyStoreHeader>(
-    "sfmedir.v1.KeyControl/CopyKeyStore", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
-  public static let recordBackup = Method<BackupRecord, Empty>(
-    "sfmedir.v1.KeyControl/RecordBackup", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let fetchRoot = Method<Empty, BlockHeader>(
+    "sfmedir.v1.KeyControl/FetchRoot", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let rotateKeys = Method<KeysRequest, ChangedKeys>(
     "sfmedir.v1.KeyControl/RotateKeys", clientStreams: false, serverStreams: false, idempotency: .unknown)
   public static let rewrapKeys = Method<KeysRequest, ChangedKeys>(

@@ -12,6 +12,7 @@ public struct KeyKind: WireEnum {
   public static let index = KeyKind(rawValue: 3)
   public static let identity = KeyKind(rawValue: 4)
   public static let authority = KeyKind(rawValue: 5)
+  public static let root = KeyKind(rawValue: 6)
 }
 
 public struct KeyState: WireEnum {

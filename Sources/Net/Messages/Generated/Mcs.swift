@@ -6,14 +6,17 @@ public struct PutObjectHeader: WireMessage, Equatable {
   public var record: ObjectRecord?
   public var commit: RowCommit?
   public var overridesErasure: Bool = false
+  public var replaces: [RowVersion] = []
 
   public init() {}
   public init(
-    record: ObjectRecord? = nil, commit: RowCommit? = nil, overridesErasure: Bool = false
+    record: ObjectRecord? = nil, commit: RowCommit? = nil, overridesErasure: Bool = false,
+    replaces: [RowVersion] = []
   ) {
     self.record = record
     self.commit = commit
     self.overridesErasure = overridesErasure
+    self.replaces = replaces
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutObjectHeader>) { sfmedir__v1__put_object_header__init(c) }
@@ -21,6 +24,7 @@ public struct PutObjectHeader: WireMessage, Equatable {
     try a.copy(&record, &c.record)
     try a.copy(&commit, &c.commit)
     try a.copy(&overridesErasure, &c.overrides_erasure)
+    try a.copy(&replaces, &c.replaces, &c.n_replaces)
   }
 }
 
@@ -366,6 +370,60 @@ public struct FetchFilesHeader: WireMessage, Equatable {
   }
 }
 
+public struct SampleObjectsRequest: WireMessage, Equatable {
+  public var objectIDs: [[UInt8]] = []
+  public var thoroughBytes: UInt64 = 0
+  public var wholeIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    objectIDs: [[UInt8]] = [], thoroughBytes: UInt64 = 0, wholeIDs: [[UInt8]] = []
+  ) {
+    self.objectIDs = objectIDs
+    self.thoroughBytes = thoroughBytes
+    self.wholeIDs = wholeIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SampleObjectsRequest>) { sfmedir__v1__sample_objects_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SampleObjectsRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&objectIDs, &c.object_ids, &c.n_object_ids)
+    try a.copy(&thoroughBytes, &c.thorough_bytes)
+    try a.copy(&wholeIDs, &c.whole_ids, &c.n_whole_ids)
+  }
+}
+
+public struct ObjectSample: WireMessage, Equatable {
+  public var objectID: [UInt8] = []
+  public var record: ObjectRecord?
+  public var files: [ObjectFile] = []
+  public var content: [UInt8] = []
+  public var problem: String = ""
+  public var isDamaged: Bool = false
+
+  public init() {}
+  public init(
+    objectID: [UInt8] = [], record: ObjectRecord? = nil, files: [ObjectFile] = [],
+    content: [UInt8] = [], problem: String = "", isDamaged: Bool = false
+  ) {
+    self.objectID = objectID
+    self.record = record
+    self.files = files
+    self.content = content
+    self.problem = problem
+    self.isDamaged = isDamaged
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectSample>) { sfmedir__v1__object_sample__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ObjectSample, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&objectID, &c.object_id)
+    try a.copy(&record, &c.record)
+    try a.copy(&files, &c.files, &c.n_files)
+    try a.copy(&content, &c.content)
+    try a.copy(&problem, &c.problem)
+    try a.copy(&isDamaged, &c.is_damaged)
+  }
+}
+
 public struct ChangePosition: WireMessage, Equatable {
   public var index: UInt64 = 0
   public var history: [UInt8] = []
@@ -585,6 +643,57 @@ public struct ListRecordsRequest: WireMessage, Equatable {
   }
 }
 
+public struct ListRewritesRequest: WireMessage, Equatable {
+  public var after: [UInt8] = []
+  public var scannedUntilMilliseconds: UInt64 = 0
+  public var quietMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    after: [UInt8] = [], scannedUntilMilliseconds: UInt64 = 0, quietMilliseconds: UInt64 = 0
+  ) {
+    self.after = after
+    self.scannedUntilMilliseconds = scannedUntilMilliseconds
+    self.quietMilliseconds = quietMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListRewritesRequest>) { sfmedir__v1__list_rewrites_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListRewritesRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&after, &c.after)
+    try a.copy(&scannedUntilMilliseconds, &c.scanned_until_milliseconds)
+    try a.copy(&quietMilliseconds, &c.quiet_milliseconds)
+  }
+}
+
+public struct ListRewritesReply: WireMessage, Equatable {
+  public var objectIDs: [[UInt8]] = []
+  public var seriesIDs: [[UInt8]] = []
+  public var scannedUntilMilliseconds: UInt64 = 0
+  public var oldestMilliseconds: UInt64 = 0
+  public var more: Bool = false
+
+  public init() {}
+  public init(
+    objectIDs: [[UInt8]] = [], seriesIDs: [[UInt8]] = [], scannedUntilMilliseconds: UInt64 = 0,
+    oldestMilliseconds: UInt64 = 0, more: Bool = false
+  ) {
+    self.objectIDs = objectIDs
+    self.seriesIDs = seriesIDs
+    self.scannedUntilMilliseconds = scannedUntilMilliseconds
+    self.oldestMilliseconds = oldestMilliseconds
+    self.more = more
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListRewritesReply>) { sfmedir__v1__list_rewrites_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListRewritesReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&objectIDs, &c.object_ids, &c.n_object_ids)
+    try a.copy(&seriesIDs, &c.series_ids, &c.n_series_ids)
+    try a.copy(&scannedUntilMilliseconds, &c.scanned_until_milliseconds)
+    try a.copy(&oldestMilliseconds, &c.oldest_milliseconds)
+    try a.copy(&more, &c.more)
+  }
+}
+
 public struct SetCodesRequest: WireMessage, Equatable {
   public var objects: [RecodedObject] = []
 
@@ -701,16 +810,6 @@ public struct ListFilesReply: WireMessage, Equatable {
     try a.copy(&records, &c.records, &c.n_records)
     try a.copy(&more, &c.more)
   }
-}
-
-public struct SlaveCondition: WireEnum {
-  public typealias Wire = Sfmedir__V1__SlaveCondition
-  public var rawValue: UInt32
-  public init(rawValue: UInt32) { self.rawValue = rawValue }
-  public static let unspecified = SlaveCondition(rawValue: 0)
-  public static let active = SlaveCondition(rawValue: 1)
-  public static let draining = SlaveCondition(rawValue: 2)
-  public static let lost = SlaveCondition(rawValue: 3)
 }
 
 public struct SlaveHealth: WireMessage, Equatable {
@@ -913,6 +1012,9 @@ public struct ClusterStatusReply: WireMessage, Equatable {
   public var patients: UInt64 = 0
   public var studies: UInt64 = 0
   public var series: UInt64 = 0
+  public var journal: JournalStatus?
+  public var placementProblem: String = ""
+  public var toleratedSlaves: UInt32 = 0
 
   public init() {}
   public init(
@@ -920,7 +1022,8 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     pendingUploads: UInt64 = 0, pendingDeletions: UInt64 = 0, appliedIndex: UInt64 = 0,
     slaves: [SlaveHealth] = [], repair: RepairStatus? = nil, level: UInt32 = 0,
     removedFiles: UInt64 = 0, missingKeys: [KeyUsage] = [], patients: UInt64 = 0,
-    studies: UInt64 = 0, series: UInt64 = 0
+    studies: UInt64 = 0, series: UInt64 = 0, journal: JournalStatus? = nil,
+    placementProblem: String = "", toleratedSlaves: UInt32 = 0
   ) {
     self.node = node
     self.files = files
@@ -937,6 +1040,9 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     self.patients = patients
     self.studies = studies
     self.series = series
+    self.journal = journal
+    self.placementProblem = placementProblem
+    self.toleratedSlaves = toleratedSlaves
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ClusterStatusReply>) { sfmedir__v1__cluster_status_reply__init(c) }
@@ -956,6 +1062,9 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     try a.copy(&patients, &c.patients)
     try a.copy(&studies, &c.studies)
     try a.copy(&series, &c.series)
+    try a.copy(&journal, &c.journal)
+    try a.copy(&placementProblem, &c.placement_problem)
+    try a.copy(&toleratedSlaves, &c.tolerated_slaves)
   }
 }
 
@@ -1336,38 +1445,6 @@ public struct ListSitesReply: WireMessage, Equatable {
   }
 }
 
-public struct StateCopyHeader: WireMessage, Equatable {
-  public var sizeBytes: UInt64 = 0
-  public var digest: [UInt8] = []
-  public var appliedIndex: UInt64 = 0
-  public var files: UInt64 = 0
-  public var unneededKeys: [KnownKey] = []
-  public var missingKeys: [KeyUsage] = []
-
-  public init() {}
-  public init(
-    sizeBytes: UInt64 = 0, digest: [UInt8] = [], appliedIndex: UInt64 = 0, files: UInt64 = 0,
-    unneededKeys: [KnownKey] = [], missingKeys: [KeyUsage] = []
-  ) {
-    self.sizeBytes = sizeBytes
-    self.digest = digest
-    self.appliedIndex = appliedIndex
-    self.files = files
-    self.unneededKeys = unneededKeys
-    self.missingKeys = missingKeys
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StateCopyHeader>) { sfmedir__v1__state_copy_header__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__StateCopyHeader, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&sizeBytes, &c.size_bytes)
-    try a.copy(&digest, &c.digest)
-    try a.copy(&appliedIndex, &c.applied_index)
-    try a.copy(&files, &c.files)
-    try a.copy(&unneededKeys, &c.unneeded_keys, &c.n_unneeded_keys)
-    try a.copy(&missingKeys, &c.missing_keys, &c.n_missing_keys)
-  }
-}
-
 /// Methods of the service MasterCloud.
 public enum MasterCloudMethods {
   public static let putObject = Method<PutObjectHeader, PutObjectReply>(
@@ -1378,6 +1455,8 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/SearchCodes", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let fetchFiles = Method<FetchFilesRequest, FetchFilesHeader>(
     "sfmedir.v1.MasterCloud/FetchFiles", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let sampleObjects = Method<SampleObjectsRequest, ObjectSample>(
+    "sfmedir.v1.MasterCloud/SampleObjects", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let streamChanges = Method<StreamChangesRequest, ObjectChanges>(
     "sfmedir.v1.MasterCloud/StreamChanges", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let fetchRegions = Method<FetchRegionsRequest, ObjectRegions>(
@@ -1392,6 +1471,8 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/ReadRows", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listRecords = Method<ListRecordsRequest, ListFilesReply>(
     "sfmedir.v1.MasterCloud/ListRecords", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let listRewrites = Method<ListRewritesRequest, ListRewritesReply>(
+    "sfmedir.v1.MasterCloud/ListRewrites", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let checkExcluded = Method<CheckExcludedRequest, CheckExcludedReply>(
     "sfmedir.v1.MasterCloud/CheckExcluded", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let setCodes = Method<SetCodesRequest, SetCodesReply>(
@@ -1416,10 +1497,6 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/RemoveSlave", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let setQuota = Method<SetQuotaRequest, Empty>(
     "sfmedir.v1.MasterCloud/SetQuota", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let acceptState = Method<Empty, Empty>(
-    "sfmedir.v1.MasterCloud/AcceptState", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let copyState = Method<Empty, StateCopyHeader>(
-    "sfmedir.v1.MasterCloud/CopyState", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listMasters = Method<Empty, ListMastersReply>(
     "sfmedir.v1.MasterCloud/ListMasters", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let upgradeCluster = Method<Empty, UpgradeClusterReply>(

@@ -808,11 +808,13 @@ public struct ListEntriesRequest: WireMessage, Equatable {
   public var removed: Bool = false
   public var target: SubjectTarget?
   public var withStoredLabels: Bool = false
+  public var onlySubjects: Bool = false
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
-    removed: Bool = false, target: SubjectTarget? = nil, withStoredLabels: Bool = false
+    removed: Bool = false, target: SubjectTarget? = nil, withStoredLabels: Bool = false,
+    onlySubjects: Bool = false
   ) {
     self.after = after
     self.limit = limit
@@ -820,6 +822,7 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     self.removed = removed
     self.target = target
     self.withStoredLabels = withStoredLabels
+    self.onlySubjects = onlySubjects
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesRequest>) { sfmedir__v1__list_entries_request__init(c) }
@@ -830,6 +833,7 @@ public struct ListEntriesRequest: WireMessage, Equatable {
     try a.copy(&removed, &c.removed)
     try a.copy(&target, &c.target)
     try a.copy(&withStoredLabels, &c.with_stored_labels)
+    try a.copy(&onlySubjects, &c.only_subjects)
   }
 }
 
@@ -898,19 +902,22 @@ public struct FileEntry: WireMessage, Equatable {
 public struct ListEntriesReply: WireMessage, Equatable {
   public var files: [FileEntry] = []
   public var more: Bool = false
+  public var subjectIDs: [[UInt8]] = []
 
   public init() {}
   public init(
-    files: [FileEntry] = [], more: Bool = false
+    files: [FileEntry] = [], more: Bool = false, subjectIDs: [[UInt8]] = []
   ) {
     self.files = files
     self.more = more
+    self.subjectIDs = subjectIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListEntriesReply>) { sfmedir__v1__list_entries_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListEntriesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&files, &c.files, &c.n_files)
     try a.copy(&more, &c.more)
+    try a.copy(&subjectIDs, &c.subject_ids, &c.n_subject_ids)
   }
 }
 

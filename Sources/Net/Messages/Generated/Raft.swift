@@ -2,28 +2,6 @@
 // swift-format-ignore-file
 public import CWire
 
-public struct ShadowPlacement: WireMessage, Equatable {
-  public var index: UInt32 = 0
-  public var slave: String = ""
-  public var name: [UInt8] = []
-
-  public init() {}
-  public init(
-    index: UInt32 = 0, slave: String = "", name: [UInt8] = []
-  ) {
-    self.index = index
-    self.slave = slave
-    self.name = name
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ShadowPlacement>) { sfmedir__v1__shadow_placement__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ShadowPlacement, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&index, &c.index)
-    try a.copy(&slave, &c.slave)
-    try a.copy(&name, &c.name)
-  }
-}
-
 public struct BeginUpload: WireMessage, Equatable {
   public var objectID: [UInt8] = []
   public var epoch: UInt32 = 0
@@ -31,11 +9,12 @@ public struct BeginUpload: WireMessage, Equatable {
   public var site: String = ""
   public var sealedBytes: UInt64 = 0
   public var fileCount: UInt32 = 0
+  public var isRewrite: Bool = false
 
   public init() {}
   public init(
     objectID: [UInt8] = [], epoch: UInt32 = 0, placements: [ShadowPlacement] = [],
-    site: String = "", sealedBytes: UInt64 = 0, fileCount: UInt32 = 0
+    site: String = "", sealedBytes: UInt64 = 0, fileCount: UInt32 = 0, isRewrite: Bool = false
   ) {
     self.objectID = objectID
     self.epoch = epoch
@@ -43,6 +22,7 @@ public struct BeginUpload: WireMessage, Equatable {
     self.site = site
     self.sealedBytes = sealedBytes
     self.fileCount = fileCount
+    self.isRewrite = isRewrite
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BeginUpload>) { sfmedir__v1__begin_upload__init(c) }
@@ -53,6 +33,7 @@ public struct BeginUpload: WireMessage, Equatable {
     try a.copy(&site, &c.site)
     try a.copy(&sealedBytes, &c.sealed_bytes)
     try a.copy(&fileCount, &c.file_count)
+    try a.copy(&isRewrite, &c.is_rewrite)
   }
 }
 
@@ -64,12 +45,13 @@ public struct CommitUpload: WireMessage, Equatable {
   public var placements: [ShadowPlacement] = []
   public var commit: RowCommit?
   public var overridesErasure: Bool = false
+  public var replaces: [RowVersion] = []
 
   public init() {}
   public init(
     record: ObjectRecord? = nil, epoch: UInt32 = 0, encryptedThreshold: [UInt8] = [],
     thresholdKeyVersion: UInt32 = 0, placements: [ShadowPlacement] = [], commit: RowCommit? = nil,
-    overridesErasure: Bool = false
+    overridesErasure: Bool = false, replaces: [RowVersion] = []
   ) {
     self.record = record
     self.epoch = epoch
@@ -78,6 +60,7 @@ public struct CommitUpload: WireMessage, Equatable {
     self.placements = placements
     self.commit = commit
     self.overridesErasure = overridesErasure
+    self.replaces = replaces
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CommitUpload>) { sfmedir__v1__commit_upload__init(c) }
@@ -89,6 +72,7 @@ public struct CommitUpload: WireMessage, Equatable {
     try a.copy(&placements, &c.placements, &c.n_placements)
     try a.copy(&commit, &c.commit)
     try a.copy(&overridesErasure, &c.overrides_erasure)
+    try a.copy(&replaces, &c.replaces, &c.n_replaces)
   }
 }
 
@@ -134,19 +118,17 @@ public struct EraseFiles: WireMessage, Equatable {
   public var fileIDs: [[UInt8]] = []
   public var removedUntilMilliseconds: UInt64 = 0
   public var order: ErasureOrder?
-  public var completesOrder: Bool = false
-  public var objectIDs: [[UInt8]] = []
+  public var forgetsLists: Bool = false
 
   public init() {}
   public init(
     fileIDs: [[UInt8]] = [], removedUntilMilliseconds: UInt64 = 0, order: ErasureOrder? = nil,
-    completesOrder: Bool = false, objectIDs: [[UInt8]] = []
+    forgetsLists: Bool = false
   ) {
     self.fileIDs = fileIDs
     self.removedUntilMilliseconds = removedUntilMilliseconds
     self.order = order
-    self.completesOrder = completesOrder
-    self.objectIDs = objectIDs
+    self.forgetsLists = forgetsLists
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EraseFiles>) { sfmedir__v1__erase_files__init(c) }
@@ -154,8 +136,7 @@ public struct EraseFiles: WireMessage, Equatable {
     try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
     try a.copy(&removedUntilMilliseconds, &c.removed_until_milliseconds)
     try a.copy(&order, &c.order)
-    try a.copy(&completesOrder, &c.completes_order)
-    try a.copy(&objectIDs, &c.object_ids, &c.n_object_ids)
+    try a.copy(&forgetsLists, &c.forgets_lists)
   }
 }
 
@@ -435,19 +416,35 @@ public struct KeepInventory: WireMessage, Equatable {
   }
 }
 
-public struct AcceptState: WireMessage, Equatable {
-  public var generation: UInt64 = 0
+public struct ContinueCheckpoint: WireMessage, Equatable {
+  public var lost: [UInt64] = []
 
   public init() {}
   public init(
-    generation: UInt64 = 0
+    lost: [UInt64] = []
   ) {
-    self.generation = generation
+    self.lost = lost
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AcceptState>) { sfmedir__v1__accept_state__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__AcceptState, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&generation, &c.generation)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ContinueCheckpoint>) { sfmedir__v1__continue_checkpoint__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ContinueCheckpoint, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&lost, &c.lost, &c.n_lost)
+  }
+}
+
+public struct Tick: WireMessage, Equatable {
+  public var runningMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    runningMilliseconds: UInt64 = 0
+  ) {
+    self.runningMilliseconds = runningMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Tick>) { sfmedir__v1__tick__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Tick, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&runningMilliseconds, &c.running_milliseconds)
   }
 }
 
@@ -465,30 +462,32 @@ public struct LogCommand: WireMessage, Equatable {
     case removeSlave(RemoveSlave)
     case setQuota(SetQuota)
     case keepInventory(KeepInventory)
-    case acceptState(AcceptState)
+    case continueCheckpoint(ContinueCheckpoint)
     case addSlave(AddSlave)
     case raiseLevel(RaiseLevel)
     case eraseFiles(EraseFiles)
     case resealThreshold(ResealThreshold)
     case forgetHistory(ForgetHistory)
     case setCodes(SetCodes)
-    case tick(Empty)
+    case tick(Tick)
   }
 
   public var command: Command?
   public var proposedAtMilliseconds: UInt64 = 0
   public var client: [UInt8] = []
   public var sequence: UInt64 = 0
+  public var copies: UInt32 = 0
 
   public init() {}
   public init(
     command: Command? = nil, proposedAtMilliseconds: UInt64 = 0, client: [UInt8] = [],
-    sequence: UInt64 = 0
+    sequence: UInt64 = 0, copies: UInt32 = 0
   ) {
     self.command = command
     self.proposedAtMilliseconds = proposedAtMilliseconds
     self.client = client
     self.sequence = sequence
+    self.copies = copies
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LogCommand>) { sfmedir__v1__log_command__init(c) }
@@ -531,9 +530,9 @@ public struct LogCommand: WireMessage, Equatable {
       case .keepInventory(let v):
         c.command_case.rawValue = 15
         c.keep_inventory = v.wire(in: a)
-      case .acceptState(let v):
+      case .continueCheckpoint(let v):
         c.command_case.rawValue = 16
-        c.accept_state = v.wire(in: a)
+        c.continue_checkpoint = v.wire(in: a)
       case .addSlave(let v):
         c.command_case.rawValue = 17
         c.add_slave = v.wire(in: a)
@@ -571,7 +570,7 @@ public struct LogCommand: WireMessage, Equatable {
       case 11: command = .removeSlave(try .init(wire: c.remove_slave, in: a))
       case 12: command = .setQuota(try .init(wire: c.set_quota, in: a))
       case 15: command = .keepInventory(try .init(wire: c.keep_inventory, in: a))
-      case 16: command = .acceptState(try .init(wire: c.accept_state, in: a))
+      case 16: command = .continueCheckpoint(try .init(wire: c.continue_checkpoint, in: a))
       case 17: command = .addSlave(try .init(wire: c.add_slave, in: a))
       case 18: command = .raiseLevel(try .init(wire: c.raise_level, in: a))
       case 20: command = .eraseFiles(try .init(wire: c.erase_files, in: a))
@@ -585,6 +584,7 @@ public struct LogCommand: WireMessage, Equatable {
     try a.copy(&proposedAtMilliseconds, &c.proposed_at_milliseconds)
     try a.copy(&client, &c.client)
     try a.copy(&sequence, &c.sequence)
+    try a.copy(&copies, &c.copies)
   }
 }
 

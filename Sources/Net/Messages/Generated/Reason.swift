@@ -205,8 +205,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case bucketFailed = "BucketFailed"
   /// only voters may delete shadows and send marks
   case notAVoter = "NotAVoter"
-  /// the authority has not signed the order of an erasure
-  case notOrdered = "NotOrdered"
   /// scrubbing is disabled
   case scrubOff = "ScrubOff"
   /// another shadow has this name
@@ -215,8 +213,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case notReleased = "NotReleased"
   /// a voter sent a log entry that no honest master writes
   case forgedEntry = "ForgedEntry"
-  /// records need keys that the cluster does not have
-  case keysMissing = "KeysMissing"
   /// the leader is changing; nothing was done
   case leadershipChanges = "LeadershipChanges"
   /// another leader's entry has replaced the command; nothing was done
@@ -235,8 +231,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case inUse = "InUse"
   /// the masters' state is an older copy
   case stateOutdated = "StateOutdated"
-  /// the masters' state is no older copy
-  case nothingToAccept = "NothingToAccept"
+  /// too few slaves take the journal, so the change is not safe yet
+  case journalBehind = "JournalBehind"
   /// a master or witness that was replaced, or that is not configured
   case notAMember = "NotAMember"
   /// the cluster has no such master or witness
@@ -259,8 +255,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case versionsDiffer = "VersionsDiffer"
   /// the sender belongs to another log
   case otherLog = "OtherLog"
-  /// a recovery is refused while a quorum can still vote
-  case quorumAnswers = "QuorumAnswers"
   /// the node cannot purge its files now
   case notPurged = "NotPurged"
   /// the master does not have the threshold key
@@ -295,8 +289,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case keyClosed = "KeyClosed"
   /// records still need the version
   case keyInUse = "KeyInUse"
-  /// records in the last backup may need the version
-  case backupNeeded = "BackupNeeded"
   /// the current version cannot be retired
   case keyIsCurrent = "KeyIsCurrent"
   /// the last new authority is not in use yet
@@ -520,12 +512,10 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .storageFailed: .unavailable
     case .bucketFailed: .failedPrecondition
     case .notAVoter: .permissionDenied
-    case .notOrdered: .permissionDenied
     case .scrubOff: .failedPrecondition
     case .shadowNameTaken: .alreadyExists
     case .notReleased: .failedPrecondition
     case .forgedEntry: .permissionDenied
-    case .keysMissing: .failedPrecondition
     case .leadershipChanges: .unavailable
     case .superseded: .unavailable
     case .outcomeUnknown: .unavailable
@@ -535,7 +525,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .halted: .dataLoss
     case .inUse: .unavailable
     case .stateOutdated: .failedPrecondition
-    case .nothingToAccept: .failedPrecondition
+    case .journalBehind: .unavailable
     case .notAMember: .permissionDenied
     case .noSuchMaster: .notFound
     case .wrongNode: .failedPrecondition
@@ -547,7 +537,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .levelTooLow: .failedPrecondition
     case .versionsDiffer: .failedPrecondition
     case .otherLog: .failedPrecondition
-    case .quorumAnswers: .failedPrecondition
     case .notPurged: .unavailable
     case .noKey: .failedPrecondition
     case .keyMissing: .failedPrecondition
@@ -565,7 +554,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .tooManyKeys: .failedPrecondition
     case .keyClosed: .failedPrecondition
     case .keyInUse: .failedPrecondition
-    case .backupNeeded: .failedPrecondition
     case .keyIsCurrent: .failedPrecondition
     case .successionPending: .failedPrecondition
     case .noSuchKey: .notFound
@@ -677,18 +665,18 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .slaveAnswers: "wait a few seconds or stop its daemon, then run the command again"
     case .diskNearlyFull: "too few slaves accept shadows; 'sfmedir status' shows why. 'spare_slaves' may be too high"
     case .bucketFailed: "'sfmedir status' shows why"
-    case .stateOutdated: "an operator restores a newer copy, or accepts the loss with 'sfmedir admin node accept-state'"
+    case .stateOutdated: "an operator restores the masters from the slaves; see the runbook restore"
+    case .journalBehind: "'sfmedir status' shows which slaves fail; run the command again when they are back"
     case .noSuchMaster: "'sfmedir admin node list' lists the masters and the witness"
     case .leads: "'sfmedir admin node transfer' lets another master lead"
     case .badChange: "nothing was changed; 'sfmedir status' lists all nodes"
     case .cannotJoin: "nothing was changed; check its name, role, address and daemon"
     case .versionsDiffer: "all masters and the witness must run the new version; see 'sfmedir status'"
-    case .keyMissing: "check 'sfmedir status': start the key control entity, or see the runbook keys-missing"
+    case .keyMissing: "check 'sfmedir status': start the key control entity, or see the runbook restore"
     case .tooManyVersions: "see 'sfmedir admin keys --help'"
     case .neverRotated: ""
     case .tooManyKeys: ""
     case .keyInUse: "run 'sfmedir admin keys rewrap --wait' first"
-    case .backupNeeded: "wait for the hourly backup, or let an operator make one ('sfmedir admin backup --help')"
     case .keyIsCurrent: "run 'sfmedir admin keys rotate' and 'sfmedir admin keys rewrap --wait' first"
     case .successionPending: "'sfmedir admin keys list' shows the authorities"
     case .noSuchKey: "'sfmedir admin keys list' lists the keys"

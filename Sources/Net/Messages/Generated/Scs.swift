@@ -2,56 +2,18 @@
 // swift-format-ignore-file
 public import CWire
 
-public struct ShadowFile: WireMessage, Equatable {
-  public var name: [UInt8] = []
-  public var ranges: [ByteRange] = []
-
-  public init() {}
-  public init(
-    name: [UInt8] = [], ranges: [ByteRange] = []
-  ) {
-    self.name = name
-    self.ranges = ranges
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ShadowFile>) { sfmedir__v1__shadow_file__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ShadowFile, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&name, &c.name)
-    try a.copy(&ranges, &c.ranges, &c.n_ranges)
-  }
-}
-
-public struct ShadowContents: WireMessage, Equatable {
-  public var files: [ShadowFile] = []
-
-  public init() {}
-  public init(
-    files: [ShadowFile] = []
-  ) {
-    self.files = files
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ShadowContents>) { sfmedir__v1__shadow_contents__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ShadowContents, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&files, &c.files, &c.n_files)
-  }
-}
-
 public struct PutShadowHeader: WireMessage, Equatable {
   public var name: [UInt8] = []
   public var bodyBytes: UInt64 = 0
   public var mark: MasterMark?
-  public var contents: ShadowContents?
 
   public init() {}
   public init(
-    name: [UInt8] = [], bodyBytes: UInt64 = 0, mark: MasterMark? = nil,
-    contents: ShadowContents? = nil
+    name: [UInt8] = [], bodyBytes: UInt64 = 0, mark: MasterMark? = nil
   ) {
     self.name = name
     self.bodyBytes = bodyBytes
     self.mark = mark
-    self.contents = contents
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutShadowHeader>) { sfmedir__v1__put_shadow_header__init(c) }
@@ -59,7 +21,6 @@ public struct PutShadowHeader: WireMessage, Equatable {
     try a.copy(&name, &c.name)
     try a.copy(&bodyBytes, &c.body_bytes)
     try a.copy(&mark, &c.mark)
-    try a.copy(&contents, &c.contents)
   }
 }
 
@@ -130,92 +91,57 @@ public struct ShadowNames: WireMessage, Equatable {
   }
 }
 
-public struct DeleteShadowsRequest: WireMessage, Equatable {
-  public var names: [[UInt8]] = []
-  public var order: ErasureOrder?
-  public var site: String = ""
-  public var ids: [[UInt8]] = []
-  public var overwritten: [[UInt8]] = []
-
-  public init() {}
-  public init(
-    names: [[UInt8]] = [], order: ErasureOrder? = nil, site: String = "", ids: [[UInt8]] = [],
-    overwritten: [[UInt8]] = []
-  ) {
-    self.names = names
-    self.order = order
-    self.site = site
-    self.ids = ids
-    self.overwritten = overwritten
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteShadowsRequest>) { sfmedir__v1__delete_shadows_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteShadowsRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&names, &c.names, &c.n_names)
-    try a.copy(&order, &c.order)
-    try a.copy(&site, &c.site)
-    try a.copy(&ids, &c.ids, &c.n_ids)
-    try a.copy(&overwritten, &c.overwritten, &c.n_overwritten)
-  }
-}
-
-public struct DeleteShadowsReply: WireMessage, Equatable {
-  public var deleted: UInt32 = 0
-  public var destroyed: UInt32 = 0
-
-  public init() {}
-  public init(
-    deleted: UInt32 = 0, destroyed: UInt32 = 0
-  ) {
-    self.deleted = deleted
-    self.destroyed = destroyed
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteShadowsReply>) { sfmedir__v1__delete_shadows_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteShadowsReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&deleted, &c.deleted)
-    try a.copy(&destroyed, &c.destroyed)
-  }
-}
-
 public struct ListShadowsRequest: WireMessage, Equatable {
   public var after: [UInt8] = []
   public var limit: UInt32 = 0
+  public var deleted: Bool = false
+  public var bad: Bool = false
+  public var prefixes: [[UInt8]] = []
 
   public init() {}
   public init(
-    after: [UInt8] = [], limit: UInt32 = 0
+    after: [UInt8] = [], limit: UInt32 = 0, deleted: Bool = false, bad: Bool = false,
+    prefixes: [[UInt8]] = []
   ) {
     self.after = after
     self.limit = limit
+    self.deleted = deleted
+    self.bad = bad
+    self.prefixes = prefixes
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListShadowsRequest>) { sfmedir__v1__list_shadows_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListShadowsRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&after, &c.after)
     try a.copy(&limit, &c.limit)
+    try a.copy(&deleted, &c.deleted)
+    try a.copy(&bad, &c.bad)
+    try a.copy(&prefixes, &c.prefixes, &c.n_prefixes)
   }
 }
 
 public struct ListShadowsReply: WireMessage, Equatable {
   public var names: [[UInt8]] = []
   public var more: Bool = false
-  public var orders: [ErasureOrder] = []
+  public var position: [UInt8] = []
+  public var hasGap: Bool = false
 
   public init() {}
   public init(
-    names: [[UInt8]] = [], more: Bool = false, orders: [ErasureOrder] = []
+    names: [[UInt8]] = [], more: Bool = false, position: [UInt8] = [], hasGap: Bool = false
   ) {
     self.names = names
     self.more = more
-    self.orders = orders
+    self.position = position
+    self.hasGap = hasGap
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListShadowsReply>) { sfmedir__v1__list_shadows_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListShadowsReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&names, &c.names, &c.n_names)
     try a.copy(&more, &c.more)
-    try a.copy(&orders, &c.orders, &c.n_orders)
+    try a.copy(&position, &c.position)
+    try a.copy(&hasGap, &c.has_gap)
   }
 }
 
@@ -264,6 +190,63 @@ public struct StoredMark: WireMessage, Equatable {
   }
 }
 
+public struct PutBlocksHeader: WireMessage, Equatable {
+  public var blocks: [BlockHeader] = []
+  public var mark: MasterMark?
+
+  public init() {}
+  public init(
+    blocks: [BlockHeader] = [], mark: MasterMark? = nil
+  ) {
+    self.blocks = blocks
+    self.mark = mark
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutBlocksHeader>) { sfmedir__v1__put_blocks_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PutBlocksHeader, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&blocks, &c.blocks, &c.n_blocks)
+    try a.copy(&mark, &c.mark)
+  }
+}
+
+public struct BlockRequest: WireMessage, Equatable {
+  public var key: [UInt8] = []
+
+  public init() {}
+  public init(
+    key: [UInt8] = []
+  ) {
+    self.key = key
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BlockRequest>) { sfmedir__v1__block_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__BlockRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&key, &c.key)
+  }
+}
+
+public struct ListBlocksReply: WireMessage, Equatable {
+  public var keys: [[UInt8]] = []
+  public var more: Bool = false
+  public var revision: UInt64 = 0
+
+  public init() {}
+  public init(
+    keys: [[UInt8]] = [], more: Bool = false, revision: UInt64 = 0
+  ) {
+    self.keys = keys
+    self.more = more
+    self.revision = revision
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListBlocksReply>) { sfmedir__v1__list_blocks_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListBlocksReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&keys, &c.keys, &c.n_keys)
+    try a.copy(&more, &c.more)
+    try a.copy(&revision, &c.revision)
+  }
+}
+
 public struct SlaveStatusReply: WireMessage, Equatable {
   public var node: String = ""
   public var shadows: UInt64 = 0
@@ -284,6 +267,9 @@ public struct SlaveStatusReply: WireMessage, Equatable {
   public var deletedShadows: UInt64 = 0
   public var markIsVoid: Bool = false
   public var bucket: SlaveBucket?
+  public var runningSeconds: UInt64 = 0
+  public var oldestDeletionSeconds: UInt64 = 0
+  public var undoDays: UInt32 = 0
 
   public init() {}
   public init(
@@ -292,7 +278,8 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     lastFullScrubMilliseconds: UInt64 = 0, scrubbedBytes: UInt64 = 0, scrubFindings: UInt64 = 0,
     badShadows: UInt64 = 0, reserveBytes: UInt64 = 0, instance: UInt64 = 0, mark: MasterMark? = nil,
     version: String = "", deletedShadows: UInt64 = 0, markIsVoid: Bool = false,
-    bucket: SlaveBucket? = nil
+    bucket: SlaveBucket? = nil, runningSeconds: UInt64 = 0, oldestDeletionSeconds: UInt64 = 0,
+    undoDays: UInt32 = 0
   ) {
     self.node = node
     self.shadows = shadows
@@ -313,6 +300,9 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     self.deletedShadows = deletedShadows
     self.markIsVoid = markIsVoid
     self.bucket = bucket
+    self.runningSeconds = runningSeconds
+    self.oldestDeletionSeconds = oldestDeletionSeconds
+    self.undoDays = undoDays
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveStatusReply>) { sfmedir__v1__slave_status_reply__init(c) }
@@ -336,6 +326,9 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     try a.copy(&deletedShadows, &c.deleted_shadows)
     try a.copy(&markIsVoid, &c.mark_is_void)
     try a.copy(&bucket, &c.bucket)
+    try a.copy(&runningSeconds, &c.running_seconds)
+    try a.copy(&oldestDeletionSeconds, &c.oldest_deletion_seconds)
+    try a.copy(&undoDays, &c.undo_days)
   }
 }
 
@@ -345,20 +338,22 @@ public enum SlaveCloudMethods {
     "sfmedir.v1.SlaveCloud/PutShadow", clientStreams: true, serverStreams: false, idempotency: .idempotent)
   public static let getShadow = Method<GetShadowRequest, GetShadowHeader>(
     "sfmedir.v1.SlaveCloud/GetShadow", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
-  public static let deleteShadows = Method<DeleteShadowsRequest, DeleteShadowsReply>(
+  public static let deleteShadows = Method<ShadowNames, Empty>(
     "sfmedir.v1.SlaveCloud/DeleteShadows", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let restoreShadows = Method<ShadowNames, ShadowNames>(
     "sfmedir.v1.SlaveCloud/RestoreShadows", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let findShadows = Method<ShadowNames, ShadowNames>(
-    "sfmedir.v1.SlaveCloud/FindShadows", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let listShadows = Method<ListShadowsRequest, ListShadowsReply>(
     "sfmedir.v1.SlaveCloud/ListShadows", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let listBadShadows = Method<ListShadowsRequest, ListShadowsReply>(
-    "sfmedir.v1.SlaveCloud/ListBadShadows", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let startScrub = Method<Empty, Empty>(
     "sfmedir.v1.SlaveCloud/StartScrub", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let slaveStatus = Method<Empty, SlaveStatusReply>(
     "sfmedir.v1.SlaveCloud/SlaveStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let putBlocks = Method<PutBlocksHeader, Empty>(
+    "sfmedir.v1.SlaveCloud/PutBlocks", clientStreams: true, serverStreams: false, idempotency: .idempotent)
+  public static let getBlock = Method<BlockRequest, BlockHeader>(
+    "sfmedir.v1.SlaveCloud/GetBlock", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let listBlocks = Method<BlockRequest, ListBlocksReply>(
+    "sfmedir.v1.SlaveCloud/ListBlocks", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let keepMark = Method<MasterMark, Empty>(
     "sfmedir.v1.SlaveCloud/KeepMark", clientStreams: false, serverStreams: false, idempotency: .idempotent)
 }

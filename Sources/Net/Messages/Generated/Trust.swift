@@ -241,14 +241,17 @@ public struct Alarm: WireMessage, Equatable {
   public var atMilliseconds: UInt64 = 0
   public var person: String = ""
   public var reason: String = ""
+  public var isAppointment: Bool = false
 
   public init() {}
   public init(
-    atMilliseconds: UInt64 = 0, person: String = "", reason: String = ""
+    atMilliseconds: UInt64 = 0, person: String = "", reason: String = "",
+    isAppointment: Bool = false
   ) {
     self.atMilliseconds = atMilliseconds
     self.person = person
     self.reason = reason
+    self.isAppointment = isAppointment
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Alarm>) { sfmedir__v1__alarm__init(c) }
@@ -256,6 +259,7 @@ public struct Alarm: WireMessage, Equatable {
     try a.copy(&atMilliseconds, &c.at_milliseconds)
     try a.copy(&person, &c.person)
     try a.copy(&reason, &c.reason)
+    try a.copy(&isAppointment, &c.is_appointment)
   }
 }
 
@@ -328,6 +332,8 @@ public struct Bulletin: WireMessage, Equatable {
   public var voters: [String] = []
   public var purge: PurgeRound?
   public var released: [String] = []
+  public var rootSerial: UInt64 = 0
+  public var holdsExpiry: Bool = false
   public var coordinator: String = ""
   public var participants: [ParticipantKey] = []
 
@@ -335,8 +341,8 @@ public struct Bulletin: WireMessage, Equatable {
   public init(
     sequence: UInt64 = 0, keysSequence: UInt64 = 0, authorities: [[UInt8]] = [],
     revocations: [Revocation] = [], alarms: [Alarm] = [], voters: [String] = [],
-    purge: PurgeRound? = nil, released: [String] = [], coordinator: String = "",
-    participants: [ParticipantKey] = []
+    purge: PurgeRound? = nil, released: [String] = [], rootSerial: UInt64 = 0,
+    holdsExpiry: Bool = false, coordinator: String = "", participants: [ParticipantKey] = []
   ) {
     self.sequence = sequence
     self.keysSequence = keysSequence
@@ -346,6 +352,8 @@ public struct Bulletin: WireMessage, Equatable {
     self.voters = voters
     self.purge = purge
     self.released = released
+    self.rootSerial = rootSerial
+    self.holdsExpiry = holdsExpiry
     self.coordinator = coordinator
     self.participants = participants
   }
@@ -360,6 +368,8 @@ public struct Bulletin: WireMessage, Equatable {
     try a.copy(&voters, &c.voters, &c.n_voters)
     try a.copy(&purge, &c.purge)
     try a.copy(&released, &c.released, &c.n_released)
+    try a.copy(&rootSerial, &c.root_serial)
+    try a.copy(&holdsExpiry, &c.holds_expiry)
     try a.copy(&coordinator, &c.coordinator)
     try a.copy(&participants, &c.participants, &c.n_participants)
   }
@@ -387,7 +397,7 @@ public struct ParticipantKey: WireMessage, Equatable {
 public struct ErasureOrder: WireMessage, Equatable {
   public var number: UInt64 = 0
   public var site: String = ""
-  public var fileIDs: [[UInt8]] = []
+  public var subjectIDs: [[UInt8]] = []
   public var wholeSite: Bool = false
   public var unknownShadows: Bool = false
   public var orderedAtMilliseconds: UInt64 = 0
@@ -396,13 +406,13 @@ public struct ErasureOrder: WireMessage, Equatable {
 
   public init() {}
   public init(
-    number: UInt64 = 0, site: String = "", fileIDs: [[UInt8]] = [], wholeSite: Bool = false,
+    number: UInt64 = 0, site: String = "", subjectIDs: [[UInt8]] = [], wholeSite: Bool = false,
     unknownShadows: Bool = false, orderedAtMilliseconds: UInt64 = 0, signers: String = "",
     signature: [UInt8] = []
   ) {
     self.number = number
     self.site = site
-    self.fileIDs = fileIDs
+    self.subjectIDs = subjectIDs
     self.wholeSite = wholeSite
     self.unknownShadows = unknownShadows
     self.orderedAtMilliseconds = orderedAtMilliseconds
@@ -414,7 +424,7 @@ public struct ErasureOrder: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__ErasureOrder, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&number, &c.number)
     try a.copy(&site, &c.site)
-    try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
+    try a.copy(&subjectIDs, &c.subject_ids, &c.n_subject_ids)
     try a.copy(&wholeSite, &c.whole_site)
     try a.copy(&unknownShadows, &c.unknown_shadows)
     try a.copy(&orderedAtMilliseconds, &c.ordered_at_milliseconds)
@@ -423,25 +433,66 @@ public struct ErasureOrder: WireMessage, Equatable {
   }
 }
 
+public struct SlaveDeletion: WireMessage, Equatable {
+  public var slave: String = ""
+  public var runningSeconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    slave: String = "", runningSeconds: UInt64 = 0
+  ) {
+    self.slave = slave
+    self.runningSeconds = runningSeconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveDeletion>) { sfmedir__v1__slave_deletion__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SlaveDeletion, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&slave, &c.slave)
+    try a.copy(&runningSeconds, &c.running_seconds)
+  }
+}
+
+public struct ErasureStage: WireEnum {
+  public typealias Wire = Sfmedir__V1__ErasureStage
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let hiding = ErasureStage(rawValue: 0)
+  public static let purging = ErasureStage(rawValue: 1)
+  public static let deleting = ErasureStage(rawValue: 2)
+  public static let waiting = ErasureStage(rawValue: 3)
+  public static let destroying = ErasureStage(rawValue: 4)
+  public static let finished = ErasureStage(rawValue: 5)
+}
+
 public struct ErasureOutcome: WireMessage, Equatable {
   public var number: UInt64 = 0
   public var erasedFiles: UInt64 = 0
   public var unknownIDs: [[UInt8]] = []
   public var awaitedSlaves: [String] = []
-  public var keptShadows: UInt64 = 0
+  public var awaitedObjects: [[UInt8]] = []
   public var unknownShadows: UInt64 = 0
+  public var stage: ErasureStage = ErasureStage(rawValue: 0)
+  public var undoDays: UInt32 = 0
+  public var deletions: [SlaveDeletion] = []
+  public var movedStudies: [[UInt8]] = []
 
   public init() {}
   public init(
     number: UInt64 = 0, erasedFiles: UInt64 = 0, unknownIDs: [[UInt8]] = [],
-    awaitedSlaves: [String] = [], keptShadows: UInt64 = 0, unknownShadows: UInt64 = 0
+    awaitedSlaves: [String] = [], awaitedObjects: [[UInt8]] = [], unknownShadows: UInt64 = 0,
+    stage: ErasureStage = ErasureStage(rawValue: 0), undoDays: UInt32 = 0,
+    deletions: [SlaveDeletion] = [], movedStudies: [[UInt8]] = []
   ) {
     self.number = number
     self.erasedFiles = erasedFiles
     self.unknownIDs = unknownIDs
     self.awaitedSlaves = awaitedSlaves
-    self.keptShadows = keptShadows
+    self.awaitedObjects = awaitedObjects
     self.unknownShadows = unknownShadows
+    self.stage = stage
+    self.undoDays = undoDays
+    self.deletions = deletions
+    self.movedStudies = movedStudies
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOutcome>) { sfmedir__v1__erasure_outcome__init(c) }
@@ -450,8 +501,12 @@ public struct ErasureOutcome: WireMessage, Equatable {
     try a.copy(&erasedFiles, &c.erased_files)
     try a.copy(&unknownIDs, &c.unknown_ids, &c.n_unknown_ids)
     try a.copy(&awaitedSlaves, &c.awaited_slaves, &c.n_awaited_slaves)
-    try a.copy(&keptShadows, &c.kept_shadows)
+    try a.copy(&awaitedObjects, &c.awaited_objects, &c.n_awaited_objects)
     try a.copy(&unknownShadows, &c.unknown_shadows)
+    try a.copy(&stage, &c.stage)
+    try a.copy(&undoDays, &c.undo_days)
+    try a.copy(&deletions, &c.deletions, &c.n_deletions)
+    try a.copy(&movedStudies, &c.moved_studies, &c.n_moved_studies)
   }
 }
 
@@ -484,12 +539,14 @@ public struct Erasure: WireMessage, Equatable {
   public var purgeRound: UInt64 = 0
   public var receipt: Receipt?
   public var awaited: [String] = []
-  public var slaves: [String] = []
+  public var stage: ErasureStage = ErasureStage(rawValue: 0)
+  public var dueAtMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
     order: ErasureOrder? = nil, decision: Decision? = nil, outcome: ErasureOutcome? = nil,
-    purgeRound: UInt64 = 0, receipt: Receipt? = nil, awaited: [String] = [], slaves: [String] = []
+    purgeRound: UInt64 = 0, receipt: Receipt? = nil, awaited: [String] = [],
+    stage: ErasureStage = ErasureStage(rawValue: 0), dueAtMilliseconds: UInt64 = 0
   ) {
     self.order = order
     self.decision = decision
@@ -497,7 +554,8 @@ public struct Erasure: WireMessage, Equatable {
     self.purgeRound = purgeRound
     self.receipt = receipt
     self.awaited = awaited
-    self.slaves = slaves
+    self.stage = stage
+    self.dueAtMilliseconds = dueAtMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Erasure>) { sfmedir__v1__erasure__init(c) }
@@ -508,7 +566,8 @@ public struct Erasure: WireMessage, Equatable {
     try a.copy(&purgeRound, &c.purge_round)
     try a.copy(&receipt, &c.receipt)
     try a.copy(&awaited, &c.awaited, &c.n_awaited)
-    try a.copy(&slaves, &c.slaves, &c.n_slaves)
+    try a.copy(&stage, &c.stage)
+    try a.copy(&dueAtMilliseconds, &c.due_at_milliseconds)
   }
 }
 
@@ -560,6 +619,28 @@ public struct LeaderReport: WireMessage, Equatable {
   }
 }
 
+public struct NodeVerdict: WireMessage, Equatable {
+  public var problem: String = ""
+  public var alarms: [String] = []
+  public var hasLoss: Bool = false
+
+  public init() {}
+  public init(
+    problem: String = "", alarms: [String] = [], hasLoss: Bool = false
+  ) {
+    self.problem = problem
+    self.alarms = alarms
+    self.hasLoss = hasLoss
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeVerdict>) { sfmedir__v1__node_verdict__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__NodeVerdict, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&problem, &c.problem)
+    try a.copy(&alarms, &c.alarms, &c.n_alarms)
+    try a.copy(&hasLoss, &c.has_loss)
+  }
+}
+
 public struct NodeReport: WireMessage, Equatable {
   public var sequence: UInt64 = 0
   public var certificate: [UInt8] = []
@@ -569,12 +650,13 @@ public struct NodeReport: WireMessage, Equatable {
   public var purgeProblem: String = ""
   public var leader: LeaderReport?
   public var voters: [String] = []
+  public var verdict: NodeVerdict?
 
   public init() {}
   public init(
     sequence: UInt64 = 0, certificate: [UInt8] = [], lostRevocations: [Revocation] = [],
     address: String = "", purge: PurgeResult? = nil, purgeProblem: String = "",
-    leader: LeaderReport? = nil, voters: [String] = []
+    leader: LeaderReport? = nil, voters: [String] = [], verdict: NodeVerdict? = nil
   ) {
     self.sequence = sequence
     self.certificate = certificate
@@ -584,6 +666,7 @@ public struct NodeReport: WireMessage, Equatable {
     self.purgeProblem = purgeProblem
     self.leader = leader
     self.voters = voters
+    self.verdict = verdict
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeReport>) { sfmedir__v1__node_report__init(c) }
@@ -596,16 +679,17 @@ public struct NodeReport: WireMessage, Equatable {
     try a.copy(&purgeProblem, &c.purge_problem)
     try a.copy(&leader, &c.leader)
     try a.copy(&voters, &c.voters, &c.n_voters)
+    try a.copy(&verdict, &c.verdict)
   }
 }
 
 public struct ReportReply: WireMessage, Equatable {
   public var bulletin: Bulletin?
-  public var erasure: ErasureOrder?
+  public var erasure: Erasure?
 
   public init() {}
   public init(
-    bulletin: Bulletin? = nil, erasure: ErasureOrder? = nil
+    bulletin: Bulletin? = nil, erasure: Erasure? = nil
   ) {
     self.bulletin = bulletin
     self.erasure = erasure
@@ -624,17 +708,19 @@ public struct NodeProgress: WireMessage, Equatable {
   public var address: String = ""
   public var reports: Bool = false
   public var isCurrent: Bool = false
+  public var verdict: NodeVerdict?
 
   public init() {}
   public init(
     node: String = "", role: String = "", address: String = "", reports: Bool = false,
-    isCurrent: Bool = false
+    isCurrent: Bool = false, verdict: NodeVerdict? = nil
   ) {
     self.node = node
     self.role = role
     self.address = address
     self.reports = reports
     self.isCurrent = isCurrent
+    self.verdict = verdict
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeProgress>) { sfmedir__v1__node_progress__init(c) }
@@ -644,6 +730,7 @@ public struct NodeProgress: WireMessage, Equatable {
     try a.copy(&address, &c.address)
     try a.copy(&reports, &c.reports)
     try a.copy(&isCurrent, &c.is_current)
+    try a.copy(&verdict, &c.verdict)
   }
 }
 
@@ -651,14 +738,19 @@ public struct ProgressReply: WireMessage, Equatable {
   public var nodes: [NodeProgress] = []
   public var awaited: [String] = []
   public var usage: [KeyUsage] = []
+  public var holding: [String] = []
+  public var delayedErasures: [UInt64] = []
 
   public init() {}
   public init(
-    nodes: [NodeProgress] = [], awaited: [String] = [], usage: [KeyUsage] = []
+    nodes: [NodeProgress] = [], awaited: [String] = [], usage: [KeyUsage] = [],
+    holding: [String] = [], delayedErasures: [UInt64] = []
   ) {
     self.nodes = nodes
     self.awaited = awaited
     self.usage = usage
+    self.holding = holding
+    self.delayedErasures = delayedErasures
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ProgressReply>) { sfmedir__v1__progress_reply__init(c) }
@@ -666,6 +758,8 @@ public struct ProgressReply: WireMessage, Equatable {
     try a.copy(&nodes, &c.nodes, &c.n_nodes)
     try a.copy(&awaited, &c.awaited, &c.n_awaited)
     try a.copy(&usage, &c.usage, &c.n_usage)
+    try a.copy(&holding, &c.holding, &c.n_holding)
+    try a.copy(&delayedErasures, &c.delayed_erasures, &c.n_delayed_erasures)
   }
 }
 

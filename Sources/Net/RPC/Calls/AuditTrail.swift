@@ -2,6 +2,12 @@
 public protocol AuditTrail: Sendable {
   /// Returns when the event is on stable storage.
   func record(_ event: AuditEvent) async throws
+  /// Whether any daemon of the cluster has an open alarm about loss. Nothing may expire then.
+  var holdsExpiry: Bool { get }
+}
+
+extension AuditTrail {
+  public var holdsExpiry: Bool { false }
 }
 
 /// An event for the ``AuditTrail``.
@@ -12,16 +18,20 @@ public struct AuditEvent: Sendable, Equatable {
   public var person: String
   public var files: [[UInt8]]
   public var detail: String
+  /// An alarm stays open until a person acknowledges it.
   public var isAlarm: Bool
+  /// Whether the alarm says that data may be lost.
+  public var isLoss: Bool
 
   public init(
     action: String, person: String = "", files: [[UInt8]] = [], detail: String = "",
-    isAlarm: Bool = false
+    isAlarm: Bool = false, isLoss: Bool = false
   ) {
     self.action = action
     self.person = person
     self.files = files
     self.detail = detail
     self.isAlarm = isAlarm
+    self.isLoss = isLoss
   }
 }

@@ -48,8 +48,9 @@ final class ChangeAlarms: Sendable {
       return raised.insert(alarm).inserted
     }
     guard isNew else { return }
-    do { try await audit?.record(AuditEvent(action: action, detail: detail, isAlarm: true)) } catch
-    {
+    // A refused change has lost nothing.
+    let event = AuditEvent(action: action, detail: detail, isAlarm: true, isLoss: alarm.step > 0)
+    do { try await audit?.record(event) } catch {
       raised.withLock { _ = $0.remove(alarm) }
       throw error
     }
@@ -58,7 +59,7 @@ final class ChangeAlarms: Sendable {
 
 extension ChangeEffects {
   /// A scanner sends a series within this time.
-  private static let lateMilliseconds: UInt64 = 3_600_000
+  static let lateMilliseconds: UInt64 = 3_600_000
 
   /// Compares rows with their stored versions, whatever has changed them.
   ///

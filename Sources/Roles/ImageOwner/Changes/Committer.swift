@@ -124,8 +124,7 @@ struct Committer: Sendable {
   }
 
   /// Sends the object to the leader. Retries with the same bytes until the deadline.
-  private func put(_ object: SealedObject, _ header: PutObjectHeader) async throws -> PutObjectReply
-  {
+  func put(_ object: SealedObject, _ header: PutObjectHeader) async throws -> PutObjectReply {
     try await context.retrying {
       let call = try await owner.master.open(
         MasterCloudMethods.putObject, CallOptions(within: context))

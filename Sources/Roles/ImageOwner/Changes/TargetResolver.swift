@@ -48,6 +48,25 @@ struct TargetResolver {
     return results
   }
 
+  /// The sorted ids that an erasure of the target names. A Patient ID also stands for a patient
+  /// whose studies were all corrected, because their replaced copies still have it.
+  func erasedIDs(of target: SubjectTarget) async throws -> [[UInt8]] {
+    var ids: Set<[UInt8]> = []
+    switch try await resolve([target], .samples)[0] {
+    case .success(let subjects): ids = Set(subjects.map(\.bytes))
+    case .failure(let error): if error.reason != .notStored { throw error }
+    }
+    if case .patient(let typed) = target.name {
+      for object in found.objects(named: try naming.consentToken(typed: typed))
+      where object.common.patient.id == Patient.id(from: typed)
+        && !ids.contains(object.lineage.patient.bytes)
+      {
+        ids.insert(naming.patientID(object.common.patient, in: object.lineage.study).bytes)
+      }
+    }
+    return ids.sorted { $0.lexicographicallyPrecedes($1) }
+  }
+
   private func names(of target: SubjectTarget) throws(RPCError) -> [[UInt8]] {
     switch target.name {
     case .id(let id) where id.count == FileID.byteCount: [id]

@@ -72,7 +72,8 @@ struct UndoPlan {
     func selected(_ history: RowHistory) -> [Step] {
       history.steps.filter {
         selection.includes($0) && $0.after.version <= versions[$0.after.name] ?? 0
-          && ($0.isDamaged || $0.after.content.writtenAtMilliseconds >= oldest)
+          && ($0.isDamaged || $0.after.content.writtenAtMilliseconds >= oldest
+            || undoDays > 0 && ($0.before?.version ?? 0) > 0)
       }
     }
     for step in histories.flatMap(selected) where !step.isDamaged {

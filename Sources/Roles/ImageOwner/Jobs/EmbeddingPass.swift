@@ -76,6 +76,7 @@ struct EmbeddingPass: Sendable {
           do {
             return try await owner.coder(of: work.view).embedded(work.keySlices, by: encoder)
           } catch {
+            owner.damage.note(error, of: "object \(work.view.id)")
             logFailure(error, work.view.record)
             return nil
           }

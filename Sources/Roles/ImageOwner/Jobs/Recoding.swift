@@ -125,6 +125,7 @@ extension ImageOwner {
         objects.append(try await recoded(record))
       } catch {
         if RPCError(answering: error).reason == .notStored { continue }
+        damage.note(error, of: "object \(record.objectID.hex.prefix(32))")
         if error is Unreadable { unreadable.withLock { _ = $0.insert(record.objectID) } }
         failure = ["object": "\(record.objectID.hex.prefix(32))", "reason": "\(error)"]
       }
@@ -225,10 +226,10 @@ extension ImageOwner {
 
 extension CallContext {
   /// For a step of work that no client waits for.
-  static func background() -> CallContext {
+  static func background(seconds: Int = 120) -> CallContext {
     CallContext(
       method: "background", caller: nil,
       deadlineNanoseconds: Runtime.clock.monotonicNanoseconds()
-        + Duration.seconds(120).wholeNanoseconds)
+        + Duration.seconds(seconds).wholeNanoseconds)
   }
 }

@@ -50,8 +50,9 @@ struct Rewrapping: Sendable {
         do { count += try await commit(part) } catch { failure = error }
       }
     }
-    if let failure { throw failure }
-    return count
+    guard let failure else { return count }
+    owner.damage.note(failure, of: "a row")
+    throw failure
   }
 
   /// A row that somebody has changed meanwhile has the current keys. Halving finds it.

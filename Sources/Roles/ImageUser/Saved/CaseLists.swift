@@ -61,11 +61,9 @@ struct CaseLists: Sendable {
   }
 
   /// Deletes the entries of files that are gone, with their notes.
-  ///
-  /// - Returns: sentences about what is left.
-  func purge(keeping view: CatalogueView) async throws -> [String] {
+  func purge(keeping view: CatalogueView) async throws {
     let context = view.access.context
-    var undoDays: UInt32 = 0
+
     for list in try await all(context) {
       let saved = list.entries.map(\.fileID)
       let known = try await view.entries(saved.compactMap { FileID($0) })
@@ -75,13 +73,11 @@ struct CaseLists: Sendable {
         let row = try await rows.row(list.listID, context)
         guard var present = Self.list(in: row) else { return }
         present.entries.removeAll { gone.contains($0.fileID) }
-        undoDays = try await rows.write(
+        try await rows.write(
           [(row, present.encoded())], by: view.access.user.identity.node, context
-        ).undoDays
+        )
       }
     }
-    return undoDays == 0
-      ? [] : ["masters keep former versions of lists, with their notes, for \(undoDays) days"]
   }
 
   private static func list(in row: PlainRow) -> CaseList? {

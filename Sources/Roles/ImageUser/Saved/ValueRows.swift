@@ -8,6 +8,7 @@ import RPC
 struct ValueRows: Sendable {
   let kind: RowKind
   let rows: SiteRows
+  let damage: DamageAlarm
   let logger: Logger
 
   /// One of the concurrent writers wins each round.
@@ -22,6 +23,7 @@ struct ValueRows: Sendable {
         do throws(PipelineError) { return try found.cipher.open(sealed) } catch {
           logger.error(
             "a row cannot be opened", metadata: ["row": "\(sealed.name)", "reason": "\(error)"])
+          damage.note(error, of: "the row '\(sealed.name)'")
           // The key may arrive soon, and a caller must not take the row for deleted meanwhile.
           if case .keyMissing = error { throw error }
           var row = PlainRow(sealed.name)

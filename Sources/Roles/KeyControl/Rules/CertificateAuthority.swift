@@ -40,12 +40,30 @@ extension KeyStoreContents {
       \.0.certificate)
   }
 
+  /// The trusted authorities whose certificates have begun. Others come from a wrong date.
+  private func authorities(begunAt now: UInt64) -> [(stored: StoredAuthority, version: UInt32)] {
+    zip(state.authorities, UInt32(1)...).filter { stored, version in
+      secrets[KeyID(.authority, version)] != nil
+        && (Certificate(der: stored.certificate)?.startsAtMilliseconds ?? 0) <= now
+    }.map { (stored: $0, version: $1) }
+  }
+
   /// The version of the authority in use.
   func authorityVersion(at now: UInt64) -> UInt32 {
-    let trusted = zip(state.authorities, UInt32(1)...).filter {
-      secrets[KeyID(.authority, $1)] != nil
-    }
-    return (trusted.last { $0.0.usedFromMilliseconds <= now } ?? trusted.first)?.1 ?? 0
+    let used = authorities(begunAt: now).last { $0.stored.usedFromMilliseconds <= now }
+    return (used ?? authorities(begunAt: .max).first)?.version ?? 0
+  }
+
+  private func isSuccessionPending(at now: UInt64) -> Bool {
+    (authorities(begunAt: now).last?.version ?? 0) > authorityVersion(at: now)
+  }
+
+  /// The authority that a new member trusts first: the oldest valid one, because it also accepts a
+  /// server of its successor.
+  func firstTrustedAuthority(at now: UInt64) throws(RPCError) -> Certificate {
+    let trusted = trustedAuthorities.compactMap { Certificate(der: $0) }
+    if let valid = trusted.first(where: { $0.isValid(at: now) }) { return valid }
+    return try authority(at: now).certificate
   }
 
   func authority(at now: UInt64) throws(RPCError) -> CertificateAuthority {
@@ -68,7 +86,7 @@ extension KeyStoreContents {
 
   @discardableResult
   mutating func addAuthority(usedFrom: UInt64, at now: UInt64) throws -> KnownKey {
-    guard Int(authorityVersion(at: now)) == state.authorities.count else {
+    guard !isSuccessionPending(at: now) else {
       throw RPCError(.successionPending, "the last new authority is not in use yet")
     }
     let (key, id) = (SigningKey(), KeyID(.authority, UInt32(state.authorities.count + 1)))
@@ -86,27 +104,32 @@ extension KeyStoreContents {
     }
     state.authorities.append(stored)
     secrets[id] = key.secret
-    state.changedAtMilliseconds = now
     return KnownKey(id)
   }
 
   /// Starts and ends successions when they are due, and forgets what has lapsed.
-  mutating func maintain(_ policy: TrustPolicy, at now: UInt64) throws {
+  ///
+  /// - Parameter steady: the time since the date has jumped. Authorities and revocations stay until
+  ///   all certificates from before the jump have expired, because the date may be wrong.
+  mutating func maintain(_ policy: TrustPolicy, at now: UInt64, steady: UInt64) throws {
     let (version, end) = (
       authorityVersion(at: now), try authority(at: now).certificate.expiresAtMilliseconds
     )
-    if Int(version) == state.authorities.count, now + Self.overlap >= end {
-      // A month is enough for a backup, which must have the new key.
+    if !isSuccessionPending(at: now), now + Self.overlap >= end {
+      // All members must trust the new authority before it is used.
       try addAuthority(usedFrom: max(now, min(end, now + 30 * TrustPolicy.day)), at: now)
     }
+    state.decisions.removeAll {
+      !(now + 1...now + 2 * TrustPolicy.day).contains($0.expiresAtMilliseconds)
+    }
+    expireReleases(at: now)
+    guard steady > policy.nodeLifetime else { return }
     if now > state.authorities[Int(version) - 1].usedFromMilliseconds + policy.nodeLifetime
       + TrustPolicy.day
     {
       for former in 1..<version { secrets[KeyID(.authority, former)] = nil }
     }
     state.revocations.removeAll { $0.untilMilliseconds <= now }
-    state.decisions.removeAll { $0.expiresAtMilliseconds <= now }
-    expireReleases(at: now)
   }
 
   /// Makes credentials for the KCE's own server. Their key never leaves this process.

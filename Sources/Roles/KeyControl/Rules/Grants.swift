@@ -87,7 +87,6 @@ extension KeyStoreContents {
       throw RPCError(.tooManyKeys, "there are too many grants; withdraw some first")
     }
     state.grants.append(grant)
-    state.changedAtMilliseconds = now
     return grant
   }
 
@@ -115,7 +114,6 @@ extension KeyStoreContents {
           + " its name has the form SITE:COLLECTION")
     }
     for place in places { state.grants[place].acceptedBy = request.accepts ? caller.node : "" }
-    state.changedAtMilliseconds = now
     return state.grants[first]
   }
 

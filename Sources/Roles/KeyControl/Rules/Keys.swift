@@ -99,7 +99,6 @@ extension KeyStoreContents {
     key.createdAtMilliseconds = now
     state.keys.append(key)
     secrets[id] = secret
-    state.changedAtMilliseconds = now
     return key
   }
 
@@ -151,7 +150,7 @@ extension KeyStoreContents {
     }
   }
 
-  /// Destroys versions that no record needs, neither now nor in the last backup.
+  /// Destroys versions that no record and no block needs.
   ///
   /// - Parameter leader: a fresh report. Masters refuse new records under a closed version, so a
   ///   count of 0 stays 0.
@@ -165,9 +164,6 @@ extension KeyStoreContents {
       }
       guard usage.records == 0 else {
         throw RPCError(.keyInUse, "\(usage.records) records still need \(key.id)")
-      }
-      guard state.lastBackup?.unneededKeys.contains(key) == true else {
-        throw RPCError(.backupNeeded, "no backup was made since \(key.id) was rewrapped")
       }
     }
     startPurge(through: leader.appliedIndex, at: now)
@@ -195,7 +191,7 @@ extension KeyStoreContents {
         (key.state, key.revivals) = (.closed, key.revivals + 1)
         revived.append(key)
       }
-      // This copy was made between a retirement and a revival, so nodes must return the value.
+      // This copy was made between a retirement and a revival, so it lacks the value.
       if own.state == .retired, key.state != .retired { lost.insert(key.id) }
       state.keys[place] = key
     }
@@ -203,50 +199,4 @@ extension KeyStoreContents {
     return revived
   }
 
-  /// Takes the versions that another copy has and this store lacks or has retired, except those of
-  /// sites that officers have erased. Retired ones come back closed.
-  mutating func takeKeys(of copy: KeyStoreContents, at now: UInt64) -> [KnownKey] {
-    let orders = state.erasures.compactMap(\.order)
-    return copy.liveKeys.compactMap { key in
-      if orders.contains(where: {
-        $0.wholeSite && $0.site == key.name.site
-          && key.createdAtMilliseconds <= $0.orderedAtMilliseconds
-      }) {
-        return nil
-      }
-      var taken = key
-      if let place = state.keys.firstIndex(where: { $0.id == key.id }) {
-        let own = state.keys[place]
-        guard own.state == .retired, own.fingerprint == key.fingerprint else { return nil }
-        (taken.state, taken.revivals) = (.closed, own.revivals + 1)
-        state.keys[place] = taken
-      } else {
-        // The version may have ended a grant, which this older copy has again.
-        state.grants.removeAll { $0.collection == key.scope }
-        state.keys.append(taken)
-      }
-      (secrets[key.id], state.changedAtMilliseconds) = (copy.secrets[key.id], now)
-      return taken
-    }
-  }
-
-  /// Whether a daemon would write under a new version of this key.
-  private func hasHolder(_ name: KeyName) -> Bool {
-    guard let site = name.site else { return true }
-    return !members(.imageOwner, of: site).isEmpty
-      || name == .image(CollectionName(site: site)) && !members(.imageUser, of: site).isEmpty
-  }
-
-  /// Lists lost versions as destroyed, so that no new key gets their numbers and the masters report
-  /// their records.
-  mutating func giveUp(_ keys: [KnownKey], at now: UInt64) throws {
-    for var key in keys where !state.keys.contains(where: { $0.id == key.id }) {
-      key.state = .retired
-      state.keys.append(key)
-    }
-    for name in Set(keys.map(\.name))
-    where currentKey(name)?.state != .open && hasHolder(name) {
-      try addKey(name, isUrgent: true, at: now)
-    }
-  }
 }

@@ -10,6 +10,7 @@ struct NodeReports: Sendable {
     var address: String
     var purge: PurgeResult
     var purgeProblem: String
+    var verdict: NodeVerdict
 
     var atNanoseconds: UInt64
   }
@@ -18,7 +19,8 @@ struct NodeReports: Sendable {
 
   private var entries: [String: Entry] = [:]
   private var lastLeader: (report: LeaderReport, atNanoseconds: UInt64)?
-  private var lastOutcome: ErasureOutcome?
+  /// The last outcome of each erasure, the latest at the end.
+  private var outcomes: [ErasureOutcome] = []
   /// The time of a monotonic clock. The owner sets it before each use.
   var nowNanoseconds: UInt64 = 0
 
@@ -33,28 +35,36 @@ struct NodeReports: Sendable {
     purge.remarks =
       purge.remarks.prefix(8).map(tamed)
       + (purge.remarks.count > 8 ? ["and more; see its log"] : [])
+    var verdict = report.verdict ?? NodeVerdict()
+    verdict.problem = tamed(verdict.problem)
+    verdict.alarms = verdict.alarms.prefix(20).map { String(tamed($0).prefix(40)) }
     entries[node] = Entry(
       sequence: report.sequence, address: tamed(report.address), purge: purge,
-      purgeProblem: tamed(report.purgeProblem),
+      purgeProblem: tamed(report.purgeProblem), verdict: verdict,
       atNanoseconds: nowNanoseconds)
   }
 
   mutating func record(_ leader: LeaderReport) {
     lastLeader = (leader, nowNanoseconds)
-    lastOutcome = leader.erasure ?? lastOutcome
+    guard let new = leader.erasure else { return }
+    let kept = ErasureOutcome(
+      number: new.number, awaitedSlaves: Array(new.awaitedSlaves.prefix(100)),
+      awaitedObjects: new.awaitedObjects.prefix(10).filter { ObjectID($0) != nil }, stage: new.stage
+    )
+    outcomes = outcomes.filter { $0.number != new.number }.suffix(4000) + [kept]
   }
 
-  /// The open orders take turns, so that one that waits for a slave does not hold up the others.
-  /// Masters that were restored from a backup get finished orders again, except those for unknown
-  /// shadows: these may belong to a newer backup.
-  func nextErasure(_ contents: KeyStoreContents) -> ErasureOrder? {
-    let completed = Set(leader?.completedOrders ?? [])
-    let open = contents.state.erasures.compactMap { erasure in
-      erasure.order.flatMap {
-        erasure.outcome == nil || !(completed.contains($0.number) || $0.unknownShadows) ? $0 : nil
-      }
+  /// The erasure that the leader must work on. A new stage comes first. The others take turns, so
+  /// that one that waits for a slave does not hold up the rest.
+  func nextErasure(_ contents: KeyStoreContents) -> Erasure? {
+    let next = contents.state.erasures.filter(\.awaitsLeader).min {
+      (turn(of: $0) ?? -1, $0.stage.rawValue) < (turn(of: $1) ?? -1, $1.stage.rawValue)
     }
-    return open.first { $0.number > lastOutcome?.number ?? 0 } ?? open.first
+    return next.map { Erasure(order: $0.order, outcome: $0.outcome, stage: $0.stage) }
+  }
+
+  private func turn(of erasure: Erasure) -> Int? {
+    outcomes.lastIndex { $0.number == erasure.order?.number && $0.stage == erasure.stage }
   }
 
   /// Nil if no leader has reported within the last seconds.
@@ -70,6 +80,14 @@ struct NodeReports: Sendable {
     return first.flatMap { entries[$0.name]?.address } ?? ""
   }
 
+  /// The daemons with an open alarm about loss. Neither their silence nor a restart of the key
+  /// control entity ends that; a revocation does.
+  func holding(_ contents: KeyStoreContents) -> [String] {
+    let silent = contents.state.holding.filter { entries[$0] == nil }
+    let reporting = entries.filter { $0.value.verdict.hasLoss }.map(\.key)
+    return (silent + reporting).filter { contents.member(named: $0) != nil }.sorted()
+  }
+
   func remarks(of node: String) -> [String] { entries[node]?.purge.remarks ?? [] }
 
   /// The members that store parts of files: voters, slaves in use, owners, users and gateways.
@@ -83,9 +101,12 @@ struct NodeReports: Sendable {
   }
 
   /// The nodes that have not completed a round, with reasons.
-  func awaited(forPurge round: UInt64, _ contents: KeyStoreContents) -> [String] {
+  func awaited(forPurge round: UInt64, _ contents: KeyStoreContents, withSlaves: Bool = true)
+    -> [String]
+  {
     guard leader != nil else { return [Self.noLeader] }
     return purgingNodes(contents).compactMap { node in
+      guard withSlaves || contents.member(named: node)?.roleSet != [.slave] else { return nil }
       guard entries[node]?.purge.round ?? 0 < round else { return nil }
       guard let entry = entries[node], isFresh(entry.atNanoseconds) else {
         return "\(node) (silent)"
@@ -95,11 +116,15 @@ struct NodeReports: Sendable {
   }
 
   func awaited(for erasure: Erasure, _ contents: KeyStoreContents) -> [String] {
-    if erasure.receipt != nil { return [] }
-    if erasure.outcome != nil { return awaited(forPurge: erasure.purgeRound, contents) }
+    if erasure.stage == .finished { return [] }
+    if erasure.awaitsPurge {
+      return awaited(
+        forPurge: erasure.purgeRound, contents, withSlaves: erasure.stage == .destroying)
+    }
     guard leader != nil else { return [Self.noLeader] }
-    let slaves = lastOutcome?.awaitedSlaves ?? []
-    return slaves.isEmpty ? ["the leading master"] : Array(slaves.prefix(100))
+    guard let turn = turn(of: erasure) else { return ["the leading master"] }
+    return outcomes[turn].awaitedObjects.map { "an owner (to write object \($0.hex) anew)" }
+      + outcomes[turn].awaitedSlaves
   }
 
   private static let noLeader = "the leading master (silent, or not a known voter)"
@@ -112,7 +137,7 @@ struct NodeReports: Sendable {
       return NodeProgress(
         node: member.name, role: member.roles, address: entry?.address ?? "",
         reports: entry.map { isFresh($0.atNanoseconds) } ?? false,
-        isCurrent: entry?.sequence == sequence)
+        isCurrent: entry?.sequence == sequence, verdict: entry?.verdict)
     }
     return ProgressReply(
       nodes: nodes, awaited: awaited(forPurge: contents.state.purge?.number ?? 0, contents),

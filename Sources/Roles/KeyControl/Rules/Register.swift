@@ -131,7 +131,7 @@ extension KeyStoreContents {
       || state.members.count { $0.site == site } >= Self.maximumMembersOfSite
   }
 
-  private func isRevoked(_ digest: [UInt8]) -> Bool {
+  func isRevoked(_ digest: [UInt8]) -> Bool {
     state.revocations.contains { $0.keyDigest == digest }
   }
 
@@ -187,9 +187,8 @@ extension KeyStoreContents {
     return state.members[place]
   }
 
-  private mutating func add(_ revocation: Revocation, by: String, at now: UInt64) {
+  mutating func add(_ revocation: Revocation, by: String, at now: UInt64) {
     state.revocations.append(revocation)
-    state.changedAtMilliseconds = now
     guard
       let place = state.members.firstIndex(where: {
         $0.keyDigest == revocation.keyDigest && $0.isActive
@@ -219,7 +218,8 @@ extension KeyStoreContents {
     // Otherwise an officer could push an alarm out of the bulletin before a daemon has it.
     guard
       state.alarms.count(where: {
-        $0.person == identity.uri && $0.atMilliseconds + TrustPolicy.hour > now
+        !$0.isAppointment && $0.person == identity.uri && $0.atMilliseconds + TrustPolicy.hour > now
+          && $0.atMilliseconds < now + TrustPolicy.hour
       }) < 3
     else {
       throw RPCError(
@@ -228,11 +228,25 @@ extension KeyStoreContents {
     let certificate = try authority(at: now).issue(
       identity, key, lifetime: TrustPolicy.hour, at: now)
     record(certificate, of: try place(ofMember: member.name))
-    let alarm = Alarm(
-      atMilliseconds: max(now, (state.alarms.last?.atMilliseconds ?? 0) + 1), person: identity.uri,
-      reason: reason)
+    return (certificate, publish(Alarm(person: identity.uri, reason: reason), at: now))
+  }
+
+  /// Raises an alarm if a member whom the seal key has just admitted is a further officer. Revoked
+  /// officers count too, because a thief may have replaced them.
+  mutating func noteAppointment(of identity: Identity, _ policy: TrustPolicy, at now: UInt64)
+    -> Alarm?
+  {
+    let officers = state.members.count { $0.roleSet.contains(.officer) }
+    guard identity.roles.contains(.officer), officers > policy.officersNeeded else { return nil }
+    let reason = "the seal key has made \(identity.node) an officer"
+    return publish(Alarm(person: identity.uri, reason: reason, isAppointment: true), at: now)
+  }
+
+  private mutating func publish(_ alarm: Alarm, at now: UInt64) -> Alarm {
+    var alarm = alarm
+    alarm.atMilliseconds = max(now, (state.alarms.last?.atMilliseconds ?? 0) + 1)
     state.alarms = (state.alarms + [alarm]).suffix(Self.keptAlarms)
-    return (certificate, alarm)
+    return alarm
   }
 
   /// Takes back what an older copy of the register lacks: revocations and the caller's own entry.

@@ -41,7 +41,8 @@ extension KeyStoreContents {
   /// A release lasts a day, but a voter's lasts until it is revoked.
   mutating func expireReleases(at now: UInt64) {
     state.releases = state.releases.filter {
-      $0.atMilliseconds + TrustPolicy.day > now || canVote($0.node)
+      max(now, $0.atMilliseconds) - min(now, $0.atMilliseconds) < TrustPolicy.day
+        || canVote($0.node)
     }
   }
 }

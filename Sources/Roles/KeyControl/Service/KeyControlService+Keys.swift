@@ -7,23 +7,11 @@ import RPC
 extension KeyControlService {
   func registerKeyMethods(on router: inout Router) {
     router.unary(KeyControlMethods.fetchKeys) { [self] in try await fetchKeys($0, $1) }
-    router.unary(KeyControlMethods.returnKeys) { [self] in try await returnKeys($0, $1) }
     router.unary(KeyControlMethods.listKeys) { [self] _, _ in
-      let contents = store.contents
-      return ListKeysReply(
-        keys: contents.summary(at: now),
-        backupAtMilliseconds: contents.state.lastBackup?.atMilliseconds ?? 0,
-        changedAtMilliseconds: contents.state.changedAtMilliseconds)
+      let hasSheet = await blocking { Runtime.disk.exists(self.configuration.sheetPath) }
+      return ListKeysReply(keys: store.contents.summary(at: now), hasSheetOnDisk: hasSheet)
     }
-    router.streaming(KeyControlMethods.copyKeyStore) { [self] in try await copyKeyStore($0) }
-    router.unary(KeyControlMethods.recordBackup) { [self] record, context in
-      try await change(context) { contents, now in
-        let unneeded = Set(record.unneededKeys.map(\.id))
-        contents.state.lastBackup = BackupRecord(
-          atMilliseconds: now, unneededKeys: contents.liveKeys.filter { unneeded.contains($0.id) })
-      }
-      return Empty()
-    }
+    router.streaming(KeyControlMethods.fetchRoot) { [self] in try await fetchRoot($0) }
     router.unary(KeyControlMethods.rotateKeys) { [self] in try await rotate($0, $1) }
     router.unary(KeyControlMethods.rewrapKeys) { [self] request, context in
       let keys = try await change(context) { contents, _ in
@@ -71,12 +59,20 @@ extension KeyControlService {
     }
   }
 
-  private func copyKeyStore(_ call: ServerCall<Empty, KeyStoreHeader>) async throws {
+  private func fetchRoot(_ call: ServerCall<Empty, BlockHeader>) async throws {
     _ = try await call.receiveMessage()
     try checkNoKeyIsLost()
-    let sealed = try await blocking { [store] in try store.sealedCopy() }
-    try await call.send(KeyStoreHeader(sizeBytes: UInt64(sealed.count)))
-    try await call.send(bulk: sealed)
+    let sealed = try await compute { [self] in
+      try root.withLock { root in
+        let contents = store.contents
+        if let root, root.name.sequence == contents.state.rootSerial { return root }
+        let sealed = try contents.root()
+        root = sealed
+        return sealed
+      }
+    }
+    try await call.send(BlockHeader(name: sealed.name.bytes, sizeBytes: UInt64(sealed.bytes.count)))
+    try await call.send(bulk: sealed.bytes)
   }
 
   private func rotate(_ request: KeysRequest, _ context: CallContext) async throws -> ChangedKeys {

@@ -76,7 +76,7 @@ extension KeyControlService {
       let key = try CertificateRequest(der: request.certificateRequest, allowing: identity)
         .publicKey
       if !identity.siteKeys.isEmpty { try checkNoKeyIsLost() }
-      return try await change(context) { [self] contents, now in
+      let (certificate, alarm) = try await change(context) { [self] contents, now in
         var addedBy = ""
         switch token.origin {
         case .sealKey(let replaces):
@@ -94,8 +94,12 @@ extension KeyControlService {
         let certificate = try contents.admit(identity, key, addedBy: addedBy, policy, at: now)
         // Use the token last, so that a refused request does not waste it.
         try tokens.claim(request.token)
-        return certificate
+        let alarm = addedBy.isEmpty ? contents.noteAppointment(of: identity, policy, at: now) : nil
+        return (certificate, alarm)
       }
+      // The token is spent, and the alarm is open even if the journal fails.
+      if let alarm { try? await audit.record(AuditEvent(alarm)) }
+      return certificate
     }
   }
 
@@ -138,7 +142,7 @@ extension KeyControlService {
       return CreateTokenReply(
         token: created.secret.withBytes { $0 },
         expiresAtMilliseconds: created.expiresAtMilliseconds,
-        authority: store.contents.trustedAuthorities[0])
+        authority: try store.contents.firstTrustedAuthority(at: now).der)
     }
   }
 

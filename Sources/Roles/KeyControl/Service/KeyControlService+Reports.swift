@@ -10,9 +10,7 @@ extension KeyControlService {
 
   func registerReportMethods(on router: inout Router) {
     router.unary(TrustMethods.report) { [self] in try await report($0, $1) }
-    router.unary(TrustMethods.progress) { [self] _, _ in
-      reports.progress(store.contents, sequence: bulletin.sequence)
-    }
+    router.unary(TrustMethods.progress) { [self] _, context in progress(for: context.identity) }
     router.unary(TrustMethods.orderErasure) { [self] in try await orderErasure($0, $1) }
     router.streaming(TrustMethods.listErasures) { [self] call in
       let number = try await call.receiveMessage().number
@@ -27,12 +25,37 @@ extension KeyControlService {
     }
   }
 
+  private func progress(for caller: Identity) -> ProgressReply {
+    let contents = store.contents
+    var reply = reports.progress(contents, sequence: bulletin.sequence)
+    var erasures = contents.state.erasures.filter { $0.stage != .finished }.compactMap(\.order)
+    if Set(caller.roles).isDisjoint(with: [.operator, .officer, .auditor]) {
+      reply = ProgressReply(nodes: reply.nodes.filter { Identity.site(of: $0.node) == caller.site })
+      erasures.removeAll { $0.site != caller.site }
+    }
+    reply.holding = reports.holding(contents)
+    if audit.holdsExpiry { reply.holding.append(configuration.common.node) }
+    if !reply.holding.isEmpty { reply.delayedErasures = erasures.map(\.number) }
+    return reply
+  }
+
+  /// Publishes a hold before it is stored, so that it takes effect on a full disk too.
+  private func followHolds() async throws {
+    let holding = reports.holding(store.contents)
+    if bulletin.holdsExpiry != (audit.holdsExpiry || !holding.isEmpty) { try publish() }
+    guard holding != store.contents.state.holding else { return }
+    try await change(nil) { [self] contents, _ in
+      contents.state.holding = reports.holding(contents)
+    }
+  }
+
   private func report(_ report: NodeReport, _ context: CallContext) async throws -> ReportReply {
     let caller = context.identity
     var reply = ReportReply()
     if !caller.role.isPerson { withReports { $0.record(report, from: caller.node) } }
     do {
       if caller.role == .coordinator { try publish() }
+      try await followHolds()
       if store.contents.member(named: caller.node) == nil || !report.lostRevocations.isEmpty {
         try await restore(from: report, context)
       }
@@ -85,7 +108,7 @@ extension KeyControlService {
     let (revoked, finished) = try await change(context) { [reports] contents, now in
       let revoked = try contents.revokeFormerVoters(of: leader, at: now)
       contents.follow(leader, at: now)
-      return (revoked, try contents.finishErasures(reports, at: now))
+      return (revoked, try contents.signReceipts(reports, at: now))
     }
     for name in revoked {
       try await audit.record(AuditEvent(action: "revoked a replaced voter", detail: name))
@@ -94,7 +117,7 @@ extension KeyControlService {
       let digest = sha256(Array((erasure.receipt?.text ?? "").utf8))
       try await audit.record(
         AuditEvent(
-          action: "signed a receipt", files: erasure.order?.fileIDs ?? [],
+          action: "signed a receipt", files: erasure.order?.subjectIDs ?? [],
           detail: "erasure \(erasure.order?.number ?? 0), SHA-256 \(digest.hex)"))
     }
   }
@@ -102,16 +125,16 @@ extension KeyControlService {
   private func orderErasure(_ request: ErasureOrder, _ context: CallContext) async throws
     -> ErasureOrder
   {
-    let ids = Set(request.fileIDs).sorted { $0.lexicographicallyPrecedes($1) }
+    let ids = Set(request.subjectIDs).sorted { $0.lexicographicallyPrecedes($1) }
     let kinds = [!ids.isEmpty, request.wholeSite, request.unknownShadows]
     guard kinds.count(where: { $0 }) == 1,
       !request.wholeSite || Identity.isName(request.site),
-      ids.count <= KeyStoreContents.maximumErasedIDs, ids.allSatisfy({ FileID($0) != nil })
+      ids.count <= KeyStoreContents.maximumErasedIDs, ids.allSatisfy({ Subject($0) != nil })
     else {
       throw RPCError(
         .invalidArgument,
         "an erasure names a site, unknown shadows,"
-          + " or 1 to \(KeyStoreContents.maximumErasedIDs) file ids"
+          + " or 1 to \(KeyStoreContents.maximumErasedIDs) patients, studies, series or files"
       )
     }
     // A site that has left may have no officers, so those of other sites can name it.
@@ -119,20 +142,21 @@ extension KeyControlService {
       request.wholeSite
       ? request.site : request.unknownShadows ? Identity.mainSite : context.identity.site
     let order = ErasureOrder(
-      site: site, fileIDs: ids, wholeSite: request.wholeSite, unknownShadows: request.unknownShadows
+      site: site, subjectIDs: ids, wholeSite: request.wholeSite,
+      unknownShadows: request.unknownShadows
     )
     let statement =
       order.unknownShadows
-      ? "delete all shadows that no object has, also those that only another backup knows"
+      ? "delete all shadows that no object has, also those that a restore has left out"
       : ids.isEmpty
         ? "erase the site \(site) with ALL its files and keys, and revoke its owners"
-        : "erase \(ids.count) of the files of site \(site): "
-          + ids.map(ErasureOrder.text(of:)).joined(separator: " ")
+        : "erase at site \(site), with all copies: "
+          + ids.map(ErasureOrder.text(of:)).joined(separator: ", ")
     context.audit(files: ids)
     // The command was interrupted, and continues to wait.
     let running = store.contents.state.erasures.filter { $0.receipt == nil }.compactMap(\.order)
     if let same = running.first(where: {
-      ($0.site, $0.fileIDs, $0.wholeSite) == (site, ids, order.wholeSite)
+      ($0.site, $0.subjectIDs, $0.wholeSite) == (site, ids, order.wholeSite)
     }) {
       return same
     }

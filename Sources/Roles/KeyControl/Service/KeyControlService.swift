@@ -23,10 +23,10 @@ final class KeyControlService: Sendable {
   let store: KeyStore
   let clock: any Clock
   let limiter: FailureLimiter
-  let lost = Locked<LostKeys?>(nil)
-  /// Orders the writes of the file with the missing keys.
-  let missingKeysFile = BlockingQueue()
-  let givenUpFingerprints: Set<[UInt8]>
+  /// The keys that nodes have shown to exist, and that the store lacked.
+  let lost = Locked<[KnownKey]>([])
+  /// All masters get the same bytes.
+  let root = Locked<SealedBlock?>(nil)
   /// Whether a master has compared its inventory with the key store since the start.
   ///
   /// Masters have the inventory of all keys in their log, so they detect an older copy of the key
@@ -49,7 +49,6 @@ final class KeyControlService: Sendable {
     self.audit = audit
     self.clock = clock
     self.logger = logger
-    givenUpFingerprints = Set(try configuration.givenUp.load().map(\.fingerprint))
     limiter = FailureLimiter(
       capacity: Self.failedJoins, perSecond: Self.failedJoinsPerSecond, clock: clock)
     try publish()
@@ -114,6 +113,8 @@ final class KeyControlService: Sendable {
         authorities: contents.trustedAuthorities,
         revocations: state.revocations.suffix(Self.publishedRevocations), alarms: state.alarms,
         voters: state.voters, purge: state.purge, released: state.releases.map(\.node))
+      new.holdsExpiry = audit.holdsExpiry || !reports.holding(contents).isEmpty
+      new.rootSerial = state.rootSerial
       new.coordinator = reports.coordinatorAddress(contents)
       new.participants = contents.participantKeys(reusing: old.participants)
       if state.keys != published.keys || state.grants != published.grants {
@@ -129,7 +130,8 @@ final class KeyControlService: Sendable {
   /// Advances the succession of authorities.
   func maintain() async throws {
     let before = bulletin.authorities
-    try await change(nil) { [policy] in try $0.maintain(policy, at: $1) }
+    let date = SteadyDate(folder: configuration.common.stateDirectory)
+    try await change(nil) { [policy] in try $0.maintain(policy, at: $1, steady: date.observe($1)) }
     guard bulletin.authorities != before else { return }
     try await audit.record(
       AuditEvent(

@@ -5,31 +5,25 @@ import Logging
 import Messages
 import RPC
 
-/// Keys that the key store has lost because an older copy of it was restored.
+/// Delivers keys, and detects an older copy of the key store.
 ///
 /// A signed inventory proves which keys existed. While keys are missing, none are delivered or
-/// made: a new key with the version of a lost one would make files unreadable. Nodes that still
-/// hold the keys return them.
-struct LostKeys: Sendable {
-  let recipient: KeyDelivery.Recipient
-  var keys: [KnownKey]
-}
-
-/// Delivers keys, and detects and repairs an older copy of the key store.
+/// made: a new key with the version of a lost one would make files unreadable.
 extension KeyControlService {
   /// The keys that a node has shown to exist and that the store still lacks.
   private var missingKeys: [KnownKey] {
-    guard let keys = lost.withLock({ $0?.keys }) else { return [] }
+    let keys = lost.withLock { $0 }
+    if keys.isEmpty { return [] }
     let present = Set(store.contents.state.keys.map(\.id))
     return keys.filter { !present.contains($0.id) }
   }
 
-  func checkNoKeyIsLost() throws(RPCError) {
+  func checkNoKeyIsLost(_ code: StatusCode = .failedPrecondition) throws(RPCError) {
     let missing = missingKeys
     guard !missing.isEmpty else { return }
     throw RPCError(
-      .failedPrecondition,
-      "the key store is an older copy and lacks \(missing.names): restore the newest copy first",
+      code,
+      "the key store is an older copy and lacks \(missing.names); see the runbook restore",
       reason: .keyStoreBehind)
   }
 
@@ -43,9 +37,8 @@ extension KeyControlService {
       try await compare(signed, context)
       if store.contents.mayLead(identity) { isConfirmed.withLock { $0 = true } }
     }
-    if !missingKeys.isEmpty, let recipient = lost.withLock({ $0?.recipient }) {
-      return FetchKeysReply(returnKey: recipient.publicKey)
-    }
+    // Nodes wait for the restore.
+    try checkNoKeyIsLost(.unavailable)
     let contents = store.contents
     let keys = contents.keys(for: identity)
     context.audit(detail: contents.state.keys.filter { keys[$0.id] != nil }.names)
@@ -65,7 +58,7 @@ extension KeyControlService {
     guard store.contents.hasSigned(signed) else {
       throw RPCError(.invalidArgument, "this cluster's authority did not sign the inventory")
     }
-    let keys = signed.keys.filter { !givenUpFingerprints.contains($0.fingerprint) }
+    let keys = signed.keys
     let (own, revived) = try await change(context) { contents, _ in
       // This closes keys, so the stolen key of a former authority must not be enough.
       let isTrusted = contents.hasSigned(signed, by: contents.trustedAuthorities)
@@ -83,26 +76,19 @@ extension KeyControlService {
     // Only a person can decide which key is right. Continue to serve nodes without such keys.
     let contradictions = keys.filter { own[$0.id] != nil && own[$0.id] != $0.fingerprint }
     guard contradictions.isEmpty else {
-      try await record(missing: contradictions)
+
       throw RPCError(
         .otherKey,
         "the key store's \(contradictions.names) differ from the keys that this node was given")
     }
     let missing = keys.filter { own[$0.id] == nil }
     guard missing.count > missingKeys.count else { return }
-    let recipient = KeyDelivery.Recipient()
-    lost.withLock { $0 = LostKeys(recipient: $0?.recipient ?? recipient, keys: missing) }
+
+    lost.withLock { $0 = missing }
     logger.critical(
       "the key store is an older copy",
       metadata: ["missing": "\(missing.names)", "seen_by": "\(context.identity)"])
     await blocking { self.removeTokens() }
-    try await record(missing: self.missingKeys)
-  }
-
-  /// The list is taken in the job, so that an older one cannot overwrite a newer one.
-  private func record(missing keys: @autoclosure @escaping @Sendable () -> [KnownKey]) async throws
-  {
-    try await missingKeysFile.run { try self.configuration.givenUp.record(missing: keys()) }
   }
 
   /// Removes all tokens, because the older copy may have restored used ones.
@@ -117,33 +103,4 @@ extension KeyControlService {
     }
   }
 
-  /// Takes the missing keys whose fingerprints are right, and ignores all others.
-  func returnKeys(_ request: SealedKeys, _ context: CallContext) async throws -> Empty {
-    guard !missingKeys.isEmpty, let lost = lost.withLock({ $0 }) else { return Empty() }
-    let identity = context.identity
-    let taken = try await change(context) { contents, now in
-      let returned = (try? lost.recipient.open(request, identity: identity)) ?? [:]
-      let present = Set(contents.state.keys.map(\.id))
-      let taken = lost.keys.filter {
-        !present.contains($0.id) && returned[$0.id].map(KeyRing.fingerprint(of:)) == $0.fingerprint
-      }
-      for key in taken {
-        // The lost version may have ended a grant, which the older copy has again.
-        contents.state.grants.removeAll { $0.collection == key.scope }
-        contents.state.keys.append(key)
-        contents.secrets[key.id] = returned[key.id]
-        contents.state.changedAtMilliseconds = now
-      }
-      return taken
-    }
-    guard !taken.isEmpty else { return Empty() }
-    try await audit.record(
-      AuditEvent(
-        action: "repaired the key store",
-        detail: "\(identity.node) returned \(taken.names); the grants of these keys have ended",
-        isAlarm: true))
-    try await record(missing: self.missingKeys)
-    if missingKeys.isEmpty { logger.notice("the key store has all keys again") }
-    return Empty()
-  }
 }

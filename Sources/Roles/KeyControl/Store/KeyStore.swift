@@ -23,9 +23,11 @@ final class KeyStore: Sendable {
 
   /// Writes a key store for a new cluster. Throws if the file exists.
   static func create(
-    at path: String, cluster: String, sealKey: SealKey, clock: any Clock = Runtime.clock
+    at path: String, cluster: String, sealKey: SealKey, recoveryKey: RecoveryKey = RecoveryKey(),
+    clock: any Clock = Runtime.clock
   ) throws {
-    let contents = try KeyStoreContents(cluster: cluster, at: clock.wallMilliseconds())
+    var contents = try KeyStoreContents(cluster: cluster, at: clock.wallMilliseconds())
+    contents.use(recoveryKey, at: clock.wallMilliseconds())
     try writeNewFile(
       KeyStoreFormat.seal(contents, sealKey: sealKey, entropy: Runtime.entropy), to: path)
   }
@@ -39,13 +41,6 @@ final class KeyStore: Sendable {
   }
 
   var contents: KeyStoreContents { current.withLock { $0 } }
-
-  /// Returns the file's content after checking that it can be opened. It stays sealed. Blocks.
-  func sealedCopy() throws(KeyStoreError) -> [UInt8] {
-    let bytes = try Self.read(path)
-    _ = try KeyStoreFormat.open(bytes, sealKey: sealKey, path: path)
-    return bytes
-  }
 
   /// Changes a copy of the contents, writes it, and only then shows it to readers. If `body`
   /// throws, nothing changes.
@@ -62,6 +57,9 @@ final class KeyStore: Sendable {
     var changed = before
     let value = try body(&changed)
     guard changed != before else { return value }
+    if changed.needsRoot(after: before) {
+      changed.advanceRoot(at: Runtime.clock.wallMilliseconds())
+    }
     // A destroyed key must not live on in the previous file.
     try write(
       changed, sealKey, keepsPrevious: before.secrets.keys.allSatisfy { changed.secrets[$0] != nil }
@@ -71,9 +69,11 @@ final class KeyStore: Sendable {
   }
 
   /// Seals the file with another key. This object must not be used afterwards.
-  func reseal(with new: SealKey, at now: UInt64) throws(KeyStoreError) {
+  func reseal(with new: SealKey, recoveryKey: RecoveryKey? = nil, at now: UInt64)
+    throws(KeyStoreError)
+  {
     var contents = contents
-    contents.state.changedAtMilliseconds = now
+    if let recoveryKey { contents.use(recoveryKey, at: now) }
     try write(contents, new, keepsPrevious: false)
   }
 

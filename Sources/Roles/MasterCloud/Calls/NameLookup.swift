@@ -41,10 +41,14 @@ struct NameLookup: Sendable {
     } send: {
       try await output.add(LookupReply(consents: $0))
     }
-    // The matches come last, because an object may be erased during the call.
+
     let sent = try await addRecords(naming: files, to: &output)
+    // Its files may be in another object now.
+    guard sent.count == files.count else {
+      throw RPCError(.aborted, "an object was deleted during the lookup")
+    }
     for var match in matches {
-      var ids = objects[match.index, default: []].filter(sent.contains)[...]
+      var ids = objects[match.index, default: []][...]
       guard !ids.isEmpty || match.rejected || match.erased else { continue }
       repeat {
         match.objectIDs = Array(ids.prefix(Self.idsInMatch))

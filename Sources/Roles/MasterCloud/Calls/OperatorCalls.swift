@@ -12,7 +12,7 @@ struct OperatorCalls: Sendable {
   let state: ClusterState
   let log: any ReplicatedLog
   let slaves: SlaveDirectory
-  let restores: RestoreGuard
+  let journal: JournalKeeper
   let keys: KeySource
   let survey: RepairSurvey
   let repair: ClusterRepair
@@ -25,12 +25,6 @@ struct OperatorCalls: Sendable {
       try await listEndangered(request)
     }
     router.unary(MasterCloudMethods.setQuota) { request, _ in try await setQuota(request) }
-    router.unary(MasterCloudMethods.acceptState) { _, context in
-      try await restores.accept()
-      logger.notice(
-        "operator accepted the restored state", metadata: ["caller": "\(context.identity)"])
-      return Empty()
-    }
     router.unary(MasterCloudMethods.listSites) { _, _ in
       try await log.readBarrier()
       return ListSitesReply(sites: try await state.sites())
@@ -61,6 +55,12 @@ struct OperatorCalls: Sendable {
     var progress = repair.progress.status
     progress.off = !configuration.repair.isOn
     reply.repair = progress
+    let policy = configuration.placement
+    reply.toleratedSlaves = UInt32(clamping: policy.leastTolerance)
+    do throws(RPCError) {
+      _ = try policy.placesForNewObject(on: slaves.snapshots(), entropy: Runtime.entropy)
+    } catch { reply.placementProblem = error.message }
+    reply.journal = try await journal.status()
     return reply
   }
 

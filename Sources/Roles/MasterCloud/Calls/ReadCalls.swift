@@ -33,7 +33,9 @@ struct ReadCalls: Sendable {
       try await log.readBarrier()
       try await NameLookup(queries: queries, fetches: fetches, request: request, call: call)
         .answer()
+      try await log.flushJournal()
     }
+    SampleCalls(log: log, queries: queries, fetches: fetches).register(on: &router)
     router.streaming(MasterCloudMethods.fetchRegions) { try await fetchRegions($0) }
     router.unary(MasterCloudMethods.reportResults) { request, context in
       try CallLimits.check(ids: request.fileIDs)

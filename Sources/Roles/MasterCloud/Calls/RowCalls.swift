@@ -7,16 +7,21 @@ import RPC
 
 /// Commits and reads the rows of the caller's site.
 struct RowCalls: Sendable {
-  let undoDays: Int
+  let expiry: Expiry
   let log: any ReplicatedLog
   let queries: StateQueries
+
+  private var undoDays: Int { expiry.undoDays }
 
   private typealias Call = ServerCall<ReadRowsRequest, ReadRowsReply>
   private static let maximumOutdated = 1000
 
   func register(on router: inout Router) {
     router.unary(MasterCloudMethods.commit) { try await commit($0, $1) }
-    router.streaming(MasterCloudMethods.readRows) { try await readRows($0) }
+    router.streaming(MasterCloudMethods.readRows) { call in
+      try await readRows(call)
+      try await log.flushJournal()
+    }
   }
 
   private func permits(_ kind: RowKind, _ context: CallContext) -> Bool {
@@ -39,12 +44,7 @@ struct RowCalls: Sendable {
     let outcome = try await log.propose(
       .commitRows(CommitRows(site: site, commit: commit)), client: commit.requestID(at: site))
     try outcome.check()
-    for start in stride(from: 0, to: removed.count, by: ObjectLimits.files) where undoDays == 0 {
-      let erase = EraseFiles(
-        fileIDs: Array(removed[start...].prefix(ObjectLimits.files)),
-        removedUntilMilliseconds: Runtime.clock.wallMilliseconds() + 60_000)
-      try await log.propose(.eraseFiles(erase)).check()
-    }
+    if undoDays == 0, !removed.isEmpty { try await expiry.eraseFiles() }
     var reply = outcome.commit ?? CommitReply()
     reply.undoDays = UInt32(undoDays)
     return reply
@@ -55,13 +55,19 @@ struct RowCalls: Sendable {
     let context = call.context
     let site = context.identity.site
     try await log.readBarrier()
+    let now = Runtime.clock.wallMilliseconds()
+    let dates = try await queries.read(context) {
+      try $0.rowHistory.dates(undoDays: undoDays, at: now)
+    }
+    // Round up, except for the hour in which a version awaits its expiry.
+    let days = UInt32((now - dates.lowerBound + 23 * 3_600_000) / 86_400_000)
     var hasSent = false
     func send(_ rows: [SealedRow]) async throws {
       hasSent = true
-      try await call.send(ReadRowsReply(rows: rows, undoDays: UInt32(undoDays)))
+      try await call.send(ReadRowsReply(rows: rows, undoDays: days))
     }
     var seen: Set<RowName> = []
-    let names = try await names(for: request, context).filter {
+    let names = try await names(for: request, in: dates, context).filter {
       permits($0.kind, context) && seen.insert($0).inserted
     }
     switch request.selection {
@@ -77,8 +83,9 @@ struct RowCalls: Sendable {
   }
 
   /// The names may repeat, and their rows need not exist.
-  private func names(for request: ReadRowsRequest, _ context: CallContext) async throws -> [RowName]
-  {
+  private func names(
+    for request: ReadRowsRequest, in dates: ClosedRange<UInt64>, _ context: CallContext
+  ) async throws -> [RowName] {
     let site = context.identity.site
     switch request.selection {
     case .kind(let kind):
@@ -100,8 +107,9 @@ struct RowCalls: Sendable {
       let commands = try await queries.read(context) {
         try $0.rowHistory.commands(startingWith: prefix, at: site)
       }
-      return try await written(by: commands, since: 0, context)
-    case .sinceMilliseconds(let time): return try await written(by: [nil], since: time, context)
+      return try await written(by: commands, since: 0, in: dates, context)
+    case .sinceMilliseconds(let time):
+      return try await written(by: [nil], since: time, in: dates, context)
     case nil: throw RPCError(.invalidArgument, "the request selects no rows")
     }
   }
@@ -141,18 +149,21 @@ struct RowCalls: Sendable {
   }
 
   /// - Parameter commands: nil stands for all commands.
-  private func written(by commands: [[UInt8]?], since time: UInt64, _ context: CallContext)
+  private func written(
+    by commands: [[UInt8]?], since time: UInt64, in dates: ClosedRange<UInt64>,
+    _ context: CallContext
+  )
     async throws -> [RowName]
   {
-    let now = Runtime.clock.wallMilliseconds()
-    let since = max(time, now - min(now, UInt64(undoDays) * 86_400_000))
+    let since = max(time, dates.lowerBound)
     var names: [RowName] = []
     for command in commands {
       var writes: [RowHistory.Write] = []
       repeat {
         writes = try await queries.read(context) { [last = writes.last] in
           try $0.rowHistory.writes(
-            by: command, at: context.identity.site, since: since, after: last)
+            by: command, at: context.identity.site, since: since, until: dates.upperBound,
+            after: last)
         }
         names += writes.map(\.name)
         try StateQueries.checkSelection(names.count)

@@ -19,8 +19,17 @@ struct UploadCalls: Sendable {
   func register(on router: inout Router) {
     router.streaming(MasterCloudMethods.putObject) { call in
       var reply = try await foreground.run { try await putObject(call) }
+      // The reply may be that of an earlier attempt.
+      try await log.flushJournal()
       reply.commit?.undoDays = UInt32(undoDays)
       try await call.send(reply)
+    }
+    router.unary(MasterCloudMethods.listRewrites) { request, context in
+      try await log.readBarrier()
+      let now = Runtime.clock.wallMilliseconds()
+      return try await queries.read(context) {
+        try $0.rewrites.list(request, of: context.identity.site, at: now)
+      }
     }
     router.unary(MasterCloudMethods.hasFiles) { try await hasFiles($0, $1) }
   }
@@ -34,6 +43,7 @@ struct UploadCalls: Sendable {
     let objects = try await queries.flatMap(request.names, context) { reader, name -> [[UInt8]?] in
       [try reader.fileTable.copies(named: name, at: site).first(where: \.file.isVisible)?.objectID]
     }
+    if objects.contains(where: { $0 != nil }) { try await log.flushJournal() }
     // A sender that still has a lost file must not discard it.
     let lost = try await lost(among: Set(objects.compactMap { $0 }), context)
     return HasFilesReply(stored: objects.map { $0.map(lost.contains) == false })
@@ -65,15 +75,17 @@ struct UploadCalls: Sendable {
     guard var record = header.record, let commit = header.commit else {
       throw RPCError(.invalidArgument, "the header needs a record and a commit")
     }
-    try RecordRules.check(record, commit)
+    try RecordRules.check(record, commit, replacing: header.replaces)
     record.site = context.identity.site
-    context.audit(files: record.files.map(\.fileID))
+    context.audit(
+      files: record.files.map(\.fileID), detail: header.replaces.isEmpty ? "" : "written anew")
     // Fail fast: refuse, or repeat the first reply, before the client sends the object.
     try await log.readBarrier()
     try await RecordRules.check(RecordRules.needs(of: record.pictures), against: queries.keys)
     try await RowRules.checkKeys(of: commit, at: record.site, against: queries.keys)
     let draft = CommitUpload(
-      record: record, commit: commit, overridesErasure: header.overridesErasure)
+      record: record, commit: commit, overridesErasure: header.overridesErasure,
+      replaces: header.replaces)
     if let reply = try await firstReply(to: draft, context) { return reply }
     try await queries.audit(commit, context)
     let sealed = try await ArrivingObject(of: record, from: call, entering: uploadsInMemory)

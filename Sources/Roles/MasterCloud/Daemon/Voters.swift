@@ -38,7 +38,8 @@ extension MasterSettings {
     return try await MasterService(
       node: common.node, cluster: common.cluster, directory: common.stateDirectory,
       configuration: master, keys: keys, dialer: node.dialer(),
-      peers: node.dialer(limits: peerLimits), audit: node.audit, workers: node.workers,
+      peers: node.dialer(limits: peerLimits), keyControl: node.keyControlChannel(),
+      audit: node.audit, workers: node.workers,
       onHalt: { node.fail(Self.halted($0)) })
   }
 
@@ -72,6 +73,14 @@ extension JournalDamage: ExitStatusConvertible {
   public var exitStatus: ExitStatus { .inputOutput }
 }
 
-extension DatabaseError: ExitStatusConvertible {
+extension DatabaseError: ExitStatusConvertible, RPCErrorConvertible {
   public var exitStatus: ExitStatus { .inputOutput }
+
+  /// A master halts if its disk is full or fails. Running calls can be repeated at the next leader.
+  public var rpcError: RPCError {
+    // SQLITE_IOERR and SQLITE_FULL
+    [10, 13].contains(code & 0xff)
+      ? RPCError(.logFailed, "the state cannot be used: \(description)")
+      : RPCError(.internalError, "internal error; the server's log has the details")
+  }
 }

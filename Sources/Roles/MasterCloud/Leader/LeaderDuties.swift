@@ -19,7 +19,9 @@ struct LeaderDuties: Sendable {
   let sweeper: Sweeper
   let repair: ClusterRepair
   let upkeep: RecordUpkeep
+  let expiry: Expiry
   let erasures: OrderedErasure
+  let journal: JournalKeeper
   /// A group that only this type starts and stops.
   let workers: Workers
   /// The end of the log when this master first saw each closed threshold key.
@@ -51,17 +53,15 @@ struct LeaderDuties: Sendable {
   private func start() async {
     startWhileSound("sweep", every: .seconds(5)) { try await sweeper.sweep() }
     startWhileSound("erasure") { try await erasures.carryOut() }
-    startWhileSound("expiry") {
-      try await upkeep.eraseExpired(at: workers.clock.wallMilliseconds())
+    startWhileSound("expiry") { try await expiry.run() }
+    startWhileSound("checkpoint") {
+      try await journal.checkpointIfDue(at: workers.clock.wallMilliseconds())
     }
     startWhileSound("rewrap") { try await upkeep.rewrapThresholds() }
     workers.start(Worker("configured slaves", every: .milliseconds(100))) {
       try await recordConfiguredSlaves() ? .done : .idle
     }
-    workers.start(Worker("clock", every: .seconds(3600), after: .seconds(3600))) {
-      if restores.isSound { try await log.propose(.tick(Empty())).check() }
-      return .idle
-    }
+    expiry.startTicking(on: workers) { restores.isSound }
     startStoringInventory()
     await repair.start(on: workers)
   }
@@ -112,8 +112,8 @@ struct LeaderDuties: Sendable {
   }
 
   /// Nil unless this master leads with a sound state.
-  func report(erasure order: ErasureOrder?) async -> LeaderReport? {
-    let outcome = erasures.follow(order)
+  func report(erasure: Erasure?) async -> LeaderReport? {
+    let outcome = erasures.follow(erasure)
     let status = await voter.driver.status()
     guard status.leadership.role == .leader, restores.isSound, (try? await log.readBarrier()) != nil
     else { return nil }
@@ -133,7 +133,8 @@ struct LeaderDuties: Sendable {
       return LeaderReport(
         voters: base.membership.everyone.map(\.id.name).sorted(),
         slaves: roster.inUse + roster.unrecorded(of: configured).map(\.node),
-        appliedIndex: base.position.index, usage: try machine.keyTable.usage(of: closed),
+        appliedIndex: base.position.index,
+        usage: try machine.keyTable.usage(of: closed).map(machine.blockTable.adding),
         erasure: outcome, completedOrders: try machine.erasureTable.numbers(limit: 1000))
     }
   }

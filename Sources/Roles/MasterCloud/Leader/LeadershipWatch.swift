@@ -40,6 +40,14 @@ final class LeadershipWatch: Sendable {
     }
   }
 
+  /// A handler for the halt of the voter. This master never leads again, so all waiters return.
+  func ending(before onHalt: @escaping @Sendable (String) -> Void) -> @Sendable (String) -> Void {
+    { reason in
+      self.end()
+      onHalt(reason)
+    }
+  }
+
   func end() {
     let waiters = state.withLock { state in
       state.isOver = true

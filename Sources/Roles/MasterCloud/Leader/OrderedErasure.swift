@@ -1,153 +1,148 @@
 import Base
-import Enrollment
 import MasterState
 import Messages
 import RPC
 
-/// The leader's part in an erasure by officers: it erases the records, and has the slaves destroy
-/// the shadows (docs/design/trust.md). Every step can be repeated.
+/// The leader's part in an erasure by officers (docs/design/archive.md, section 7). The key control
+/// entity keeps the stage, and every step can be repeated.
 struct OrderedErasure: Sendable {
   private struct Work {
-    var order: ErasureOrder?
-    /// The slaves that are done, with the shadows that they keep and those that no object has.
-    var done: [String: (kept: UInt64, unknown: UInt64)] = [:]
+    var erasure: Erasure?
     var outcome: ErasureOutcome?
   }
 
-  /// Their names must fit one call.
-  private static let objectsAtOnce = 1000 / ShadowName.maximumFound
+  /// The progress of the stage "deleting", after all objects are written anew.
+  private struct Deletion {
+    let journalPosition: UInt64
+    /// One of these may be a refused rewrite that has an erased file.
+    let uploads: Set<PendingUpload>
+    var done: [SlaveDeletion] = []
+  }
 
   private let upkeep: RecordUpkeep
   let audit: SlaveAudit
+  private let journal: JournalKeeper
   private let work = Locked(Work())
+  /// By the number of the order.
+  private let deletions = Locked<[UInt64: Deletion]>([:])
+
   private var state: ClusterState { audit.state }
   private var log: any ReplicatedLog { audit.log }
+  /// A slave from a master's file can have shadows before the roster has it.
+  private var slaves: [SlaveHealth] { audit.slaves.summary([:]).filter { $0.condition != .lost } }
 
-  init(upkeep: RecordUpkeep, audit: SlaveAudit) { (self.upkeep, self.audit) = (upkeep, audit) }
+  init(upkeep: RecordUpkeep, audit: SlaveAudit, journal: JournalKeeper) {
+    self.upkeep = upkeep
+    self.audit = audit
+    self.journal = journal
+  }
 
-  /// Takes the order that the key control entity has sent. Returns its outcome, if it has one yet.
-  func follow(_ order: ErasureOrder?) -> ErasureOutcome? {
+  /// Takes what the key control entity has sent. Returns the outcome of its stage, if any.
+  func follow(_ erasure: Erasure?) -> ErasureOutcome? {
     work.withLock { work in
-      if work.order != order { work = Work(order: order) }
+      if work.erasure != erasure { work = Work(erasure: erasure) }
       return work.outcome
     }
   }
 
   func carryOut() async throws {
-    let before = work.withLock { $0 }
-    guard let order = before.order else { return }
-    if try await !state.read({ try $0.erasureTable.isComplete(order) }) {
-      try await eraseRecords(of: order)
+    guard let erasure = work.withLock({ $0.erasure }), let order = erasure.order else { return }
+    if erasure.stage != .deleting { deletions.withLock { $0[order.number] = nil } }
+    var outcome = ErasureOutcome(number: order.number)
+    if erasure.stage == .hiding {
+      outcome = try await hide(order)
+    } else {
+      outcome.awaitedObjects = try await state.read {
+        try $0.erasureTable.objects(awaitedBy: order)
+      }
+      if erasure.stage == .waiting {
+        let marks = erasure.outcome?.deletions ?? []
+        outcome.deletions = await destroyed(marks)
+        outcome.awaitedSlaves = marks.filter { !outcome.deletions.contains($0) }.map(\.slave)
+          .filter(slaves.map(\.node).contains)
+      } else if outcome.awaitedObjects.isEmpty {
+        outcome.deletions = try await delete(order)
+        outcome.awaitedSlaves = Set(slaves.map(\.node)).subtracting(outcome.deletions.map(\.slave))
+          .sorted()
+      }
     }
-    var done = before.done
-    // A slave from a master's file can have shadows before the roster has it.
-    let slaves = audit.slaves.summary([:]).filter { $0.condition != .lost }
-    var failure: (any Error)?
-    for slave in slaves where done[slave.node] == nil && slave.reachable {
-      do { done[slave.node] = try await clear(slave, by: order) } catch { failure = error }
+    outcome.stage = erasure.stage
+    outcome.unknownShadows = slaves.reduce(0) { $0.addingClamped($1.unknownShadows) }
+    let days = slaves.map {
+      audit.slaves.status(of: $0.node)?.undoDays ?? UInt32(upkeep.configuration.undoDays)
     }
-    var outcome = try await state.read { try $0.erasureTable.outcome(of: order) }
-    outcome.awaitedSlaves = slaves.map(\.node).filter { done[$0] == nil }
-    outcome.keptShadows = done.values.reduce(0) { $0 + $1.kept }
-    outcome.unknownShadows = done.values.reduce(0) { $0 + $1.unknown }
-    work.withLock { if $0.order == order { ($0.done, $0.outcome) = (done, outcome) } }
-    if let failure { throw failure }
+    outcome.undoDays = days.max() ?? 0
+    work.withLock { if $0.erasure == erasure { $0.outcome = outcome } }
   }
 
-  private func eraseRecords(of order: ErasureOrder) async throws {
+  private func hide(_ order: ErasureOrder) async throws -> ErasureOutcome {
     try await log.readBarrier()
     if order.wholeSite {
-      // Close the site's keys first, so that no upload in progress commits behind the listing.
+      // Close the site's keys first, so that no upload in progress commits afterwards.
       try await upkeep.keys.refresh()
       try await upkeep.storeInventory()
     }
-    var after: [UInt8] = []
-    while order.wholeSite {
-      let entries = try await state.read { [after] in
-        try $0.objectTable.entries(after: after, limit: Self.objectsAtOnce)
-      }
-      guard let last = entries.last else { break }
-      after = last.id
-      let ids = entries.filter { $0.site == order.site }.map(\.id)
-      if ids.isEmpty { continue }
-      try await log.propose(.eraseFiles(EraseFiles(order: order, objectIDs: ids))).check()
+    while try await !state.read({ try $0.erasureTable.isComplete(order) }) {
+      try await log.propose(.eraseFiles(EraseFiles(order: order))).check()
     }
-    let erase = EraseFiles(fileIDs: order.fileIDs, order: order, completesOrder: true)
-    try await log.propose(.eraseFiles(erase)).check()
+    // A restore must keep the erasure, also if an earlier attempt has committed it.
+    try await log.flushJournal()
+    var outcome = try await state.read { try $0.erasureTable.outcome(of: order) }
+    for slave in slaves where order.unknownShadows {
+      do { try await deleteUnknownShadows(on: slave) } catch {
+        outcome.awaitedSlaves.append(slave.node)
+      }
+    }
+    return outcome
   }
 
-  private func clear(_ slave: SlaveHealth, by order: ErasureOrder) async throws -> (
-    kept: UInt64, unknown: UInt64
-  ) {
-    var kept = try await destroyShadows(of: order, on: slave.node)
-    if order.unknownShadows {
-      // A disk that was restored from a copy has the shadows of earlier erasures again.
-      for number in try await state.read({ try $0.erasureTable.numbers() }) {
-        guard let earlier = try await state.read({ try $0.erasureTable.order(number) }) else {
-          continue
-        }
-        do { _ = try await destroyShadows(of: earlier, on: slave.node) } catch let error as RPCError
-          where error.reason == .notOrdered
-        {
-          // Its authority has expired, so its shadows count as unknown.
-        }
-      }
-      _ = try await audit.run(slave.node) {
-        kept += try await delete(DeleteShadowsRequest(names: $0), on: slave.node)
-      }
-    } else if !slave.awaitsAudit {
-      // An audit of a large slave takes minutes.
-      return (kept, slave.unknownShadows)
+  private func deleteUnknownShadows(on slave: SlaveHealth) async throws {
+    guard slave.reachable else { throw RPCError(.unavailable, "\(slave.node) does not answer") }
+    let found = try await audit.run(slave.node) { names in
+      try await log.readBarrier()
+      _ = try await audit.slaves.channel(to: slave.node).unary(
+        SlaveCloudMethods.deleteShadows, ShadowNames(names: names),
+        CallOptions(timeout: .seconds(30)))
     }
-    return (kept, UInt64(try await audit.run(slave.node).unknown))
+    // The second audit corrects the count.
+    if found.unknown > 0 { _ = try await audit.run(slave.node) }
   }
 
-  /// Asks the slave by object, not by placement, which also finds copies that the state has
-  /// forgotten. Returns the number of shadows that the slave keeps.
-  private func destroyShadows(of order: ErasureOrder, on slave: String) async throws -> UInt64 {
-    var request = DeleteShadowsRequest(order: order, site: order.site, ids: order.fileIDs)
-    if !order.fileIDs.isEmpty {
-      // The slave searches its deleted shadows itself. Add those that it has yet to delete.
-      request.overwritten = try await state.garbage(on: slave, limit: 1000)
-      _ = try await delete(request, on: slave)
+  /// Returns the slaves that have deleted all shadows and blocks with erased data.
+  private func delete(_ order: ErasureOrder) async throws -> [SlaveDeletion] {
+    let uploads = Set(try await state.pendingUploads())
+    var deletion: Deletion
+    if let known = deletions.withLock({ $0[order.number] }) {
+      deletion = known
+    } else {
+      try await log.propose(.eraseFiles(EraseFiles(order: order, forgetsLists: true))).check()
+      deletion = Deletion(journalPosition: try await journal.position(), uploads: uploads)
     }
-    var kept: UInt64 = 0
-    var after: [UInt8] = []
-    while case let ids = try await objectIDs(of: order, after: after), let last = ids.last {
-      after = last
-      let prefixes = ids.map { ShadowName(id: $0, site: order.site, slave: slave) }
-      let found = try await audit.slaves.find(prefixes, on: slave)
-      if order.wholeSite {
-        request.names = found
-        request.ids = ids
-      } else {
-        request.overwritten = found
-      }
-      if !found.isEmpty { kept += try await delete(request, on: slave) }
-      // As garbage, a shadow that returns would go to the slave's trash without being counted.
-      let remaining = Set(try await audit.slaves.find(prefixes, on: slave))
-      let gone = try await state.read { machine in
-        try ids.flatMap { try machine.garbage(of: $0, on: slave) }.filter {
-          !remaining.contains($0)
-        }
-      }
-      if gone.isEmpty { continue }
-      try await log.propose(.shadowsCollected(ShadowsCollected(slave: slave, names: gone))).check()
+    defer { deletions.withLock { $0[order.number] = deletion } }
+    guard deletion.uploads.isDisjoint(with: uploads) else { return [] }
+    let forgotten = try await journal.slaves(havingForgotten: deletion.journalPosition)
+    for slave in forgotten.subtracting(deletion.done.map(\.slave)).sorted() {
+      guard try await state.garbage(on: slave, limit: 1).isEmpty,
+        let status = await status(of: slave)
+      else { continue }
+      deletion.done.append(SlaveDeletion(slave: slave, runningSeconds: status.runningSeconds))
     }
-    return kept
+    return deletion.done
   }
 
-  private func objectIDs(of order: ErasureOrder, after id: [UInt8]) async throws -> [[UInt8]] {
-    try await state.read {
-      try $0.erasureTable.objectIDs(of: order, after: id, limit: Self.objectsAtOnce)
+  private func destroyed(_ marks: [SlaveDeletion]) async -> [SlaveDeletion] {
+    var done: [SlaveDeletion] = []
+    for mark in marks {
+      guard let oldest = await status(of: mark.slave)?.oldestDeletionSeconds else { continue }
+      if oldest == 0 || oldest > mark.runningSeconds { done.append(mark) }
     }
+    return done
   }
 
-  /// Returns the number of shadows that the slave keeps.
-  private func delete(_ request: DeleteShadowsRequest, on slave: String) async throws -> UInt64 {
-    try await log.readBarrier()
-    let reply = try await audit.slaves.channel(to: slave).unary(
-      SlaveCloudMethods.deleteShadows, request, CallOptions(timeout: .seconds(30)))
-    return UInt64(reply.deleted)
+  /// Asks the slave, because its last poll may be older than its last deletion.
+  private func status(of slave: String) async -> SlaveStatusReply? {
+    guard audit.slaves.isReachable(slave) else { return nil }
+    return try? await audit.slaves.channel(to: slave).unary(
+      SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: SlaveDirectory.statusTimeout))
   }
 }

@@ -6,7 +6,7 @@ import Messages
 import RPC
 import Shadows
 
-/// The leader's part in the expiry of objects and the retirement of keys (docs/design/trust.md).
+/// The leader's part in the retirement of keys (docs/design/trust.md).
 struct RecordUpkeep: Sendable {
   let configuration: MasterConfiguration
   let state: ClusterState
@@ -14,21 +14,6 @@ struct RecordUpkeep: Sendable {
   let keys: KeySource
 
   private static let commandsAtOnce = 64
-
-  /// Erases the files whose removal can no longer be undone, and former versions of rows likewise.
-  func eraseExpired(at now: UInt64) async throws {
-    let until = now - min(now, UInt64(configuration.undoDays) * 86_400_000)
-    while case let ids = try await state.read({
-      try $0.fileTable.removedFiles(until: until, limit: ObjectLimits.files)
-    }), !ids.isEmpty {
-      try await propose([.eraseFiles(EraseFiles(fileIDs: ids, removedUntilMilliseconds: until))])
-    }
-    for forget in [ForgetHistory(replacedUntilMilliseconds: until)] + keys.ring.retiredHistory {
-      while try await state.read({ try $0.rowHistory.hasVersions(for: forget) }) {
-        try await propose([.forgetHistory(forget)])
-      }
-    }
-  }
 
   /// Proposes commands concurrently, so that they share their flushes.
   private func propose(_ commands: [LogCommand.Command]) async throws {

@@ -30,6 +30,11 @@ public struct PlacementPolicy: Sendable {
 
   public init() {}
 
+  /// How many lost slaves a complete object survives, however few slaves its upload has found.
+  var leastTolerance: Int {
+    fixedSharing.map { $0.shadowCount - $0.threshold } ?? minimumTolerance ?? 1
+  }
+
   /// Why shadows need places.
   enum Purpose: Sendable, Hashable {
     case upload

@@ -2,22 +2,37 @@ import Base
 import MasterState
 import Messages
 import RPC
-import Shadows
 
 /// What a follower checks, because the leader may be a thief who deletes or overwrites slowly and
 /// reports that all is well.
 struct FollowerChecks: Sendable {
   let audit: SlaveAudit
-  let fetches: FetchPipeline
   let leadership: LeadershipWatch
+  let watches = Locked<[String: Watch]>([:])
+  /// Signalled if a slave has forgotten deletions that were not examined.
+  let gaps = Wakeup()
+
+  /// How far the deletions of one slave are examined.
+  struct Watch {
+    var position: [UInt8] = []
+    /// Deleted shadows that were in use at the last check. The state may have been behind then.
+    var suspects: [[UInt8]] = []
+  }
+
+  private static let page = 1000
+  private static let pagesPerCheck = 100
 
   func start(on workers: Workers) {
-    let (pause, day) = (Duration.seconds(30), Duration.seconds(86_400))
-    workers.start(Worker("sample", every: pause, after: pause, priority: .utility)) {
-      if leadership.period == nil { try await fetchRandomObject() }
+    let pause = Duration.seconds(10)
+    let day = Duration.seconds(86_400)
+    // The leader watches too, because a thief may use its key from another machine.
+    workers.start(Worker("deletions", every: pause, after: pause)) {
+      await checkDeletions()
       return .idle
     }
-    workers.start(Worker("second audit", every: day, after: day / 24, priority: .utility)) {
+    workers.start(
+      Worker("second audit", every: day, after: day / 24, wakeOn: gaps, priority: .utility)
+    ) {
       if leadership.period == nil { await auditSlaves() }
       return .idle
     }
@@ -32,31 +47,57 @@ struct FollowerChecks: Sendable {
     }
   }
 
-  func fetchRandomObject() async throws {
-    let state = audit.state
-    let ids =
-      try await state.objectIDs(after: ObjectID(marking: Runtime.entropy.bytes(16)).bytes, limit: 1)
-      + state.objectIDs(after: [], limit: 1)
-    guard let id = ids.first, let object = try await state.object(id) else { return }
-    let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
-    do {
-      // Of a large object, one window.
-      let (count, window) = (Int(clamping: object.record.sealedBytes), StripeLayout.windowBytes)
-      let start = Int.random(in: 0...max(0, count - window), using: &Runtime.random)
-      try await fetches.fetch(
-        object, range: start..<min(count, start + window), mayBeOld: true,
-        within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline)
-      ) { _ in }
-    } catch {
-      let failure = RPCError(answering: error)
-      guard failure.code == .dataLoss, (try? await audit.log.readBarrier(noOlderThan: 200)) != nil,
-        try await state.object(id) == object
-      else { return }
-      let files = try await state.read { try $0.objectTable.entry(id).map($0.fileTable.files) }
-      try await audit.trail?.record(
-        AuditEvent(
-          action: "files unreadable", files: (files ?? []).filter(\.isKept).map(\.fileID),
-          detail: failure.message, isAlarm: true))
+  /// Raises an alarm for shadows that are deleted, and still in use at the second check.
+  func checkDeletions() async {
+    await withTaskGroup(of: Void.self) { group in
+      for slave in audit.slaves.slaves.keys {
+        // The status names slaves and masters that do not answer.
+        group.addTask { try? await checkDeletions(on: slave) }
+      }
+    }
+  }
+
+  private func checkDeletions(on slave: String) async throws {
+    var watch = watches.withLock { $0[slave] } ?? Watch()
+    defer { watches.withLock { $0[slave] = watch } }
+    if !watch.suspects.isEmpty {
+      try await audit.log.readBarrier(maximumAgeMilliseconds: 200)
+      try await report(inUse(watch.suspects, on: slave), on: slave)
+      watch.suspects = []
+    }
+    let deadline = Instant.now + .seconds(10)
+    for _ in 0..<Self.pagesPerCheck where Instant.now < deadline {
+      let reply = try await audit.slaves.channel(to: slave).unary(
+        SlaveCloudMethods.listShadows,
+        ListShadowsRequest(after: watch.position, limit: UInt32(Self.page), deleted: true),
+        CallOptions(timeout: .seconds(5)))
+      if reply.hasGap { gaps.signal() }
+      watch.suspects += try await inUse(Array(reply.names.prefix(Self.page)), on: slave)
+      watch.position = Array(reply.position.prefix(16))
+      if !reply.more { return }
+    }
+  }
+
+  private func inUse(_ names: [[UInt8]], on slave: String) async throws -> [[UInt8]] {
+    var used: [[UInt8]] = []
+    for name in names where try await audit.state.shadow(named: name, on: slave) != nil {
+      used.append(name)
+    }
+    return used
+  }
+
+  private func report(_ names: [[UInt8]], on slave: String) async throws {
+    if names.isEmpty { return }
+    let detail = "\(slave) was told to delete \(names.count) shadows that are in use"
+    // The alarm is open even if the journal fails.
+    try? await audit.trail?.record(
+      AuditEvent(action: "shadows missing", detail: detail, isAlarm: true, isLoss: true))
+    guard leadership.period != nil else { return }
+    for start in stride(from: 0, to: names.count, by: Self.page) {
+      _ = try await audit.slaves.channel(to: slave).unary(
+        SlaveCloudMethods.restoreShadows,
+        ShadowNames(names: Array(names[start...].prefix(Self.page))),
+        CallOptions(timeout: .seconds(5)))
     }
   }
 }

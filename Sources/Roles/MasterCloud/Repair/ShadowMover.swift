@@ -120,7 +120,7 @@ struct ShadowMover: Sendable {
             name: ShadowName(
               id: object.record.objectID, site: object.record.site, slave: slave
             )
-            .make(storedAt: object.record.storedAtMilliseconds)),
+            .make()),
           mustRebuild: rebuilding(placement.index))
       }
     }
@@ -138,9 +138,8 @@ struct ShadowMover: Sendable {
       guard let body = bodies[move.placement.index] else { return }
       try await begin(move)
       do throws(RPCError) {
-        let contents = try await contents(of: object, sharing, on: move.pending.slave)
         try await finish(
-          move, body, contents, CallOptions(within: context, atMost: .seconds(60) + extra))
+          move, body, CallOptions(within: context, atMost: .seconds(60) + extra))
         written.withLock { $0 += UInt64(body.content.byteCount) }
       } catch {
         await abort(move)
@@ -238,26 +237,11 @@ struct ShadowMover: Sendable {
     }
   }
 
-  /// Call it after the move has begun, so that a later erasure ends the move.
-  private func contents(of object: StoredObject, _ sharing: OpenedSharing, on slave: String)
-    async throws(RPCError) -> ShadowContents
-  {
-    let record = object.record
-    let files = try? await state.read {
-      try $0.objectTable.entry(record.objectID).map($0.fileTable.files)
-    }
-    guard let files, files.count == record.fileCount,
-      files.count(where: \.erased) == record.files.count(where: \.erased)
-    else { throw RPCError(.aborted, "a file of object \(sharing.id) was erased meanwhile") }
-    return sharing.layout.contents(
-      files, of: record.site, on: slave, storedAt: record.storedAtMilliseconds)
-  }
-
   private func finish(
-    _ move: Move, _ body: Body, _ contents: ShadowContents, _ options: CallOptions
+    _ move: Move, _ body: Body, _ options: CallOptions
   ) async throws(RPCError) {
     try await ShadowWriter(slaves: slaves).write(
-      body.content, named: move.pending.name, contents: contents, to: move.pending.slave, options)
+      body.content, named: move.pending.name, to: move.pending.slave, options)
     let commit = CommitMove(
       objectID: move.pending.objectID, epoch: move.pending.epoch, index: move.pending.index,
       name: move.pending.name)

@@ -17,7 +17,6 @@ struct SlaveAudit: Sendable {
   let bad: BadShadows
   let trail: (any AuditTrail)?
   let logger: Logger
-  var bulletin = Locked<Bulletin?>(nil)
   /// A follower's state may be behind, so it only reports what is missing.
   var isReadOnly = false
 
@@ -45,7 +44,7 @@ struct SlaveAudit: Sendable {
     var result = Result()
     let arrivals = slaves.arrivals(of: slave)
     var listing = Listing(
-      method: SlaveCloudMethods.listShadows, slave: slave, slaves: slaves, page: Self.page,
+      isOfBadOnes: false, slave: slave, slaves: slaves, page: Self.page,
       timeout: Self.timeout)
     var after: [UInt8] = []
     while true {
@@ -56,9 +55,6 @@ struct SlaveAudit: Sendable {
       let end = expected.count == Self.page ? expected.last?.name : nil
       var missing = Set(expected.map(\.name))
       while let names = try await listing.next(through: end) {
-        for order in exchange(&listing.orders, with: []) where !isReadOnly {
-          try await adopt(order)
-        }
         var unexpected: [[UInt8]] = []
         for name in names where missing.remove(name) == nil { unexpected.append(name) }
         // Query the state in small slices, because everything else waits during a query.
@@ -88,20 +84,10 @@ struct SlaveAudit: Sendable {
     if result.lost + result.restored > 0 {
       var detail = "\(slave) has lost \(result.lost) of \(result.compared) shadows"
       if result.restored > 0 { detail += ", and has taken \(result.restored) back from its trash" }
-      try? await trail?.record(AuditEvent(action: "shadows missing", detail: detail, isAlarm: true))
+      try? await trail?.record(
+        AuditEvent(action: "shadows missing", detail: detail, isAlarm: true, isLoss: true))
     }
     return result
-  }
-
-  /// Erases the files that a slave has overwritten after the copy from which the masters were
-  /// restored. Their shadows are still there, so nothing else would show that they are gone.
-  private func adopt(_ order: ErasureOrder) async throws {
-    guard order.fileIDs.count <= 1000,
-      bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true,
-      case let ids = try await state.read({ try $0.erasureTable.files(awaiting: order) }),
-      !ids.isEmpty
-    else { return }
-    try await log.propose(.eraseFiles(EraseFiles(fileIDs: ids, order: order))).check()
   }
 
   /// Takes back the missing shadows that are only deleted, and records the others for repair.
@@ -140,7 +126,7 @@ struct SlaveAudit: Sendable {
   /// ``BadShadows`` cannot hold them all.
   func collectBadShadows(from slave: String) async throws -> Bool {
     var listing = Listing(
-      method: SlaveCloudMethods.listBadShadows, slave: slave, slaves: slaves, page: Self.page,
+      isOfBadOnes: true, slave: slave, slaves: slaves, page: Self.page,
       timeout: Self.timeout)
     var new = 0
     while let names = try await listing.next(through: nil) {
@@ -160,7 +146,7 @@ struct SlaveAudit: Sendable {
 /// Reads one of a slave's lists of names page by page. It checks every reply, because slaves are
 /// not trusted.
 private struct Listing {
-  let method: Method<ListShadowsRequest, ListShadowsReply>
+  let isOfBadOnes: Bool
   let slave: String
   let slaves: SlaveDirectory
   let page: Int
@@ -169,15 +155,13 @@ private struct Listing {
   /// Names of the last page that were not returned yet.
   private var names: ArraySlice<[UInt8]> = []
   private var isAtEnd = false
-  /// Those of the last page.
-  var orders: [ErasureOrder] = []
   private let clock = Runtime.clock
 
   init(
-    method: Method<ListShadowsRequest, ListShadowsReply>, slave: String, slaves: SlaveDirectory,
+    isOfBadOnes: Bool, slave: String, slaves: SlaveDirectory,
     page: Int, timeout: Duration
   ) {
-    self.method = method
+    self.isOfBadOnes = isOfBadOnes
     self.slave = slave
     self.slaves = slaves
     self.page = page
@@ -196,9 +180,9 @@ private struct Listing {
     guard clock.monotonicNanoseconds() < deadlineNanoseconds else {
       throw RPCError(.deadlineExceeded, "\(slave) did not list its shadows in time")
     }
-    let request = ListShadowsRequest(after: after, limit: UInt32(page))
+    let request = ListShadowsRequest(after: after, limit: UInt32(page), bad: isOfBadOnes)
     let reply = try await slaves.channel(to: slave).unary(
-      method, request, CallOptions(timeout: .seconds(30)))
+      SlaveCloudMethods.listShadows, request, CallOptions(timeout: .seconds(30)))
     guard reply.names.count <= page else {
       throw RPCError(
         .dataLoss, "\(slave) sent \(reply.names.count) names, at most \(page) were requested")
@@ -209,7 +193,7 @@ private struct Listing {
       }
       after = name
     }
-    (names, orders) = (reply.names[...], reply.orders)
+    names = reply.names[...]
     // A slave that promises more names but sends none would keep this loop running.
     isAtEnd = !reply.more || reply.names.isEmpty
   }

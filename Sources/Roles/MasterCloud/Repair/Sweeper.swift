@@ -49,9 +49,11 @@ struct Sweeper: Sendable {
     while clock.monotonicNanoseconds() < end {
       let names = try await state.garbage(on: node, limit: Self.batch)
       if names.isEmpty { return }
-      let request = DeleteShadowsRequest(names: names)
+      let request = ShadowNames(names: names)
       // Check that this master still leads and that its state is not a restored copy.
       try await log.readBarrier()
+      // A restore must not need these shadows any more.
+      try await log.flushJournal()
       do {
         _ = try await slaves.channel(to: node).unary(
           SlaveCloudMethods.deleteShadows, request, CallOptions(timeout: .seconds(30)))

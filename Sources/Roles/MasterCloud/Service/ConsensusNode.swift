@@ -41,7 +41,7 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
         "entries": "\(stored.entries.count)", "base": "\(stored.base.position.index)",
         "after_milliseconds": "\((Runtime.clock.monotonicNanoseconds() - begin) / 1_000_000)",
       ])
-    // Delete the files of a snapshot transfer or backup that a crash interrupted.
+    // Delete the files of a snapshot transfer that a crash interrupted.
     for name in ConsensusFolder.transferFiles {
       for suffix in ["", "-wal", "-shm"] {
         try? Runtime.disk.remove("\(directory)/\(name)\(suffix)")
@@ -102,7 +102,7 @@ struct JournalBox: @unchecked Sendable {
 /// The folder of a voter's journal inside the daemon's state directory.
 public enum ConsensusFolder {
   /// Copies of the state that are in the state directory while they are transferred.
-  static let transferFiles = ["snapshot.incoming", "snapshot.outgoing", StateBackup.backupFile]
+  static let transferFiles = ["snapshot.incoming", "snapshot.outgoing"]
 
   static func path(in directory: String) -> String { directory + "/raft" }
 

@@ -2,6 +2,7 @@ import Base
 import Consensus
 import Enrollment
 import Keys
+import MasterState
 import Messages
 import RPC
 import Raft
@@ -19,12 +20,16 @@ final class EntryScreen: Sendable {
   private let undoDays: Int
   private let audit: (any AuditTrail)?
   private let clock: any Clock
+  private let applied: @Sendable () async throws -> RunningTime
+  private let running = Locked(RunningTimeLimit())
   private let refusal = Locked<(text: String, atMilliseconds: UInt64)?>(nil)
 
   init(
     keys: KeySource, bulletin: Locked<Bulletin?>, undoDays: Int, audit: (any AuditTrail)?,
-    clock: any Clock = Runtime.clock
+    clock: any Clock = Runtime.clock,
+    applied: @escaping @Sendable () async throws -> RunningTime
   ) {
+    self.applied = applied
     (self.keys, self.bulletin, self.undoDays) = (keys, bulletin, undoDays)
     (self.audit, self.clock) = (audit, clock)
   }
@@ -32,7 +37,9 @@ final class EntryScreen: Sendable {
   /// The refusal within the last hour; empty if there was none.
   var alarm: String {
     let last = refusal.withLock { $0 }
-    return last.flatMap { $0.atMilliseconds + Self.hour > clock.wallMilliseconds() ? $0.text : nil }
+    return last.flatMap {
+      clock.monotonicNanoseconds() / 1_000_000 < $0.atMilliseconds + Self.hour ? $0.text : nil
+    }
       ?? ""
   }
 
@@ -59,8 +66,9 @@ final class EntryScreen: Sendable {
       guard let fault = try await fault(of: entry, at: index, from: sender) else { continue }
       let text = "\(sender.node) sent entry \(index), which \(fault); see the runbook voter-stolen"
       if alarm.isEmpty {
-        refusal.withLock { $0 = (text, clock.wallMilliseconds()) }
-        try? await audit?.record(AuditEvent(action: "forged entry", detail: text, isAlarm: true))
+        refusal.withLock { $0 = (text, clock.monotonicNanoseconds() / 1_000_000) }
+        try? await audit?.record(
+          AuditEvent(action: "forged entry", detail: text, isAlarm: true, isLoss: true))
       }
       throw RPCError(.forgedEntry, text)
     }
@@ -69,6 +77,16 @@ final class EntryScreen: Sendable {
   /// A restore can revive a key before this master gets the entry.
   private func wasRetired(_ key: KeyID) -> Bool {
     keys.ring.retired.contains(key) || keys.ring.closed.contains { $0.id == key && $0.revivals > 0 }
+  }
+
+  private func runningLimit() async throws -> UInt64 {
+    let time = try await applied()
+    return running.withLock { $0.limit(after: time, on: clock) }
+  }
+
+  private func hasExpired(_ until: UInt64) async throws -> Bool {
+    let limit = try await runningLimit()
+    return until <= limit - min(limit, UInt64(undoDays) * 24 * Self.hour)
   }
 
   private func fault(of entry: Entry, at index: Index, from sender: Identity) async throws
@@ -84,16 +102,18 @@ final class EntryScreen: Sendable {
     }
     guard case .command(let bytes) = entry.payload, let command = try? LogCommand(decoding: bytes)
     else { return nil }
-    let now = clock.wallMilliseconds()
-    // Certificates keep honest clocks closer than this.
-    if command.proposedAtMilliseconds > now + 30 * 24 * Self.hour { return "is from the future" }
-    let expired = now + Self.hour - UInt64(undoDays) * 24 * Self.hour
+    // An estimate must precede a false date, which would loosen the first one.
+    if running.withLock({ $0.isUnknown }) { _ = try await runningLimit() }
+    if case .tick(let tick) = command.command {
+      return try await tick.runningMilliseconds <= runningLimit()
+        ? nil : "advances the running time faster than this master's clock"
+    }
     if case .forgetHistory(let forget) = command.command {
       if let key = forget.retiredKey?.id, !wasRetired(key) {
         try await keys.refresh()
         guard wasRetired(key) else { return "deletes the history under a key that is not retired" }
       }
-      return forget.replacedUntilMilliseconds <= expired
+      return try await hasExpired(forget.replacedUntilMilliseconds)
         ? nil : "deletes history before this master's undo_days have passed"
     }
     guard case .eraseFiles(let erase) = command.command else { return nil }
@@ -101,7 +121,7 @@ final class EntryScreen: Sendable {
       return bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true
         ? nil : "erases files without the officers' signatures"
     }
-    return erase.removedUntilMilliseconds <= expired
+    return try await hasExpired(erase.removedUntilMilliseconds)
       ? nil : "erases removed files before this master's undo_days have passed"
   }
 }

@@ -30,6 +30,13 @@ extension MasterService {
         "sfmedir_missing_keys", "Keys that records need, and that are lost or destroyed.",
         UInt64(missing.count))
     }
+    if let journal = try? await journal.status() {
+      page.gauge(
+        "sfmedir_journal_copies", "Slaves with the whole journal.", UInt64(journal.completeCopies))
+      page.gauge(
+        "sfmedir_journal_needed_copies", "Slaves that a change must reach.",
+        UInt64(journal.neededCopies))
+    }
     repair.progress.status.collect(into: &page)
     for slave in slaves.summary([:]) { slave.collect(into: &page) }
   }

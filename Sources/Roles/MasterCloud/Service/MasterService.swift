@@ -26,6 +26,7 @@ public final class MasterService: Sendable {
   let comparison: StateComparison
   let slaves: SlaveDirectory
   let restores: RestoreGuard
+  let journal: JournalKeeper
   let bad = BadShadows()
   let keys: KeySource
   let reader: ShadowReader
@@ -42,6 +43,7 @@ public final class MasterService: Sendable {
   let queries = AdmissionGate(
     name: "queries of the state", places: 16, bytes: 1, queueLimit: 4096)
   let upkeep: RecordUpkeep
+  let expiry: Expiry
   let erasures: OrderedErasure
   private let closedAt = Locked<[KeyID: UInt64]>([:])
   private let massRemoval: LossAlarm
@@ -62,11 +64,13 @@ public final class MasterService: Sendable {
   /// - Parameters:
   ///   - dialer: Connects to the slaves.
   ///   - peers: Connects to the other masters and the witness; nil: `dialer` does.
+  ///   - keyControl: Gives the root; nil: the journal has none.
   ///   - audit: Records erasures and alarms.
   ///   - onHalt: Called when this master leaves the consensus for good and must be restarted.
   public init(
     node: String, cluster: String, directory: String, configuration: MasterConfiguration,
-    keys: KeySource, dialer: Dialer, peers: Dialer? = nil, audit: (any AuditTrail)? = nil,
+    keys: KeySource, dialer: Dialer, peers: Dialer? = nil, keyControl: Channel? = nil,
+    audit: (any AuditTrail)? = nil,
     workers: Workers, onHalt: @escaping @Sendable (String) -> Void = { _ in }
   ) async throws {
     (self.node, self.directory, self.configuration) = (node, directory, configuration)
@@ -74,10 +78,7 @@ public final class MasterService: Sendable {
     let (clock, logger) = (workers.clock, workers.logger)
     uploadsInMemory = Self.gate("uploads", configuration.maximumUploadBytesInMemory)
     fetchesInMemory = Self.gate("objects being fetched", configuration.maximumFetchBytesInMemory)
-    guard let lock = try Runtime.disk.lock(directory + "/master.lock") else {
-      throw RPCError(.inUse, "another master uses \(directory)")
-    }
-    self.lock = lock
+    lock = try Self.lock(directory)
     let state = try await Self.openState(node, cluster, directory, configuration, audit)
     self.state = state
     // The guard holds the voter's log, so the voter must not hold the guard.
@@ -91,11 +92,7 @@ public final class MasterService: Sendable {
         leadership.set($0)
         notifyGuard.withLock { $0 }()
       },
-      onHalt: { [leadership] in
-        // This master never leads again: release everything that waits for that.
-        leadership.end()
-        onHalt($0)
-      })
+      onHalt: leadership.ending(before: onHalt))
     self.voter = voter
     comparison = StateComparison(logger: logger)
     let slaves = SlaveDirectory(
@@ -106,9 +103,14 @@ public final class MasterService: Sendable {
     let restores = RestoreGuard(log: consensusLog, state: state, slaves: slaves, logger: logger)
     self.restores = restores
     notifyGuard.withLock { $0 = { [weak restores] in restores?.leadershipChanged() } }
-    log = GuardedLog(log: consensusLog, restores: restores, state: state)
+    let blocks = BlockSender(
+      state: state, slaves: slaves, roots: RootSource(keyControl, keys: keys, bulletin: bulletin),
+      keys: keys, restores: restores, placement: configuration.placement)
+    log = GuardedLog(log: consensusLog, restores: restores, state: state, blocks: blocks)
+    journal = JournalKeeper(sender: blocks, log: log, leadership: leadership, trail: audit)
     let screen = EntryScreen(
-      keys: keys, bulletin: bulletin, undoDays: configuration.undoDays, audit: audit)
+      keys: keys, bulletin: bulletin, undoDays: configuration.undoDays, audit: audit,
+      applied: { try await state.read { try $0.runningTime() } })
     consensus = ConsensusService(
       driver: voter.driver, links: voter.links, highestLevel: configuration.highestLevel,
       directory: directory, marks: { await state.marks() },
@@ -126,12 +128,13 @@ public final class MasterService: Sendable {
       logger: logger)
     survey = RepairSurvey(state: state, slaves: slaves, bad: bad, keys: keys, logger: logger)
     let slaveAudit = SlaveAudit(
-      state: state, log: log, slaves: slaves, bad: bad, trail: audit, logger: logger,
-      bulletin: bulletin)
+      state: state, log: log, slaves: slaves, bad: bad, trail: audit, logger: logger)
     repair = Self.makeRepair(
       configuration, reader, survey, slaveAudit, active: activeMoves, foreground: foreground, clock)
+    expiry = Expiry(
+      undoDays: configuration.undoDays, state: state, log: log, keys: keys, audit: audit)
     upkeep = RecordUpkeep(configuration: configuration, state: state, log: log, keys: keys)
-    erasures = OrderedErasure(upkeep: upkeep, audit: slaveAudit)
+    erasures = OrderedErasure(upkeep: upkeep, audit: slaveAudit, journal: journal)
     massRemoval = LossAlarm("mass removal", audit: audit)
   }
 
@@ -143,7 +146,15 @@ public final class MasterService: Sendable {
     LeaderDuties(
       configuration: configuration, state: state, log: log, voter: voter, restores: restores,
       keys: keys, comparison: comparison, sweeper: sweeper, repair: repair, upkeep: upkeep,
-      erasures: erasures, workers: leaderWorkers, closedAt: closedAt)
+      expiry: expiry,
+      erasures: erasures, journal: journal, workers: leaderWorkers, closedAt: closedAt)
+  }
+
+  private static func lock(_ directory: String) throws -> any DiskLock {
+    guard let lock = try Runtime.disk.lock(directory + "/master.lock") else {
+      throw RPCError(.inUse, "another master uses \(directory)")
+    }
+    return lock
   }
 
   private static func gate(_ name: String, _ bytes: Int) -> AdmissionGate {
@@ -213,8 +224,9 @@ public final class MasterService: Sendable {
     await startLog()
     try? await poller.poll()
     poller.start(on: workers)
+    journal.start(on: workers, restores: restores)
     duties.follow(leadership, on: workers)
-    FollowerChecks(audit: erasures.audit, fetches: fetches, leadership: leadership).start(
+    FollowerChecks(audit: erasures.audit, leadership: leadership).start(
       on: workers)
     // On followers too, because the leader may be the thief.
     workers.start(Worker("removals", every: .seconds(10), priority: .utility)) { [self] in
@@ -251,8 +263,8 @@ public final class MasterService: Sendable {
   public func voters() async -> [String] { await voter.names }
 
   /// Nil unless this master leads with a sound state.
-  public func leaderReport(erasure order: ErasureOrder?) async -> LeaderReport? {
-    await duties.report(erasure: order)
+  public func leaderReport(erasure: Erasure?) async -> LeaderReport? {
+    await duties.report(erasure: erasure)
   }
 
   /// Transfers the leadership to another master before the server drains, so that clients need not
@@ -296,18 +308,16 @@ public final class MasterService: Sendable {
       log: log, queries: queries, fetches: fetches, fetchesInMemory: fetchesInMemory,
       foreground: foreground
     ).register(on: &router)
-    RowCalls(undoDays: configuration.undoDays, log: log, queries: queries).register(on: &router)
+    RowCalls(expiry: expiry, log: log, queries: queries).register(on: &router)
     CodeCalls(log: log, queries: queries).register(on: &router)
     OperatorCalls(
       node: node, configuration: configuration, state: state, log: log, slaves: slaves,
-      restores: restores, keys: keys, survey: survey, repair: repair, logger: logger, poller: poller
+      journal: journal, keys: keys, survey: survey, repair: repair, logger: logger, poller: poller
     ).register(on: &router)
     ObjectExplanation(
       state: state, log: log, slaves: slaves, bad: bad, keys: keys, reader: reader, survey: survey,
       repair: repair
     ).register(on: &router)
-    StateBackup(directory: directory, state: state, log: log, keys: keys, logger: logger).register(
-      on: &router)
     RosterCalls(
       state: state, log: log, slaves: slaves, bad: bad, bulletin: bulletin, logger: logger
     )

@@ -17,6 +17,10 @@ protocol ReplicatedLog: Sendable {
   /// Returns once everything that was committed that many milliseconds ago is applied here.
   /// Followers can answer this too.
   func readBarrier(noOlderThan milliseconds: UInt64) async throws(RPCError)
+  /// Returns once enough slaves have all that is applied here. Call it after a read from which a
+  /// caller may conclude that its change is stored.
+  func flushJournal() async throws(RPCError)
+
   func close() async
 }
 
@@ -77,6 +81,9 @@ struct ConsensusLog: ReplicatedLog {
       throw error.rpcError
     }
   }
+
+  /// ``GuardedLog`` adds the journal.
+  func flushJournal() {}
 
   func close() async { await driver.stop() }
 

@@ -7,8 +7,8 @@ import RPC
 /// Refuses all calls while the masters run on an older copy of their state.
 ///
 /// Slaves store the newest ``MasterMark`` that the masters sent them. If more than half of the
-/// slaves that answer have a mark that the leader's state lacks, the masters were restored from a
-/// backup and lost what was stored since. A single slave may be wrong or lie.
+/// slaves that answer have a mark that the leader's state lacks, the masters run on an older
+/// copy and lack what was stored since. A single slave may be wrong or lie.
 final class RestoreGuard: Sendable {
   private enum Verdict: Equatable {
     /// Not compared yet since this master became the leader.
@@ -55,7 +55,9 @@ final class RestoreGuard: Sendable {
   /// Compares the state with the marks of the last poll. Throws if this master may lack entries
   /// that were committed by then.
   func compare() async throws(RPCError) {
-    let (answers, ageMilliseconds) = slaves.marks()
+    // Masters that never had an object must not take the place of an archive, whatever their names.
+    let isEmpty = (try? await state.mark())?.changeIndex == 0
+    let (answers, ageMilliseconds) = slaves.marks(withVoidOnes: isEmpty)
     // Read the marks before the barrier. If a new leader has sent slaves a newer mark, the barrier
     // fails because this master no longer leads.
     try await log.readBarrier(noOlderThan: ageMilliseconds)
@@ -65,8 +67,8 @@ final class RestoreGuard: Sendable {
       slaves.set(try await state.roster())
       // No slave has answered yet.
       if answers.isEmpty && !slaves.slaves.isEmpty { return }
-      // Ignore absurd marks, because slaves are not trusted. Generations grow by one when an
-      // operator accepts a state.
+      // Ignore absurd marks, because slaves are not trusted. Generations grow in small
+      // steps.
       let own = try await state.mark()
       let marks = answers.filter {
         $0.generation <= own.generation + Self.largestStep && $0.appliedIndex < 1 << 61
@@ -82,7 +84,7 @@ final class RestoreGuard: Sendable {
         .outdated(
           "the masters were restored from an older copy: their state ends at entry"
             + " \(own.appliedIndex), slaves know of entry \(newest.appliedIndex);"
-            + " see the runbook masters-restored"
+            + " see the runbook restore"
         ))
     } catch { throw RPCError(answering: error) }
   }
@@ -104,20 +106,6 @@ final class RestoreGuard: Sendable {
     return try? await state.mark()
   }
 
-  /// Accepts the restored state for an operator and gives up what it lacks.
-  func accept() async throws {
-    try await compare()
-    guard !alarm.isEmpty else {
-      throw RPCError(.nothingToAccept, "the slaves have no newer mark: there is nothing to accept")
-    }
-    // Use the generation that more than half of the slaves reach, because a single slave may lie.
-    let generations = slaves.marks().marks.map(\.generation).sorted(by: >)
-    let own = try await state.mark().generation
-    let common = generations.isEmpty ? 0 : generations[generations.count / 2]
-    let accept = AcceptState(generation: max(own, min(common, own + Self.largestStep)) + 1)
-    try await log.propose(.acceptState(accept)).check()
-    try await compare()
-  }
 }
 
 extension MasterMark {
@@ -127,11 +115,12 @@ extension MasterMark {
 }
 
 /// The log as the rest of the master uses it: closed while the state is an older copy, and for
-/// commands above the cluster's level.
+/// commands above the cluster's level. A change returns when the slaves have it.
 struct GuardedLog: ReplicatedLog {
   let log: any ReplicatedLog
   let restores: RestoreGuard
   let state: ClusterState
+  let blocks: BlockSender
 
   func propose(_ command: LogCommand) async throws(RPCError) -> LogOutcome {
     if !restores.isSound {
@@ -140,8 +129,14 @@ struct GuardedLog: ReplicatedLog {
       try await restores.admit()
     }
     if command.level > ClusterLevel.first { try await require(level: command.level) }
-    return try await log.propose(command)
+    var command = command
+    command.copies = UInt32(blocks.copies)
+    let outcome = try await log.propose(command)
+    if command.awaitsJournal { try await blocks.flush() }
+    return outcome
   }
+
+  func flushJournal() async throws(RPCError) { try await blocks.flush() }
 
   private func require(level needed: UInt32) async throws(RPCError) {
     try await log.readBarrier()

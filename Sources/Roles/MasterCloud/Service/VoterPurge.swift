@@ -8,16 +8,18 @@ extension MasterService {
   /// Removes the bytes of everything that was deleted or overwritten up to a committed log index
   /// from this master's files.
   ///
-  /// Throws if a voter lacks these entries, or during the transfer of a snapshot or a backup.
+  /// Throws if a voter lacks these entries, or during the transfer of a snapshot.
   ///
   /// - Parameter logIndex: 0 for all entries that this master has now.
   /// - Returns: One sentence for each folder that may still contain such bytes.
   public func purge(through logIndex: UInt64) async throws -> [String] {
-    try await voter.purge(through: logIndex) { [state, retired = keys.ring.retiredHistory] in
+    try await voter.purge(through: logIndex) { [state, log, retired = keys.ring.retiredHistory] in
       if try await state.read({ try retired.contains(where: $0.rowHistory.hasVersions) }) {
         throw RPCError(
           .notPurged, "former versions of rows under a retired key are still being deleted")
       }
+      // Unsent blocks may have deleted facts.
+      try await log.flushJournal()
       return try await state.purge()
     }
   }

@@ -191,6 +191,9 @@ final class SlaveDirectory: Sendable {
       storedBytes: status.storedBytes, shadows: status.shadows, lostShadows: bad.losses(on: node))
   }
 
+  /// The reply to the last poll.
+  func status(of node: String) -> SlaveStatusReply? { state.withLock { $0.health[node]?.status } }
+
   func arrivals(of node: String) -> UInt64 { state.withLock { $0.health[node]?.arrivals ?? 0 } }
 
   /// The number of unreadable shadows in the slave's last status reply.
@@ -217,8 +220,9 @@ final class SlaveDirectory: Sendable {
 
   /// The names that a slave has for these objects, also deleted ones.
   func find(_ objects: [ShadowName], on node: String) async throws -> [[UInt8]] {
+    if objects.isEmpty { return [] }
     let names = try await channel(to: node).unary(
-      SlaveCloudMethods.findShadows, ShadowNames(names: objects.map(\.prefix)),
+      SlaveCloudMethods.listShadows, ListShadowsRequest(prefixes: objects.map(\.prefix)),
       CallOptions(timeout: Self.statusTimeout)
     ).names
     return names.prefix(objects.count * ShadowName.maximumFound).filter { $0.count == 16 }
@@ -227,10 +231,12 @@ final class SlaveDirectory: Sendable {
   // MARK: Marks of the masters' state
 
   /// The marks that reachable slaves store, and the maximum age of their replies.
-  func marks() -> (marks: [MasterMark], ageMilliseconds: UInt64) {
+  func marks(withVoidOnes: Bool = false) -> (marks: [MasterMark], ageMilliseconds: UInt64) {
     let now = clock.monotonicNanoseconds()
     return state.withLock { state in
-      let marks = state.health.values.filter(\.reachable).map(\.mark)
+      let marks = state.health.values.filter(\.reachable).map { health in
+        health.status?.mark.flatMap { withVoidOnes && $0.changeIndex > 0 ? $0 : nil } ?? health.mark
+      }
       return (marks, (now - min(now, state.lastPollNanoseconds)) / 1_000_000)
     }
   }

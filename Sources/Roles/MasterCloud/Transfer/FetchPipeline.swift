@@ -170,7 +170,6 @@ struct FetchPipeline: Sendable {
     let mac = object.record.lastMac.suffix(sealed.count)
     guard
       shadows[0].stripes.upperBound < sharing.layout.stripes.upperBound
-        || !sharing.layout.erasedParts.isEmpty
         || sealed[(sealed.count - mac.count)...] == mac
     else { throw RPCError(.dataLoss, "the rebuilt object has a wrong seal", reason: .sealMismatch) }
     return sealed

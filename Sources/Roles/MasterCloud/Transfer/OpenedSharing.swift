@@ -55,9 +55,7 @@ extension StripeLayout {
   static let windowBytes = Int(FetchBatch.contentBytes)
 
   init(of record: ObjectRecord, threshold: Int) throws(ShadowError) {
-    try self.init(
-      parts: record.partBytes,
-      erased: record.erasedParts, threshold: threshold)
+    try self.init(parts: record.partBytes, threshold: threshold)
   }
 
   var firstWindow: Range<Int> { window(in: stripes) }
@@ -76,27 +74,4 @@ extension StripeLayout {
     }
   }
 
-  /// What a slave learns about the files in its shadow of an object.
-  ///
-  /// - Parameter time: when the object was stored, in milliseconds since 1970.
-  func contents(_ files: [ObjectFile], of site: String, on slave: String, storedAt time: UInt64)
-    -> ShadowContents
-  {
-    let random = Runtime.entropy
-    return ShadowContents(
-      files: files.filter { !$0.erased }.map { file in
-        ShadowFile(
-          name: ShadowName(id: file.fileID, site: site, slave: slave)
-            .make(storedAt: time, entropy: random),
-          ranges: [0, files.count].map {
-            ByteRange(bodyRange(of: stripes(ofPart: $0 + Int(file.number))))
-          })
-      })
-  }
-}
-
-extension ObjectRecord {
-  var erasedParts: Set<Int> {
-    Set(files.filter(\.erased).flatMap { [Int($0.number), Int(fileCount + $0.number)] })
-  }
 }

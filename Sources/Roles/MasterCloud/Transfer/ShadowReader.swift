@@ -226,12 +226,11 @@ struct ShadowReader: Sendable {
     return shadow.map(Arrival.shadow) ?? .corrupt
   }
 
-  /// Records a corrupt shadow, unless it was moved, deleted or overwritten meanwhile, which looks
+  /// Records a corrupt shadow, unless it was moved or deleted meanwhile, which looks
   /// the same here.
   private func recordCorrupt(_ placement: ShadowPlacement, _ sharing: OpenedSharing) async {
     let id = sharing.id
     guard (try? await state.shadow(named: placement.name, on: placement.slave)) != nil,
-      (try? await state.object(id.bytes))?.record.erasedParts == sharing.layout.erasedParts,
       bad.insert(placement.name, on: placement.slave)
     else { return }
     logger.error(

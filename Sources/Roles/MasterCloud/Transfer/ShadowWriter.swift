@@ -9,7 +9,7 @@ struct ShadowWriter: Sendable {
 
   /// Returns once the shadow is durable on the slave.
   func write(
-    _ body: ShadowBody, named name: [UInt8], contents: ShadowContents, to slave: String,
+    _ body: ShadowBody, named name: [UInt8], to slave: String,
     _ options: CallOptions
   ) async throws(RPCError) {
     var isOwnFault = false
@@ -17,7 +17,7 @@ struct ShadowWriter: Sendable {
       let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.putShadow, options)
       try await call.send(
         PutShadowHeader(
-          name: name, bodyBytes: UInt64(body.byteCount), mark: mark, contents: contents))
+          name: name, bodyBytes: UInt64(body.byteCount), mark: mark))
       var sent = 0
       while sent < body.byteCount {
         let piece: [UInt8]

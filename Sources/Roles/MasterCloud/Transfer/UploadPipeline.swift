@@ -73,7 +73,7 @@ struct UploadPipeline: Sendable {
     let placements = zip(nodes, UInt32(1)...).map { node, index in
       let name = ShadowName(id: id.bytes, site: record.site, slave: node)
       return ShadowPlacement(
-        index: index, slave: node, name: name.make(storedAt: Runtime.clock.wallMilliseconds()))
+        index: index, slave: node, name: name.make())
     }
     let upload = PendingUpload(objectID: id.bytes, epoch: epoch)
     active.insert(upload)
@@ -82,7 +82,8 @@ struct UploadPipeline: Sendable {
     // what was written.
     let begin = BeginUpload(
       objectID: id.bytes, epoch: epoch, placements: placements, site: record.site,
-      sealedBytes: record.sealedBytes, fileCount: record.fileCount)
+      sealedBytes: record.sealedBytes, fileCount: record.fileCount,
+      isRewrite: !draft.replaces.isEmpty)
     let begun = try await log.propose(.beginUpload(begin))
     try begun.check()
     if begun.existed { return nil }
@@ -90,7 +91,7 @@ struct UploadPipeline: Sendable {
       let macKey = SecretBytes(randomCount: ShadowCodec.macKeyBytes, entropy: entropy)
       let layout = try StripeLayout(of: record, threshold: sharing.threshold)
       let missing = try await write(
-        sealed, of: record, ShadowCodec(layout, objectID: id, epoch: epoch, macKey: macKey),
+        sealed, ShadowCodec(layout, objectID: id, epoch: epoch, macKey: macKey),
         placements, sharing,
         avoiding: failed, within: context)
       let reply = try await commit(
@@ -126,7 +127,7 @@ struct UploadPipeline: Sendable {
   ///
   /// - Returns: Placements whose shadows are missing, for repair.
   private func write(
-    _ sealed: ArrivingObject, of record: ObjectRecord, _ codec: ShadowCodec,
+    _ sealed: ArrivingObject, _ codec: ShadowCodec,
     _ placements: [ShadowPlacement],
     _ sharing: Sharing, avoiding failed: Set<String>, within context: CallContext
   ) async throws -> [ShadowPlacement] {
@@ -149,7 +150,7 @@ struct UploadPipeline: Sendable {
       if !sealed.isInMemory { group.addTask(operation: nextDrop) }
       for (offset, placement) in placements.enumerated() {
         group.addTask {
-          await Self.send(offset, of: feed, record, codec, placement, writer, options)
+          await Self.send(offset, of: feed, placement, writer, options)
         }
       }
       waiting: for await event in group {
@@ -230,15 +231,12 @@ struct UploadPipeline: Sendable {
   }
 
   private static func send(
-    _ offset: Int, of feed: ShadowFeed, _ record: ObjectRecord, _ codec: ShadowCodec,
+    _ offset: Int, of feed: ShadowFeed,
     _ placement: ShadowPlacement, _ writer: ShadowWriter, _ options: CallOptions
   ) async -> WriteEvent {
-    let contents = codec.layout.contents(
-      record.files, of: record.site, on: placement.slave,
-      storedAt: Runtime.clock.wallMilliseconds())
     do throws(RPCError) {
       try await writer.write(
-        feed.body(offset), named: placement.name, contents: contents, to: placement.slave, options)
+        feed.body(offset), named: placement.name, to: placement.slave, options)
       return .stored(offset: offset)
     } catch {
       await feed.close(offset)

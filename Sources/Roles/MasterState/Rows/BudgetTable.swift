@@ -14,8 +14,8 @@ struct BudgetTable: StateTable {
   func sums(with commit: RowCommit, at time: UInt64) throws -> CommitReply {
     guard let effects = commit.effects, effects != ChangeEffects() else { return CommitReply() }
     let earlier: CommitReply? = try database.message(
-      "SELECT sums FROM budgets WHERE site = ? AND caller = ? AND since > ?",
-      [.text(site), .blob(commit.caller), Self.periodBefore(time)]
+      "SELECT sums FROM budgets WHERE site = ? AND caller = ? AND since > ? AND since <= ?",
+      [.text(site), .blob(commit.caller), Self.periodBefore(time), Self.periodAfter(time)]
     )
     let old = earlier?.sums ?? ChangeEffects()
     let sums = ChangeEffects(
@@ -33,10 +33,17 @@ struct BudgetTable: StateTable {
 
   func keep(_ reply: CommitReply, of caller: [UInt8], at time: UInt64) throws {
     if reply.sums == nil { return }
-    try database.query("DELETE FROM budgets WHERE since <= ?", [Self.periodBefore(time)])
+    try database.query(
+      "DELETE FROM budgets WHERE since <= ? OR since > ?",
+      [Self.periodBefore(time), Self.periodAfter(time)])
     try database.query(
       "INSERT OR REPLACE INTO budgets VALUES (?, ?, ?, ?)",
       [.text(site), .blob(caller), .number(reply.sumsSinceMilliseconds), .blob(reply.encoded())])
+  }
+
+  /// Later sums come from a wrong date, and must not block their caller until then.
+  private static func periodAfter(_ time: UInt64) -> DatabaseValue {
+    .number(time.addingClamped(UInt64(periodMilliseconds)))
   }
 
   private static func periodBefore(_ time: UInt64) -> DatabaseValue {

@@ -7,7 +7,7 @@ import SQLite
 /// A commit that the present state accepts (docs/formats/replicated-log.md).
 ///
 /// The initializer only reads, and throws the refusal. So a commit applies wholly or not at all.
-struct CheckedCommit: StateTable {
+struct CheckedCommit: StateTable, CheckedUpload {
   let database: Database
   private let site: String
   private let commit: RowCommit
@@ -49,6 +49,8 @@ struct CheckedCommit: StateTable {
     try checkFileLabels()
     reply = try budgets.sums(with: commit, at: time)
   }
+
+  func date(_ record: inout ObjectRecord) { record.storedAtMilliseconds = time }
 
   func apply() throws -> Applied {
     var changed: Set<[UInt8]> = []

@@ -24,17 +24,33 @@ package struct RowHistory: StateTable {
     ) { $0.blob(0) }
   }
 
+  /// The dates of the changes that can be undone: the last days, and all that have replaced a kept
+  /// version. Such a change is outside these days after a downtime, a hold or a wrong date.
+  package func dates(undoDays: Int, at now: UInt64) throws -> ClosedRange<UInt64> {
+    var dates = [now - min(now, UInt64(undoDays) * 86_400_000), now + 86_400_000]
+    for order in ["ASC", "DESC"] where undoDays > 0 {
+      dates += try database.all(
+        "SELECT replaced_at FROM rows WHERE replaced_at > 0 ORDER BY replaced_at \(order) LIMIT 1",
+        []
+      ) { UInt64(clamping: $0.integer(0)) }
+    }
+    return (dates.min() ?? now)...(dates.max() ?? now)
+  }
+
   /// The next writes of one command, or of all.
-  package func writes(by command: [UInt8]?, at site: String, since: UInt64, after last: Write?)
+  package func writes(
+    by command: [UInt8]?, at site: String, since: UInt64, until: UInt64, after last: Write?
+  )
     throws -> [Write]
   {
     try database.all(
       """
       SELECT kind, id, written_at, number FROM rows
-      WHERE site = ? AND (written_at, number) > (?, ?) \(command == nil ? "" : "AND command = ?")
+      WHERE site = ? AND (written_at, number) > (?, ?) AND written_at <= ?
+        \(command == nil ? "" : "AND command = ?")
       ORDER BY written_at, number LIMIT \(Self.versionsAtOnce)
       """,
-      [.text(site), .number(last?.time ?? since), .integer(last?.number ?? 0)]
+      [.text(site), .number(last?.time ?? since), .integer(last?.number ?? 0), .number(until)]
         + (command.map { [.blob($0)] } ?? [])
     ) { Write(name: RowName($0), time: UInt64($0.integer(2)), number: $0.integer(3)) }
   }
@@ -59,7 +75,8 @@ package struct RowHistory: StateTable {
       ) { Former(name: RowName($0), site: $0.text(2), parent: $0.blob(3), number: $0.integer(4)) }
     }
     let expired = try select(
-      "replaced_at <= ? ORDER BY replaced_at, number", [.number(forget.replacedUntilMilliseconds)])
+      "replaced_after < ? ORDER BY replaced_after, number",
+      [.number(forget.replacedUntilMilliseconds)])
     guard expired.isEmpty, let key = forget.retiredKey, let collection = key.name.collection,
       collection.name == CollectionName.defaultName
     else { return expired }

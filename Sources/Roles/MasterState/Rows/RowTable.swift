@@ -80,12 +80,12 @@ package struct RowTable: StateTable {
       old.shared = []
       try database.query(
         """
-        UPDATE rows SET replaced_at = ?, body = ?
+        UPDATE rows SET replaced_at = ?, replaced_after = \(RunningTime.now), body = ?
         WHERE site = ? AND kind = ? AND id = ? AND version = ?
         """, [.number(max(1, time)), .blob(old.encoded())] + key(row.name) + [.number(old.version)])
     }
     try database.query(
-      "INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?)",
+      "INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?, 0)",
       key(row.name) + [
         .number(row.version), .blob(row.stated.parent), .blob(row.command),
         .number(UInt32(bigEndian: row.sealed, at: 1) ?? 0), .number(time), .blob(row.encoded()),

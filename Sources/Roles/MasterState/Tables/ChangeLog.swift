@@ -136,12 +136,13 @@ package struct ChangeLog: StateTable {
     var isCut = false
     // Send an object only at its last change. If that is after `last`, send it at every change,
     // because this reader will not get there. CROSS JOIN prevents SQLite from starting with
-    // `epochs`.
+    // `epochs`. A new object comes before those that it replaces, so a reader never lacks a file.
     try database.scan(
       """
       SELECT c.log_index, c.history, c.object_id, e.changed = c.log_index OR e.changed > ?2
       FROM changes c CROSS JOIN epochs e ON e.object_id = c.object_id
-      WHERE c.log_index > ?1 AND c.log_index <= ?2 ORDER BY c.log_index
+      WHERE c.log_index > ?1 AND c.log_index <= ?2
+      ORDER BY c.log_index, NOT EXISTS (SELECT 1 FROM objects o WHERE o.object_id = c.object_id)
       """, [.integer(Int64(clamping: mark.index)), .integer(Int64(clamping: last))]
     ) { (row) throws(DatabaseError) in
       // A position names an entry, so a page has all changes of its last one.

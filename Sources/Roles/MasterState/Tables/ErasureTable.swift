@@ -15,73 +15,80 @@ package struct ErasureTable: StateTable {
   }
 
   func apply(_ erase: EraseFiles) throws -> Applied {
-    var applied = Applied(outcome: LogOutcome())
-    // A restored key store may have given the number to another order since.
-    if let order = erase.order, let done = try self.order(order.number),
-      erase.completesOrder || done == order
-    {
-      return applied
+    if let order = erase.order {
+      let scope = ErasureScope(database: database, order: order)
+      if try !isComplete(order) { return try advance(scope) }
+      if erase.forgetsLists { try scope.forgetLists() }
+      return Applied(outcome: LogOutcome())
     }
-    let copies = try copies(erasedBy: erase)
-    let byObject = Dictionary(grouping: copies, by: \.objectID)
-    applied.changed = Set(byObject.keys)
-    for entry in try applied.changed.inOrder.compactMap(objectTable.entry) {
-      let files = byObject[entry.id, default: []].map(\.file)
-      if let order = erase.order { try note(files, of: entry, by: order) }
-      try fileTable.forget(files, of: entry, isOrdered: erase.order != nil)
+    let copies = try Set(erase.fileIDs).inOrder.flatMap(fileTable.copies(of:)).filter {
+      try $0.file.isKept && fileTable.wasRemoved($0, before: erase.removedUntilMilliseconds)
     }
-    if let order = erase.order, erase.completesOrder {
+    let event = AuditEvent(
+      action: "erased", files: Set(copies.map(\.file.fileID)).inOrder,
+      detail: "the removal can no longer be undone")
+    return Applied(
+      outcome: LogOutcome(), changed: try forget(copies, isOrdered: false),
+      erased: copies.isEmpty ? nil : event)
+  }
+
+  /// Erases the next files of an order, and completes it if none is left.
+  private func advance(_ scope: ErasureScope) throws -> Applied {
+    let order = scope.order
+    let isFirst = try !database.hasRow("erasures WHERE number = ?", [Self.value(order)])
+    for id in order.subjectIDs where try isFirst && scope.exists(id) {
+      for found in try [id] + scope.movedStudies(of: id).map(\.id) {
+        try note(found, in: id, by: order)
+      }
+    }
+    let copies = try scope.nextCopies()
+    let ids = Set(copies.map(\.file.fileID)).inOrder
+    let isLoss = try isLargePart(adding: ids.count) || isFirst && order.wholeSite
+    for copy in copies {
+      try note(copy.file.fileID, in: copy.objectID, by: order)
+      try exclusionTable.keepTombstones(of: copy.file, at: copy.site)
+    }
+    let changed = try forget(copies, isOrdered: true)
+    try objectTable.refresh(changed)
+    if try scope.nextCopies().isEmpty {
+      try scope.dropRows()
       try database.query(
         "INSERT INTO orders VALUES (?, ?)", [Self.value(order), .blob(order.encoded())])
-      if order.wholeSite {
-        try objectTable.refresh(applied.changed)
-        try rowTable(of: order.site).dropAll()
-      }
     }
-    if copies.isEmpty { return applied }
-    applied.erased = AuditEvent(
-      action: "erased", files: Set(copies.map(\.file.fileID)).inOrder,
-      detail: erase.order.map { "order \($0.number) of \($0.signers)" }
-        ?? "the removal can no longer be undone")
-    return applied
+    let extent =
+      order.wholeSite
+      ? ": the site \(order.site)"
+      : isLoss ? ": with earlier orders a large part of the archive" : ""
+    let event = AuditEvent(
+      action: "erased", files: ids, detail: "order \(order.number) of \(order.signers)\(extent)",
+      isAlarm: isFirst || isLoss, isLoss: isLoss)
+    return Applied(outcome: LogOutcome(), changed: changed, erased: event)
   }
 
-  private func copies(erasedBy erase: EraseFiles) throws -> [FileTable.Copy] {
-    var copies = try Set(erase.fileIDs).inOrder.flatMap(fileTable.copies(of:))
-    guard let order = erase.order else {
-      return copies.filter {
-        $0.file.isKept && !$0.file.isVisible
-          && $0.file.removedAtMilliseconds <= erase.removedUntilMilliseconds
-      }
-    }
-    for entry in try Set(erase.objectIDs).inOrder.compactMap(objectTable.entry)
-    where order.wholeSite {
-      copies += try fileTable.files(of: entry).map {
-        FileTable.Copy(objectID: entry.id, site: entry.site, file: $0)
-      }
-    }
-    // An order also reaches a file that has expired, because its bytes remain.
-    copies.removeAll { $0.file.erased || !order.covers($0.file.fileID, of: $0.site) }
-    if erase.completesOrder || order.wholeSite { return copies }
-    // An order that a slave has kept is old, and the file may have been stored again since.
-    return try copies.filter {
-      try objectTable.entry($0.objectID)?.storedAtMilliseconds ?? 0 <= order.orderedAtMilliseconds
-    }
+  /// Whether the orders since the last such answer have erased a tenth of all files, but at least
+  /// 20 and at most 10,000. So many small orders are noticed too.
+  private func isLargePart(adding count: Int) throws -> Bool {
+    let total = try siteTable.sites().reduce(0) { $0 + $1.files }
+    let sum = try database.meta("erased_files") + Int64(count)
+    let isLarge = sum >= min(max(20, total / 10), 10_000)
+    try database.setMeta("erased_files", isLarge ? 0 : sum)
+    return isLarge
   }
 
-  /// The files that the order covers, and has not erased in this state.
-  package func files(awaiting order: ErasureOrder) throws -> [[UInt8]] {
-    Set(try copies(erasedBy: EraseFiles(fileIDs: order.fileIDs, order: order)).map(\.file.fileID))
-      .inOrder
+  /// Returns the ids of their objects.
+  private func forget(_ copies: [FileTable.Copy], isOrdered: Bool) throws -> Set<[UInt8]> {
+    let byObject = Dictionary(grouping: copies, by: \.objectID)
+    for entry in try byObject.keys.inOrder.compactMap(objectTable.entry) {
+      try fileTable.forget(
+        byObject[entry.id, default: []].map(\.file), of: entry, isOrdered: isOrdered)
+    }
+    return Set(byObject.keys)
   }
 
-  private func note(_ files: [ObjectFile], of entry: ObjectEntry, by order: ErasureOrder) throws {
-    for file in files {
-      try database.query(
-        "INSERT OR IGNORE INTO erasures VALUES (?, ?, ?)",
-        [Self.value(order), .blob(entry.id), .blob(file.fileID)])
-      try exclusionTable.keepTombstones(of: file, at: entry.site)
-    }
+  private func note(_ id: [UInt8], in parent: [UInt8], by order: ErasureOrder) throws {
+    try database.query(
+      "INSERT OR IGNORE INTO erasures VALUES (?, ?, ?)",
+      [Self.value(order), .blob(parent), .blob(id)])
   }
 
   package func isComplete(_ order: ErasureOrder) throws(DatabaseError) -> Bool {
@@ -95,38 +102,36 @@ package struct ErasureTable: StateTable {
     ) { UInt64(bitPattern: $0.integer(0)) }
   }
 
-  package func order(_ number: UInt64) throws(DatabaseError) -> ErasureOrder? {
-    try database.first(
-      "SELECT body FROM orders WHERE number = ?", [.integer(Int64(bitPattern: number))]
-    ) { try? ErasureOrder(decoding: $0.blob(0)) } ?? nil
-  }
-
-  /// The next objects of which an order has erased something.
-  package func objectIDs(of order: ErasureOrder, after id: [UInt8], limit: Int)
-    throws(DatabaseError) -> [[UInt8]]
-  {
+  /// Some objects that still have bytes of the files that an order has erased.
+  package func objects(awaitedBy order: ErasureOrder) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
       """
-      SELECT DISTINCT object_id FROM erasures WHERE number = ? AND object_id > ?
-      ORDER BY object_id LIMIT ?
-      """, [Self.value(order), .blob(id), .integer(Int64(limit))]
+      SELECT DISTINCT object_id FROM erasures e CROSS JOIN objects USING (object_id)
+      WHERE e.number = ? LIMIT 10
+      """, [Self.value(order)]
     ) { $0.blob(0) }
   }
 
   /// What an order has erased.
-  package func outcome(of order: ErasureOrder) throws(DatabaseError) -> ErasureOutcome {
-    var unknown = Set(order.fileIDs)
-    try database.scan(
-      "SELECT file_id FROM erasures WHERE number = ?", [Self.value(order)]
-    ) { row in
-      unknown.remove(row.blob(0))
-      return !unknown.isEmpty
+  package func outcome(of order: ErasureOrder) throws -> ErasureOutcome {
+    var outcome = ErasureOutcome(number: order.number)
+    for id in order.subjectIDs {
+      let found = try database.all(
+        "SELECT file_id FROM erasures WHERE number = ? AND object_id = ?",
+        [Self.value(order), .blob(id)]
+      ) { $0.blob(0) }
+      if found.isEmpty { outcome.unknownIDs.append(id) }
+      outcome.movedStudies += try found.filter {
+        try $0 != id && rowTable(of: order.site).hasChild(.series, of: $0)
+      }
+      .prefix(100 - outcome.movedStudies.count)
     }
-    let count = try database.first(
-      "SELECT count(DISTINCT file_id) FROM erasures WHERE number = ?", [Self.value(order)]
-    ) { UInt64($0.integer(0)) }
-    return ErasureOutcome(
-      number: order.number, erasedFiles: count ?? 0,
-      unknownIDs: order.fileIDs.filter(unknown.contains))
+    // The ids of files begin with f.
+    outcome.erasedFiles =
+      try database.first(
+        "SELECT count(DISTINCT file_id) FROM erasures WHERE number = ? AND file_id >= x'f0'",
+        [Self.value(order)]
+      ) { UInt64($0.integer(0)) } ?? 0
+    return outcome
   }
 }

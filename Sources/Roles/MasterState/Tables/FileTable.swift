@@ -94,9 +94,20 @@ package struct FileTable: StateTable {
     try copies(named: name, at: site).contains(where: \.file.isVisible)
   }
 
+  /// Whether the copy was removed before this running time.
+  func wasRemoved(_ copy: Copy, before time: UInt64) throws -> Bool {
+    try database.hasRow(
+      """
+      files WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
+        AND removed_at > 0 AND removed_after < ?
+      """, [.blob(copy.objectID), .number(copy.file.number), .number(time)])
+  }
+
+  /// The kept files that were removed before this running time.
   package func removedFiles(until time: UInt64, limit: Int) throws -> [[UInt8]] {
     try database.all(
-      "SELECT file_id FROM files WHERE removed_at > 0 AND salt != x'' AND removed_at <= ? LIMIT ?",
+      "SELECT file_id FROM files WHERE removed_at > 0 AND salt != x'' AND removed_after < ?"
+        + " LIMIT ?",
       [.number(time), .number(limit)]
     ) { $0.blob(0) }
   }
@@ -117,7 +128,7 @@ package struct FileTable: StateTable {
   func insert(_ files: [ObjectFile], of entry: ObjectEntry) throws {
     for file in files {
       try database.query(
-        "INSERT INTO files VALUES (?, ?, ?, ?, ?, 0, 0)",
+        "INSERT INTO files VALUES (?, ?, ?, ?, ?, 0, 0, 0)",
         [
           .integer(entry.number), .number(file.number), .blob(file.fileID),
           .blob(file.instanceToken), .blob(file.salt),
@@ -129,7 +140,7 @@ package struct FileTable: StateTable {
   func toggle(_ copy: Copy, at time: UInt64) throws {
     try database.query(
       """
-      UPDATE files SET removed_at = ?
+      UPDATE files SET removed_at = ?, removed_after = \(RunningTime.now)
       WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
       """,
       [
@@ -141,7 +152,7 @@ package struct FileTable: StateTable {
   /// Deletes the salts, without which files cannot be decrypted, and their pictures. Labels go with
   /// the last copy of their file.
   ///
-  /// - Parameter isOrdered: the slaves will overwrite the files.
+  /// - Parameter isOrdered: an owner must write the object anew at once.
   func forget(_ files: [ObjectFile], of entry: ObjectEntry, isOrdered: Bool) throws {
     for file in files {
       try database.query(
@@ -156,10 +167,6 @@ package struct FileTable: StateTable {
     let numbers = Set(files.map(\.number))
     let old = try pictureTable.pictures(of: entry, withRegions: true)
     try pictureTable.replace(old, by: old.filter { !numbers.contains($0.file) }, of: entry)
-    // A move in progress may have copied the files.
-    if isOrdered, let epoch = try objectTable.epoch(of: entry.id) {
-      try moveTable.discardMoves(of: entry.id, epoch: epoch)
-    }
   }
 }
 

@@ -20,6 +20,8 @@ package struct KeyTable: StateTable {
     guard let new = keep.inventory else { return }
     if new.revision > (try inventory()?.revision ?? 0) {
       try database.setConsensus("key_inventory", new.encoded())
+      let versions = new.keys.filter { $0.kind == .threshold && $0.state == .open }.map(\.version)
+      if let newest = versions.max() { try database.setMeta("block_key", Int64(newest)) }
     }
     for key in new.keys where key.state != .open {
       try database.query("INSERT OR IGNORE INTO closed_keys VALUES (?, ?, ?)", key.id.values)
@@ -56,7 +58,8 @@ package struct KeyTable: StateTable {
         WHERE kind = ? AND scope = ? AND version = ? AND records > 0
         """, key.id.values
       ) { (row) throws(DatabaseError) in
-        usage.append(KeyUsage(key: key, records: UInt64(row.integer(0)), site: row.text(1)))
+        usage.append(
+          KeyUsage(key: key, records: UInt64(row.integer(0)), site: row.text(1)))
       }
     }
     return usage

@@ -66,6 +66,14 @@ package struct NameTable: StateTable {
     } ?? SubjectCounts()
   }
 
+  /// The next patient in the order of ids. Objects whose study is lost have the empty id.
+  package func patient(after id: [UInt8]?) throws -> [UInt8]? {
+    try database.first(
+      "SELECT name FROM names WHERE site = ? AND name >= ? AND name = patient ORDER BY 1 LIMIT 1",
+      [.text(site), .blob(id.map { $0 + [0] } ?? [])]
+    ) { $0.blob(0) }
+  }
+
   /// Ids of patients, studies and series. They are keyed hashes, so honest owners never reach the
   /// limit.
   func subjects(startingWith prefix: IDPrefix) throws -> [[UInt8]] {

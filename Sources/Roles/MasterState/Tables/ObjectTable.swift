@@ -23,6 +23,19 @@ package struct ObjectTable: StateTable {
       from: "objects o WHERE object_id > ? ORDER BY object_id LIMIT ?", [.blob(id), .number(limit)])
   }
 
+  /// The site's next object with a visible file in the order of ids, or else its first one.
+  package func visibleObject(of site: String, near id: [UInt8]) throws -> [UInt8]? {
+    // Without objects of the site, the queries below would read those of all others.
+    guard try fileCounts().contains(where: { $0.key.site == site && $0.value > 0 }) else {
+      return nil
+    }
+    let source = """
+      objects o WHERE object_id > ? AND +site = ? AND visible > 0 ORDER BY object_id LIMIT 1
+      """
+    return try entries(from: source, [.blob(id), .text(site)]).first?.id
+      ?? entries(from: source, [.blob([0]), .text(site)]).first?.id
+  }
+
   /// Reads only the index.
   func ids(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
@@ -61,10 +74,7 @@ package struct ObjectTable: StateTable {
 
   package func object(of entry: ObjectEntry) throws -> StoredObject? {
     guard let sharing = try placementTable.sharing(of: entry.id) else { return nil }
-    var record = try record(of: entry)
-    if entry.keptFiles < record.fileCount {
-      record.files = try fileTable.files(of: entry).filter(\.erased)
-    }
+    let record = try record(of: entry)
     return StoredObject(
       record: record, epoch: sharing.epoch, encryptedThreshold: sharing.encryptedThreshold,
       placements: sharing.places.map {
@@ -89,12 +99,20 @@ package struct ObjectTable: StateTable {
   // MARK: Changes
 
   /// Adds an object. It counts after its rows are written and ``refresh(_:)`` is called.
-  package func insert(_ record: ObjectRecord, in series: [UInt8], epoch: UInt32, threshold: [UInt8])
+  ///
+  /// - Parameter number: the least number of its entry.
+  package func insert(
+    _ record: ObjectRecord, in series: [UInt8], epoch: UInt32, threshold: [UInt8], number: Int64 = 0
+  )
     throws
   {
     try database.query(
-      "INSERT INTO objects VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, x'', x'', x'', 0, '', 0, 0, x'')",
+      """
+      INSERT INTO objects VALUES (max(?, (SELECT coalesce(max(number), 0) + 1 FROM objects)),
+        ?, ?, ?, ?, ?, ?, ?, ?, x'', x'', x'', 0, '', 0, 0, x'')
+      """,
       [
+        .integer(number),
         .blob(record.objectID), .text(record.site), .number(epoch), .blob(threshold),
         .number(record.sealedBytes), .number(record.storedAtMilliseconds), .blob(series),
         .blob(record.tokens.flatMap { $0 }),

@@ -19,7 +19,7 @@ package struct SiteTable: StateTable {
 
   /// Returns the refusal if the upload would exceed the site's quota, else nil.
   func quotaRefusal(_ begin: BeginUpload) throws(DatabaseError) -> LogOutcome? {
-    guard let usage = try sites(named: begin.site).first else { return nil }
+    guard !begin.isRewrite, let usage = try sites(named: begin.site).first else { return nil }
     let files = usage.files + usage.pendingFiles
     if usage.maximumFiles > 0, files + UInt64(max(1, begin.fileCount)) > usage.maximumFiles {
       return LogOutcome(

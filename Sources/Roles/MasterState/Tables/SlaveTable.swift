@@ -37,7 +37,7 @@ package struct SlaveTable: StateTable {
     return LogOutcome()
   }
 
-  private func set(
+  func set(
     _ node: String, to slave: SlaveAddress?, configured: SlaveAddress?
   ) throws(DatabaseError) {
     try database.query(

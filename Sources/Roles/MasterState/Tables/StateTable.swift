@@ -20,6 +20,9 @@ extension StateTable {
   package var slaveTable: SlaveTable { SlaveTable(database: database) }
   package var rowHistory: RowHistory { RowHistory(database: database) }
   package var exclusionTable: ExclusionTable { ExclusionTable(database: database) }
+  package var blockTable: BlockTable { BlockTable(database: database) }
+  package var checkpoints: Checkpoints { Checkpoints(database: database) }
+  package var rewrites: RewriteCandidates { RewriteCandidates(database: database) }
   package var uploadTable: UploadTable { UploadTable(database: database) }
 
   package func rowTable(of site: String) -> RowTable { RowTable(database: database, site: site) }
@@ -40,6 +43,8 @@ struct Applied {
   var outcome: LogOutcome?
   /// The objects whose files, pictures or rows have changed.
   var changed: Set<[UInt8]> = []
+  /// An object with another threshold or shadow. Its site must open it again.
+  var reshared: [UInt8]?
   /// What the entry has deleted for good.
   var erased: AuditEvent?
 }

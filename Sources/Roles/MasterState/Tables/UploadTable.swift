@@ -35,11 +35,12 @@ package struct UploadTable: StateTable {
       [.blob(record.objectID), .blob(commit.requestID(at: record.site))])
   }
 
-  private func checked(_ upload: CommitUpload, at time: UInt64) throws -> CheckedCommit {
+  private func checked(_ upload: CommitUpload, at time: UInt64) throws -> any CheckedUpload {
     let record = upload.record ?? ObjectRecord()
     if let entry = try objectTable.entry(record.objectID), entry.site != record.site {
       throw RPCError(.idTaken, "another site's object has this id")
     }
+    if !upload.replaces.isEmpty { return try Replacement(upload, at: time, in: database) }
     return try CheckedCommit(
       upload.commit ?? RowCommit(), of: record.site, storing: record,
       overridesErasure: upload.overridesErasure, at: time, in: database)
@@ -83,7 +84,7 @@ package struct UploadTable: StateTable {
     try database.query(
       "DELETE FROM uploads WHERE object_id = ? AND epoch = ?", [.blob(id), .number(upload.epoch)])
     guard database.changes == 1 else { throw RPCError(.uploadSwept, "the upload was aborted") }
-    let commit: CheckedCommit
+    let commit: any CheckedUpload
     do {
       try keyTable.requireOpen([KeyID(sealing: upload.encryptedThreshold)])
       commit = try checked(upload, at: time)
@@ -92,7 +93,7 @@ package struct UploadTable: StateTable {
       try placementTable.discardPlacements(of: id, epoch: upload.epoch)
       throw refusal
     }
-    record.storedAtMilliseconds = time
+    commit.date(&record)
     try objectTable.insert(
       record, in: commit.series, epoch: upload.epoch, threshold: upload.encryptedThreshold)
     // The commit has the last word about the places.
@@ -117,6 +118,15 @@ package struct UploadTable: StateTable {
     // If the upload committed or was aborted before, its placements must stay.
     if database.changes == 1 { try placementTable.discardPlacements(of: id, epoch: epoch) }
   }
+}
+
+/// What takes effect together with a new object.
+protocol CheckedUpload {
+  var series: [UInt8] { get }
+  /// Sets the times of storing.
+  func date(_ record: inout ObjectRecord)
+  /// Runs after the object is inserted.
+  func apply() throws -> Applied
 }
 
 extension RowCommit {

@@ -66,7 +66,8 @@ struct BucketSweep {
     return try segments.count { segment in
       guard let upload = segment.file.state.upload else { return false }
       let isLost = sizes[upload.name.segmentKey] != segment.sizeBytes
-      segment.file.setSuspect(isLost)
+      // A local segment stays suspect until its next upload, because a scrub may have found rot.
+      if isLost || !segment.file.isLocal { segment.file.setSuspect(isLost) }
       if !isLost, sizes[upload.name.markKey] == nil {
         try files.putMark(upload, of: segment, into: bucket)
       }

@@ -17,8 +17,8 @@ from cluster.lab.harness import ROOT, DevCluster, Failure
 STEPS = {
     step.__name__: step
     for step in (
-        storage.minio, queries.queries, storage.sizes, storage.repair, large.large,
-        precision.precision, hospital.hospital, kills.kills)
+        storage.minio, queries.queries, storage.sizes, storage.singly, storage.rebuild,
+        storage.repair, large.large, precision.precision, hospital.hospital, kills.kills)
 }
 
 

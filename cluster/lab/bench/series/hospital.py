@@ -1,16 +1,22 @@
 """The step that measures a master and a user's daemon with the records of a whole hospital."""
 
+import contextlib
+import shutil
+import sqlite3
 import statistics
 import time
 
 from cluster.lab.bench import machine
 from cluster.lab.bench.series import slices
+from cluster.lab.bench.series.storage import ask, rebuild_master, state_bytes
 from cluster.lab.eval.paper.calls import connect
 from cluster.lab.harness import wait_for
 
 SLICES = 250
 QUERIES = 9
-# Filling and backup take longer than other commands may.
+# The hospital has stored its series in ten years.
+DAYS = 3650
+# Filling and restoring take longer than other commands may.
 LONG_SECONDS = 7200
 
 
@@ -43,18 +49,58 @@ def _start(run, cluster, key, text):
     run.report(key, f"seconds until the user has all series, {text}", _seconds(start))
 
 
+def _written_since(cluster, sequence):
+    return ask(cluster, f"total(size) FROM blocks WHERE sequence > {sequence}")
+
+
+def _checkpoint(cluster):
+    """Makes a checkpoint due, waits until the slaves have it, and returns its bytes."""
+    cluster.dev("down")
+    last = ask(cluster, "max(sequence) FROM blocks")
+    with contextlib.closing(sqlite3.connect(cluster.folder / "state/mcs-1/state.sqlite")) as state:
+        state.execute("REPLACE INTO meta VALUES ('unchecked_blocks', 1000000)")
+        state.commit()
+    cluster.up()
+    cluster.dev("kill", "mu-1")
+    is_done = (f"count(*) FROM meta WHERE key = 'forgotten_through' AND value >= {last}"
+               " AND NOT EXISTS (SELECT 1 FROM outbox)")
+    wait_for("the checkpoint", lambda: ask(cluster, is_done), pause=2, seconds=LONG_SECONDS)
+    return _written_since(cluster, last)
+
+
+def _day(run, cluster, sources):
+    """Stores the series of one day, and labels as many old ones."""
+    count = max(1, run.options.hospital // DAYS)
+    last = ask(cluster, "max(sequence) FROM blocks")
+    old = ask(cluster, "group_concat(lower(hex(series))) FROM"
+              f" (SELECT series FROM objects ORDER BY object_id LIMIT {count})")
+    for series in old.split(","):
+        # The master distrusts the slaves, because they lack the synthetic shadows.
+        for slave in cluster.folder.glob("state/scs-*"):
+            cluster.command("admin", "node", "activate", slave.name)
+        cluster.command("upload", *slices.write(sources, run.scratch / "new", SLICES))
+        shutil.rmtree(run.scratch / "new")
+        cluster.command("label", series, "reviewed=yes")
+    run.report("day_mb", f"MB of journal for {count} new and {count} labelled series",
+               _written_since(cluster, last) / 1e6)
+    run.report("checkpoint_mb", "MB of a checkpoint after that day", _checkpoint(cluster) / 1e6)
+    run.report("journal_gb", "GB of journal on each slave", _written_since(cluster, 0) / 1e9)
+
+
 def hospital(run):
     sources = slices.real(run.options.series)
     # A nearly empty slice at the end would go into a second object.
     paths = slices.write(sources[len(sources) // 2 :][:1], run.scratch / "series", SLICES)
-    with run.cluster("--masters", 1, "--no-repair") as cluster:
+    with run.cluster("--masters", 1, "--slaves", 3, "--no-repair") as cluster:
         cluster.command("upload", *paths)
         cluster.sfmedir(
             "bench", "fill", "--dir", cluster.folder, "--series", run.options.hospital,
             program="sfmedir-lab", seconds=LONG_SECONDS)
-        size = (cluster.folder / "state/mcs-1/state.sqlite").stat().st_size
+        _checkpoint(cluster)
+        cluster.dev("down")
+        size = state_bytes(cluster)
         run.report("state_gb", f"GB of a master with {run.options.hospital:,} series", size / 1e9)
-        (cluster.folder / "state/mu-1/pictures.index").unlink()
+        (cluster.folder / "state/mu-1/pictures.index").unlink(missing_ok=True)
         _start(run, cluster, "listing_seconds", "from the master")
         cluster.dev("down")
         _start(run, cluster, "start_seconds", "from its disk")
@@ -71,8 +117,9 @@ def hospital(run):
         for node, name in (("mcs-1", "master"), ("mu-1", "user")):
             mib = machine.resident_kib(cluster.pid(node)) / 1024
             run.report(f"{name}_mib", f"MiB of the {name}", mib)
-        key = run.scratch / "safe.key"
-        cluster.command("admin", "backup", "--make-key", key)
-        run.report("backup_seconds", "seconds for a backup", _seconds(lambda: cluster.command(
-            "admin", "backup", "--out", run.scratch / "backup", "--to", f"{key}.pub",
-            seconds=LONG_SECONDS)))
+        _day(run, cluster, paths)
+        restored = rebuild_master(cluster, seconds=LONG_SECONDS)
+        run.report("restore_seconds", "seconds to restore the master", restored["seconds"],
+                   detail=f"{restored['files']:,} files")
+        run.report("restore_mib", "MiB of that restore", restored["mib"])
+        run.report("restore_gb", "GB that it reads", restored["read_bytes"] / 1e9)

@@ -12,6 +12,7 @@ import pydicom
 
 from cluster.chaos.disks import compile_library
 from cluster.lab.bench.series import slices
+from cluster.lab.erasures import NO_DELAY, finish_erasures
 from cluster.lab.harness import Failure
 
 SLICES = 6
@@ -37,19 +38,25 @@ class _Trial:
         self._environment = {"LD_PRELOAD": str(library), "KILL_AT_SYNC_FILE": str(path)}
         self._shadow_limit = float("inf")
         cluster.dev("down")
+        (cluster.folder / "config/scs.add.toml").write_text(NO_DELAY)
         self._heal()
 
-    def _heal(self):
+    def _start(self):
         self._cluster.up(environment=self._environment, check=False)
-        self._cluster.command("status", "--wait", 120)
+
+    def _heal(self):
+        self._start()
+        self._cluster.wait_until_working("erased", "mass removal")
 
     def _interrupted(self, victim, step, *words):
         """Returns the command's lines, and whether it has lasted until this step."""
         if victim == "leader":
-            status = self._cluster.command("status")
+            status = self._cluster.command("status", check=False)
             victim = next(line["node"] for line in status if line.get("leads"))
         PLAN.pack_into(self._plan, 0, step, self._cluster.pid(victim))
         lines = self._cluster.command(*words, "--timeout", 5, check=False)
+        if "--erase" in words:
+            finish_erasures(self._cluster, meanwhile=self._start)
         left, _ = PLAN.unpack(self._plan)
         self._plan[:4] = bytes(4)
         self._heal()
@@ -86,7 +93,7 @@ class _Trial:
         for _ in range(10):
             with contextlib.suppress(FileNotFoundError):
                 paths = self._cluster.folder.glob("state/scs-*/segments/*")
-                return {path: path.read_bytes() for path in paths}
+                return {path: path.read_bytes() for path in paths if not path.is_dir()}
         raise Failure("the segments keep changing")
 
     def _store_and_watch(self):
@@ -113,10 +120,9 @@ class _Trial:
 
         erased = str(paths.pop(2))
         [image] = (line["image_id"] for line in lines if line.get("path") == erased)
-        _, was_killed = self._interrupted(victim, step, "rm", "--erase", "--wait", image)
-        receipt = self._cluster.command("rm", "--erase", "--wait", image, check=False)
-        _require(pieces_left(3) == SLAVES, "the bytes of the next slice are not found")
-        _require(not pieces_left(2), f"a slave has erased bytes after {receipt}")
+        _require(pieces_left(2) == SLAVES, "the bytes of the slice are not found")
+        _, was_killed = self._interrupted(victim, step, "rm", "--erase", image)
+        _require(not pieces_left(2), "a slave has erased bytes")
         _require(self._stored(paths) == set(paths), "an erasure has changed other files")
         return was_killed
 
@@ -124,8 +130,8 @@ class _Trial:
 def kills(run):
     with run.cluster("--slaves", SLAVES) as cluster:
         trial = _Trial(run, cluster)
-        for work, victims in ((trial.erase, "scs-1 leader"), (trial.store, "mo-1 leader scs-1")):
-            for victim in victims.split():
+        for work in (trial.erase, trial.store):
+            for victim in ("mo-1", "leader", "scs-1"):
                 if run.options.victim not in (None, victim):
                     continue
                 for step in itertools.count(1):

@@ -3,13 +3,18 @@
 import contextlib
 import shutil
 import sqlite3
+import sys
 
 from cluster.lab.bench.series import slices
 from cluster.lab.bench.series.meter import Meter, compare, nodes
 from cluster.lab.bench.series.object_store import ObjectStore
-from cluster.lab.harness import Failure, wait_for
+from cluster.lab.harness import Failure, json_lines, processes, timed, wait_for
 
 SLICES = 300
+# A process of its own, because the kernel keeps only the largest peak of all children.
+PRINT_PEAK_KIB = """import resource, subprocess, sys
+subprocess.run(sys.argv[1:], check=True)
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"""
 
 
 def _fetch(cluster, paths, out):
@@ -48,13 +53,13 @@ def _slaves(cluster, key):
     return {line["node"]: line[key] for line in lines if line["type"] == "slave"}
 
 
-def _ask(cluster, selection):
+def ask(cluster, selection):
     with contextlib.closing(sqlite3.connect(cluster.folder / "state/mcs-1/state.sqlite")) as state:
         return state.execute(f"SELECT {selection}").fetchone()[0]
 
 
-def _state_bytes(cluster):
-    return _ask(
+def state_bytes(cluster):
+    return ask(
         cluster, "(page_count - freelist_count) * page_size"
         " FROM pragma_page_count, pragma_freelist_count, pragma_page_size")
 
@@ -73,22 +78,58 @@ def _store_series(run, cluster, *options, **kind):
 def sizes(run):
     count = SLICES * run.options.rounds
     with run.cluster("--slaves", 20) as cluster:
-        state = _state_bytes(cluster)
+        state = state_bytes(cluster)
         for key, text, goal in (("real", "real slices", 0.7), ("random", "random pixels", 1.7)):
             before = sum(_slaves(cluster, "stored_bytes").values())
             total = _store_series(run, cluster, random_pixels=key == "random")
             stored = sum(_slaves(cluster, "stored_bytes").values()) - before
             run.report(f"stored_{key}", f"stored bytes for each byte, {text}", stored / total, goal)
-        each = (_state_bytes(cluster) - state) / (2 * count)
+        each = (state_bytes(cluster) - state) / (2 * count)
         run.report("master_bytes", "a master's bytes for each slice", each, 300)
     if not run.options.encoder:
         return
     with run.cluster("--encoder", run.options.encoder) as cluster:
-        state, meter = _state_bytes(cluster), Meter(nodes(cluster))
+        state, meter = state_bytes(cluster), Meter(nodes(cluster))
         cost = meter.by_role(lambda: _store_series(run, cluster, "--wait"), count)
         run.report("encoder_ms", "ms to store a slice, with the encoder", sum(cost.values()))
-        each = (_state_bytes(cluster) - state) / count
+        each = (state_bytes(cluster) - state) / count
         run.report("master_bytes_encoder", "a master's bytes for each slice, with it", each, 300)
+
+
+def singly(run):
+    paths = slices.write(slices.real(run.options.series), run.scratch / "series", SLICES)
+    with run.cluster() as cluster:
+        for path in paths:
+            cluster.command("upload", path)
+        # The owner merges a series when it has been quiet for ten minutes.
+        objects = wait_for("the merge", lambda: ask(cluster, "count(*) FROM objects"),
+                           until=lambda count: count < SLICES, lasting=120, seconds=1800, pause=5)
+        _fetch(cluster, paths, run.scratch / "fetched")
+        run.report("objects", f"objects of {SLICES} slices that came one by one", objects, 5)
+
+
+def rebuild_master(cluster, **limit):
+    """Restores a deleted master. Returns the summary, with `seconds` and `mib`."""
+    cluster.dev("down")
+    shutil.rmtree(cluster.folder / "state/mcs-1")
+    seconds, done = timed(
+        processes.run, sys.executable, "-c", PRINT_PEAK_KIB, cluster.programs / "sfmedir",
+        "restore", *cluster.folder.glob("state/scs-*"), "--key", cluster.sheet, "--json",
+        "--master", cluster.folder / "config/mcs-1.toml", **limit)
+    *_, summary, kib = json_lines(done.stdout)
+    return summary | {"seconds": seconds, "mib": kib / 1024}
+
+
+def rebuild(run):
+    with run.cluster("--encoder", run.options.encoder or "none") as cluster:
+        _store_series(run, cluster, "--wait")
+        stored = sum(_slaves(cluster, "stored_bytes").values())
+        summary = rebuild_master(cluster)
+        if summary["files"] != SLICES * run.options.rounds:
+            raise Failure(f"the restored master has {summary['files']} files")
+        read = summary["read_bytes"]
+        run.report("rebuild_percent", "% of the stored bytes that a restore of the masters reads",
+                   100 * read / stored, 1, f"{read:,} of {stored:,}")
 
 
 def _repair(run, before):
@@ -97,7 +138,7 @@ def _repair(run, before):
         _store_series(run, cluster)
         shadows = _slaves(cluster, "shadows")
         victim = max(shadows, key=shadows.get)
-        slices_of_shadow = SLICES * run.options.rounds / _ask(cluster, "count(*) FROM epochs")
+        slices_of_shadow = SLICES * run.options.rounds / ask(cluster, "count(*) FROM epochs")
         meter = Meter({node: pid for node, pid in nodes(cluster).items() if node != victim})
 
         def repaired():

@@ -1,0 +1,142 @@
+import Base
+import Enrollment
+import KeyControl
+import Keys
+import MasterState
+import Messages
+import SegmentStore
+import Terminal
+
+/// An archive as the slaves' folders and buckets have it (docs/design/archive.md, section 6).
+///
+/// It needs no daemon and no certificate, and changes nothing at the sources. All calls block.
+package final class Archive {
+  package let keyStore: RestoredKeyStore
+  package let findings: Findings
+  /// When the last change that counts arrived at the slaves.
+  package private(set) var endMilliseconds: UInt64 = 0
+  let keys: KeyRing
+  let index: RecordIndex
+  let workFolder: String
+  /// Whether all slaves of the cluster are among the sources.
+  private(set) var hasAllSlaves = false
+  private let sources: [SlaveSource]
+  private let reader: JournalReader
+  private let lock: any DiskLock
+
+  /// Opens the root.
+  ///
+  /// - Parameter workFolder: keeps what a second run need not do again. It gets only what masters
+  ///   may know.
+  package init(
+    _ sources: [SlaveSource], key: RecoveryKey, before: UInt64?, workFolder: String,
+    findings: Findings
+  ) throws {
+    let isNew = !Runtime.disk.exists(workFolder)
+    try Runtime.disk.createDirectories(workFolder)
+    guard let lock = try Runtime.disk.lock(workFolder + "/lock") else {
+      throw CommandFailure(
+        .temporary, "another command is using \(workFolder)", advice: "wait until it has finished")
+    }
+    self.lock = lock
+    self.sources = sources
+    self.workFolder = workFolder
+    self.findings = findings
+    index = try RecordIndex(path: workFolder + "/records.sqlite", findings: findings)
+    reader = JournalReader(index: index, before: before, findings: findings)
+    do {
+      for source in sources { try index.add(source.journal) }
+      keyStore = try reader.keyStore(opening: key)
+    } catch {
+      if isNew { try? Runtime.disk.removeTree(workFolder) }
+      throw error
+    }
+    keys = keyStore.ring
+  }
+
+  package var readBytes: UInt64 { index.readBytes.withLock { $0 } }
+  package var statePath: String { stateFolder + "/state.sqlite" }
+  private var stateFolder: String { workFolder + "/state" }
+
+  /// Builds the masters' state at ``statePath``. Reads no shadows.
+  package func buildState() throws -> StateMachine {
+    let end = try reader.end(keys: keys)
+    endMilliseconds = end.arrival
+    try prepareFolder(for: end)
+    let staged = try StagedFacts(path: stateFolder + "/facts.sqlite")
+    defer { staged.close() }
+    let problems = findings.problems
+    try reader.read(from: end.origin.last, keys: keys, into: staged)
+    // The next run may find the missing blocks, and must then start again.
+    if findings.problems > problems { try Runtime.disk.removeDurably(stateFolder + "/plan") }
+    let builder = try StateBuilder(path: statePath)
+    let total = try staged.count()
+    while try builder.step(from: staged) {
+      try Task.checkCancellation()
+      let built = try builder.builtFacts()
+      findings.progress.show("building the index: \(built) of \(total) facts")
+    }
+    try builder.finish(staged, as: end.origin, keeping: end.objections, keys: keys)
+    if case let count = try builder.unusableFacts(), count > 0 {
+      findings.report(
+        "left out: \(Units.count(count, "fact")) of the journal, incomplete or invalid")
+    }
+    if case let missing = try builder.keyTable.missing(in: keys), !missing.isEmpty {
+      findings.report(missing.missingKeysText)
+    }
+    try judgeSources(
+      slaves: builder.slaveTable.roster().inUse.count, copies: Int(end.origin.copies))
+    return builder.machine
+  }
+
+  /// Discards the work for another end of the journal.
+  private func prepareFolder(for end: JournalReader.End) throws {
+    let origin = end.origin
+    let plan = Array(
+      "\(Build.version) \(origin.last.bytes.hex) \(origin.generation) \(origin.highestSequence)\n"
+        .utf8)
+    guard (try? Runtime.disk.read(stateFolder + "/plan", maximumBytes: 1024)) != plan else {
+      return findings.remark("continuing an interrupted run")
+    }
+    try Runtime.disk.removeTree(stateFolder)
+    try Runtime.disk.createDirectories(stateFolder)
+    try Runtime.disk.write(plan, to: stateFolder + "/plan")
+  }
+
+  private func judgeSources(slaves: Int, copies: Int) {
+    let partial = partialFolders().map(\.identity)
+    let present = index.journals.subtracting(partial).count
+    hasAllSlaves = present >= slaves
+    let text = "the sources have the journal of \(present) of \(slaves) slaves"
+    if slaves - present >= max(2, copies) {
+      findings.report(text + "; only the others may have the last changes")
+    } else if !hasAllSlaves {
+      findings.remark(text + ", which is enough")
+    }
+  }
+
+  /// The folders that have moved segments to a bucket which is no source.
+  private func partialFolders() -> [StoreCopy] {
+    let whole = Set(index.stores.filter { $0.evictedSegments == 0 }.map(\.identity))
+    return index.stores.filter { !whole.contains($0.identity) }
+  }
+
+  /// Lists the shadows. It follows the journal, because a running slave gets a shadow before its
+  /// block.
+  func listShadows() throws {
+    for origin in sources.compactMap(\.shadows) { try index.add(origin) }
+    for store in partialFolders() {
+      hasAllSlaves = false
+      findings.report(
+        "\(store.origin.name) has moved segments to its bucket; name the slave's configuration",
+        ["source": .string(store.origin.name)])
+    }
+  }
+
+  /// Deletes the work folder.
+  package func close() throws {
+    findings.progress.end()
+    try Runtime.disk.removeTree(workFolder)
+    lock.release()
+  }
+}

@@ -1,0 +1,123 @@
+import Base
+import MasterState
+import Messages
+import SQLite
+import SegmentStore
+import Terminal
+
+/// Reads all bytes of an archive, or a part of them, and opens its files.
+package struct ArchiveCheck {
+  /// One of several parts, which together cover all segments and patients.
+  package struct Part: Sendable {
+    package let number: UInt64
+    package let count: UInt64
+
+    /// Reads a text such as "3/12".
+    package init?(_ text: String) {
+      let numbers = text.split(separator: "/", omittingEmptySubsequences: false).map {
+        UInt64($0) ?? 0
+      }
+      guard numbers.count == 2, numbers[0] >= 1, numbers[0] <= numbers[1] else { return nil }
+      number = numbers[0]
+      count = numbers[1]
+    }
+  }
+
+  private let walk: FileWalk
+  private let part: Part?
+  /// The segments and patients that an interrupted run has found sound.
+  private let passed: Database
+  private var findings: Findings { walk.archive.findings }
+
+  /// An older result says too little about the bytes of today.
+  private static let validMilliseconds: Int64 = 30 * 86_400_000
+
+  package init(_ archive: Archive, _ state: StateMachine, part: Part?) throws {
+    walk = try FileWalk(archive, state, isCheck: true)
+    self.part = part
+    passed = try Database(path: archive.workFolder + "/passed.sqlite")
+    try passed.execute(
+      """
+      PRAGMA wal_autocheckpoint = 1000;
+      CREATE TABLE IF NOT EXISTS passed (name TEXT PRIMARY KEY, files INTEGER, at INTEGER)
+      """)
+    try passed.query(
+      "DELETE FROM passed WHERE abs(at - ?) > ?", [Self.now, .integer(Self.validMilliseconds)])
+    if let since = try passed.first("SELECT min(at) FROM passed", [], { $0.integer(0) }), since > 0
+    {
+      findings.remark(
+        "skipping what an interrupted check has read since "
+          + Units.time(milliseconds: UInt64(since))
+      )
+    }
+  }
+
+  private static var now: DatabaseValue { .integer(Int64(Runtime.clock.wallMilliseconds())) }
+
+  private func covers(_ value: UInt64) -> Bool {
+    part.map { value % $0.count == $0.number - 1 } ?? true
+  }
+
+  package func run() async throws {
+    for store in walk.archive.index.stores {
+      for (place, file) in store.files.enumerated() where covers(file.identifier) {
+        findings.progress.show(
+          "reading \(printable(store.origin.name)): segment \(place + 1) of \(store.files.count)")
+        try await once("\(store.identity.hex) \(store.origin.name)/\(file.name) \(file.sizeBytes)")
+        { verify(file, in: store) }
+      }
+    }
+    for site in try walk.state.sitesWithRows() {
+      for kind in [RowKind.consent, .list, .setting] {
+        try walk.forEachRow(kind, at: site) { _ in }
+      }
+      try await walk.forEachPatient(of: site) { patient in
+        guard covers(UInt64(bigEndian: patient, at: 8) ?? 0) else { return }
+        let objects = try walk.state.nameTable(of: site).matches(of: patient).flatMap(\.objectID)
+        try await once(sha256(objects).hex) {
+          try await walk.forEachFile(of: patient, at: site) { try await $0.read { _ in } }
+        }
+      }
+    }
+  }
+
+  /// Runs a step unless it has passed before.
+  private func once(_ name: String, _ step: () async throws -> Void) async throws {
+    try Task.checkCancellation()
+    if let files = try passed.first(
+      "SELECT files FROM passed WHERE name = ?", [.text(name)], { $0.integer(0) })
+    {
+      findings.files += Int(files)
+      return
+    }
+    let problems = findings.problems
+    let files = findings.files
+    try await step()
+    guard findings.problems == problems else { return }
+    try passed.query(
+      "INSERT INTO passed VALUES (?, ?, ?)",
+      [.text(name), .integer(Int64(findings.files - files)), Self.now])
+  }
+
+  private func verify(_ file: StoreCopy.File, in store: StoreCopy) {
+    let source = store.origin.name
+    let result = Result { try store.damage(in: file) }
+    // A compaction verifies all that it copies.
+    if (try? result.get())?.isEmpty == true || store.hasReplaced(file) { return }
+    switch result {
+    case .failure(let error):
+      findings.report("\(error)", ["source": .string(source), "file": .string(file.name)])
+    case .success(let found):
+      for damage in found {
+        findings.report(
+          "\(source)/\(damage.file): damage in the \(damage.bytes.count) bytes"
+            + " at \(damage.bytes.lowerBound)",
+          [
+            "source": .string(source), "file": .string(damage.file),
+            "offset": JSONValue(damage.bytes.lowerBound),
+            "size_bytes": JSONValue(damage.bytes.count),
+          ])
+      }
+    }
+  }
+}

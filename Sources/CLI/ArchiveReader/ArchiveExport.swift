@@ -1,0 +1,111 @@
+import Base
+import ClusterClient
+import ImagePipeline
+import MasterState
+import Messages
+
+/// Writes a site's files, labels, objections and lists as an export (docs/formats/export.md).
+///
+/// It holds the files of one patient in memory. A second run keeps the files that are complete.
+package final class ArchiveExport {
+  private let walk: FileWalk
+  private let site: String
+  private let folder: String
+  private let naming: SiteNaming?
+  private var tables: [String: AtomicFile] = [:]
+  private var objections: [String] = []
+  private var lists: [CaseList] = []
+  private var listedIDs: Set<[UInt8]> = []
+  private var listedFiles: [FileEntry] = []
+
+  /// Writes a folder for each site.
+  package static func write(_ archive: Archive, _ state: StateMachine, to folder: String)
+    async throws
+  {
+    let walk = try FileWalk(archive, state, isCheck: false)
+    for site in try state.sitesWithRows() {
+      try await ArchiveExport(walk, site: site, folder: "\(folder)/\(site)").write()
+    }
+  }
+
+  private init(_ walk: FileWalk, site: String, folder: String) throws {
+    self.walk = walk
+    self.site = site
+    self.folder = folder
+    naming = try? SiteNaming(site: site, keys: walk.archive.keys)
+    try Self.prepare(folder)
+  }
+
+  private static func prepare(_ folder: String) throws {
+    try Runtime.disk.createDirectories(folder)
+    try AtomicFile.removeTemporaryFiles(in: folder)
+  }
+
+  private func write() async throws {
+    try walk.forEachRow(.consent, at: site) { row in
+      if row.facts.withheld, !row.content.patient.isEmpty { objections.append(row.content.patient) }
+    }
+    try walk.forEachRow(.list, at: site) { row in
+      if let list = try? CaseList(decoding: row.content.value), list.listID == row.name.id {
+        lists.append(list)
+      }
+    }
+    listedIDs = Set(lists.flatMap(\.entries).map(\.fileID))
+    try append(ExportManifest().bytes, to: ExportManifest.fileName)
+    for (name, bytes) in SiteTables([], objections: objections, lists: []).texts {
+      try append(bytes, to: name)
+    }
+    try await walk.forEachPatient(of: site, writePatient)
+    try append(
+      SiteTables.text(of: SiteTables(listedFiles, objections: [], lists: lists).listRows),
+      to: SiteTables.listFile)
+    // The manifest comes last, and so shows that the export is complete.
+    for name in tables.keys.sorted(by: { $1 == ExportManifest.fileName && $0 != $1 }) {
+      try tables[name]?.commit()
+    }
+  }
+
+  private func append(_ bytes: [UInt8], to name: String) throws {
+    let table = try tables[name] ?? AtomicFile("\(folder)/\(name)")
+    tables[name] = table
+    try table.write(bytes)
+  }
+
+  private func writePatient(_ patient: [UInt8]) async throws {
+    var manifest = ExportManifest()
+    let headingBytes = manifest.bytes.count
+    var written: [FileEntry] = []
+    var row = CaseSummary(SeriesEntry())
+    let lost = try await walk.forEachFile(of: patient, at: site) { file in
+      var entry = file.entry
+      entry.namesFormerPatient = naming?.namesFormerPatient(entry) == true
+      let isFirst = entry.seriesID != row.file.seriesID
+      if isFirst {
+        var central = entry
+        // The folder must not carry the id of a patient to whom the study does not belong.
+        if entry.namesFormerPatient { central.metadata?.dicom?.patientID = file.patient }
+        row = CaseSummary(SeriesEntry(central: central))
+      }
+      let name = manifest.path(of: entry, in: row)
+      let path = "\(folder)/\(name)"
+      if isFirst { try Self.prepare(path.parentFolder) }
+      if (try? Runtime.disk.digest(of: path).digest) != entry.metadata?.fileDigest {
+        let target = try AtomicFile(path)
+        try await file.read { try target.write($0) }
+        try target.commit()
+      }
+      manifest.add(entry, in: row, path: name, problem: "")
+      written.append(entry)
+    }
+    for file in lost {
+      manifest.add(
+        file, in: CaseSummary(SeriesEntry(central: file)), path: "", problem: file.problem)
+    }
+    listedFiles += written.filter { listedIDs.contains($0.fileID) }
+    let own = SiteTables(
+      written, objections: written.contains(where: \.withheld) ? objections : [], lists: [])
+    try append(Array(manifest.bytes[headingBytes...]), to: ExportManifest.fileName)
+    try append(SiteTables.text(of: own.labelRows), to: SiteTables.labelFile)
+    try append(SiteTables.text(of: own.withheldFileRows), to: SiteTables.objectionFile)
+  }
+}

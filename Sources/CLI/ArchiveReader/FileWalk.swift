@@ -1,0 +1,194 @@
+import Base
+import ImagePipeline
+import MasterState
+import Messages
+import RPC
+import Terminal
+
+/// Opens the files of an archive, one patient at a time, and names all that is lost or damaged.
+struct FileWalk {
+  /// A file whose description is verified.
+  struct File {
+    /// With its stored labels.
+    var entry: FileEntry
+    /// The Patient ID of its study.
+    let patient: String
+    fileprivate let opened: OpenedFile
+    fileprivate let source: SealedSource
+
+    /// Passes on the original. It is verified only when this returns.
+    func read(_ take: ([UInt8]) async throws -> Void) async throws {
+      try await opened.content(from: source, wholeFileBytes: 16 << 20).forEachPiece(take)
+    }
+  }
+
+  /// What has happened to the files of one object.
+  private struct Outcome {
+    var done: Set<UInt32> = []
+    var patient = ""
+    var failure = ""
+    var flaw: PipelineError?
+    var shadows: ObjectShadows?
+  }
+
+  let archive: Archive
+  let state: StateMachine
+  /// A check reads all shadows, and also removed files.
+  private let isCheck: Bool
+  private let slaves: [String]
+  private let total: UInt64
+  private var findings: Findings { archive.findings }
+
+  init(_ archive: Archive, _ state: StateMachine, isCheck: Bool) throws {
+    self.archive = archive
+    self.state = state
+    self.isCheck = isCheck
+    slaves = try state.slaveTable.roster().slaves.keys.sorted()
+    total = try state.counts().files
+    try archive.listShadows()
+  }
+
+  func forEachPatient(of site: String, _ body: ([UInt8]) async throws -> Void) async throws {
+    var last: [UInt8]?
+    while let patient = try state.nameTable(of: site).patient(after: last) {
+      try Task.checkCancellation()
+      try await body(patient)
+      last = patient
+    }
+  }
+
+  /// The files of a series follow each other. If `body` throws a `DiskError`, the walk ends; after
+  /// any other error, the file counts as lost.
+  ///
+  /// - Returns: the lost files.
+  @discardableResult
+  func forEachFile(of patient: [UInt8], at site: String, _ body: (File) async throws -> Void)
+    async throws -> [FileEntry]
+  {
+    var lost: [FileEntry] = []
+    for match in try state.nameTable(of: site).matches(of: patient) {
+      guard let entry = try state.objectTable.entry(match.objectID) else { continue }
+      let files = try state.reader(for: .owner(site: site)).requestedFiles(of: entry.id) {
+        isCheck || $0.isVisible
+      }
+      guard let object = files.first?.object else { continue }
+      var outcome = Outcome()
+      try await read(files, of: entry, &outcome, body)
+      if let shadows = outcome.shadows, !shadows.damaged.withLock({ $0.isEmpty }),
+        try archive.index.refresh(shadows.copies)
+      {
+        try await read(files, of: entry, &outcome, body)
+      }
+      let failed = files.filter { !outcome.done.contains($0.file.number) }
+      report(outcome, lost: failed.count, of: entry, patient: patient)
+      lost += failed.map {
+        var file = FileEntry(of: $0.file, in: object.record, problem: outcome.failure)
+        file.seriesID = entry.series
+        return file
+      }
+    }
+    return lost
+  }
+
+  private func read(
+    _ files: [RequestedFile], of entry: ObjectEntry, _ outcome: inout Outcome,
+    _ body: (File) async throws -> Void
+  ) async throws {
+    let object = files[0].object
+    let record =
+      try state.reader(for: .owner(site: entry.site)).record(entry.id, pictures: .omitted)
+      ?? object.record
+    let view: CaseView
+    let shadows: ObjectShadows
+    do {
+      view = try CaseView(record, keys: archive.keys)
+      outcome.patient = Self.patient(of: view)
+      outcome.flaw = view.flaw
+      shadows = try ObjectShadows(object, slaves: slaves, in: archive, verifiesAll: isCheck)
+      outcome.shadows = shadows
+    } catch {
+      outcome.failure = Self.text(of: error)
+      return
+    }
+    for file in files.map(\.file) where !outcome.done.contains(file.number) {
+      findings.progress.show(
+        "\(findings.files) of \(total) files, \(Units.bytes(archive.readBytes)) read")
+      do {
+        try await body(open(file, of: object, view, shadows))
+        outcome.done.insert(file.number)
+        if file.isVisible { findings.files += 1 }
+      } catch let error as DiskError {
+        throw error
+      } catch {
+        outcome.failure = Self.text(of: error)
+      }
+      try Task.checkCancellation()
+    }
+  }
+
+  private func open(
+    _ stated: ObjectFile, of object: StoredObject, _ view: CaseView, _ shadows: ObjectShadows
+  ) async throws -> File {
+    var file = stated
+    let sizes = object.record.partBytes
+    let start = Int(sizes[..<Int(file.number)].reduce(0, +))
+    let count = Int(sizes[Int(file.number)])
+    file.sealed = try FileDescription(
+      decoding: await shadows.reader(of: start..<start + count).next(count))
+    let opened = try view.open(file)
+    var entry = view.summarisedEntry(of: file)
+    entry.metadata = opened.metadata
+    entry.metadata?.labels = view.exportedLabels(of: opened.id)
+    let offset = object.contentOffset(ofFile: file.number)
+    return File(entry: entry, patient: Self.patient(of: view), opened: opened) {
+      shadows.reader(of: offset + $0.lowerBound..<offset + $0.upperBound)
+    }
+  }
+
+  private static func patient(of view: CaseView) -> String {
+    view.rows[RowName(.study, view.lineage.study.bytes)]?.content.patient ?? view.common.patientIDs
+      .first ?? ""
+  }
+
+  private static func text(of error: any Error) -> String {
+    (error as? RPCError)?.message ?? "\(error)"
+  }
+
+  private func report(_ outcome: Outcome, lost: Int, of entry: ObjectEntry, patient: [UInt8]) {
+    var faults = lost > 0 ? ["\(Units.count(lost, "file")) lost: \(outcome.failure)"] : []
+    if let flaw = outcome.flaw { faults.append("its labels are lost: \(flaw)") }
+    if let damaged = outcome.shadows?.damaged.withLock({ $0.sorted() }), !damaged.isEmpty {
+      faults.append("damaged in " + damaged.joined(separator: ", "))
+    }
+    if isCheck, archive.hasAllSlaves, let absent = outcome.shadows?.absent, !absent.isEmpty {
+      faults.append("missing on " + absent.joined(separator: ", "))
+    }
+    if faults.isEmpty { return }
+    findings.lostFiles += lost
+    let name = [outcome.patient, String(patient.hex.prefix(12))].first { !$0.isEmpty } ?? "unknown"
+    findings.report(
+      "site \(entry.site), patient \(name), series \(entry.series.hex.prefix(12)): "
+        + (faults + (lost == 0 ? ["all its files open"] : [])).joined(separator: "; "),
+      [
+        "site": .string(entry.site), "patient": .string(outcome.patient),
+        "patient_id": .string(patient.hex),
+        "series_id": .string(entry.series.hex), "lost_files": JSONValue(lost),
+      ])
+  }
+
+  /// Opens the present rows of a kind that no file needs.
+  func forEachRow(_ kind: RowKind, at site: String, _ body: (PlainRow) throws -> Void) throws {
+    let rows = state.rowTable(of: site)
+    var last = RowName(kind, [])
+    while let name = try rows.names(after: last, limit: 1).first, name.kind == kind,
+      let sealed = try rows.present(name)
+    {
+      last = name
+      if let row = try? RowCipher(site: site, keys: archive.keys).open(sealed) {
+        try body(row)
+      } else {
+        findings.report("site \(site): the row '\(name)' cannot be opened", ["site": .string(site)])
+      }
+    }
+  }
+}

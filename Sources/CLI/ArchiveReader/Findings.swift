@@ -1,0 +1,33 @@
+import Base
+import Terminal
+
+/// Reports the progress and the problems of a restore or a check, and counts them.
+package final class Findings {
+  package let output: Output
+  package let progress: ProgressLine
+  package private(set) var problems = 0
+  package var files = 0
+  package var lostFiles = 0
+
+  package init(_ output: Output) {
+    self.output = output
+    progress = ProgressLine(output)
+  }
+
+  /// - Parameter facts: further members of its line of JSON.
+  package func report(_ problem: String, _ facts: KeyValuePairs<String, JSONValue> = [:]) {
+    problems += 1
+    progress.end()
+    var line: JSONObject = ["type": "problem", "problem": .string(problem)]
+    for (key, value) in facts { line[key] = value }
+    output.emit(line)
+    output.print(output.styled(printable(problem), .red))
+  }
+
+  /// Says something that does not change the exit code.
+  package func remark(_ text: String) {
+    progress.end()
+    output.emit(["type": "remark", "remark": .string(text)])
+    output.print(printable(text))
+  }
+}

@@ -1,0 +1,222 @@
+import Base
+import Enrollment
+import ImagePipeline
+import KeyControl
+import Keys
+import MasterState
+import Messages
+import Terminal
+
+/// Finds the root and the blocks that describe the archive (docs/formats/journal.md#reading).
+struct JournalReader {
+  /// The last block that counts.
+  struct End {
+    var origin: StateBuilder.Origin
+    var arrival: UInt64
+    /// Objections that later blocks have.
+    var objections: [Fact]
+  }
+
+  let index: RecordIndex
+  /// Only blocks and roots that arrived before this time count.
+  let before: UInt64?
+  let findings: Findings
+
+  /// Slaves accept the mark of a generation that is at most 1000 ahead.
+  private static let largestStep: UInt32 = 500
+  private static let namedGaps = 10
+
+  // MARK: The root
+
+  func keyStore(opening key: RecoveryKey) throws -> RestoredKeyStore {
+    var roots: [BlockName] = []
+    let firstBlock = BlockName(generation: 0, sequence: 0, digest: [])
+    while let name = try index.name(before: roots.last ?? firstBlock) { roots.append(name) }
+    roots.sort { $0.sequence < $1.sequence }
+    var unopened = 0
+    for name in roots.reversed() {
+      let root = try BlockCopies(name, in: index)
+      guard root.hasArrived(before: before) else { continue }
+      guard var store = root.open({ RestoredKeyStore($0, key: key) })?.value else {
+        if !root.isDeleted(before: before) { unopened += 1 }
+        continue
+      }
+      if unopened > 0 {
+        findings.report(
+          "the newest root does not open, so an older one is used; is there a newer recovery sheet?"
+        )
+      }
+      for other in roots where other != name {
+        guard
+          let opened = try BlockCopies(other, in: index).open({ RestoredKeyStore($0, key: key) })
+        else { continue }
+        store.merge(opened.value, isLater: other.sequence > name.sequence)
+      }
+      return store
+    }
+    guard unopened == 0 else {
+      throw CommandFailure(
+        .notPermitted, "the recovery key is typed correctly, but does not open this archive",
+        advice: "it belongs to another cluster, or a newer sheet has replaced it")
+    }
+    throw nothingFound("root")
+  }
+
+  private func nothingFound(_ what: String) -> CommandFailure {
+    guard let before, !index.journals.isEmpty else {
+      return CommandFailure(
+        .notFound, "these sources have no \(what) of an archive",
+        advice: "name the slaves' folders, or their configurations if they have buckets",
+        code: "NOT_FOUND")
+    }
+    return CommandFailure(
+      .notFound, "the slaves have no \(what) from before \(Units.time(milliseconds: before))",
+      advice: "they keep replaced ones for their undo_days; choose a later time", code: "NOT_FOUND")
+  }
+
+  // MARK: The end
+
+  /// Goes back from the highest name to the first complete change that is authentic and in use.
+  func end(keys: KeyRing) throws -> End {
+    var skipped = SkippedBlocks()
+    var next = try index.name(before: nil)
+    while let name = next, !name.isRoot {
+      try Task.checkCancellation()
+      findings.progress.show("looking for the end of the journal: block \(name.sequence)")
+      next = try index.name(before: name)
+      let copies = try BlockCopies(name, in: index)
+      let hasArrived = copies.hasArrived(before: before)
+      let isDeleted = copies.isDeleted(before: before)
+      guard let block = copies.open({ BlockCipher.open($0, keys: keys) })?.value,
+        name.generation < 1 << 31
+      else {
+        if hasArrived, !isDeleted { skipped.unopened += 1 }
+        continue
+      }
+      skipped.generations.insert(name.generation)
+      skipped.highestSequence = max(skipped.highestSequence, name.sequence)
+      if !hasArrived {
+        skipped.addObjections(in: block, keys: keys)
+      } else if isDeleted {
+        skipped.firstDeleted = (block.previous, copies)
+      } else if !block.continues {
+        return try end(at: copies, block, after: skipped, keys: keys)
+      }
+    }
+    if let deleted = skipped.firstDeleted { reportDeletion(of: deleted.copies) }
+    throw nothingFound("journal")
+  }
+
+  private func end(
+    at last: BlockCopies, _ block: JournalBlock, after skipped: SkippedBlocks, keys: KeyRing
+  ) throws -> End {
+    if skipped.unopened > 0 {
+      findings.report(
+        "the journal ends with \(Units.count(skipped.unopened, "block")) that cannot be opened;"
+          + " the last changes may be missing"
+      )
+    }
+    if let deleted = skipped.firstDeleted, deleted.previous == last.name.bytes {
+      reportDeletion(of: deleted.copies)
+    }
+    if let rival = try index.name(before: last.name), !rival.isRoot,
+      rival.sequence == last.name.sequence,
+      rival.generation == last.name.generation, case let copies = try BlockCopies(rival, in: index),
+      copies.hasArrived(before: before), !copies.isDeleted(before: before),
+      copies.open({ BlockCipher.open($0, keys: keys) }) != nil
+    {
+      findings.report("the journal has two different last blocks; see the runbook voter-stolen")
+    }
+    let used =
+      skipped.generations.filter { $0 <= last.name.generation + Self.largestStep }.max() ?? 0
+    let origin = StateBuilder.Origin(
+      last: last.name, generation: used + 1, highestSequence: skipped.highestSequence,
+      copies: block.copies)
+    return End(
+      origin: origin, arrival: last.arrival ?? block.atMilliseconds,
+      objections: Array(skipped.objections.values))
+  }
+
+  private func reportDeletion(of block: BlockCopies) {
+    let time = Units.time(milliseconds: block.copies.compactMap { $0.deletion?.date }.min() ?? 0)
+    findings.report(
+      "a master has deleted the end of the journal at \(time); if it was stolen, use --before")
+  }
+
+  // MARK: The blocks
+
+  /// Stages the blocks from the last one back to a manifest, and those that the manifest names.
+  func read(from last: BlockName, keys: KeyRing, into staged: StagedFacts) throws {
+    var count = 0
+    var gaps = 0
+    func stage(_ name: BlockName) throws -> JournalBlock? {
+      try Task.checkCancellation()
+      count += 1
+      findings.progress.show(
+        "reading the journal: \(count) blocks, \(Units.bytes(index.readBytes.withLock { $0 }))")
+      if let known = try staged.outline(of: name) { return known }
+      guard let block = try BlockCopies(name, in: index).open({ BlockCipher.open($0, keys: keys) })
+      else {
+        gaps += 1
+        if gaps <= Self.namedGaps {
+          findings.report("the journal has a gap: no source has a readable block \(name.sequence)")
+        }
+        return nil
+      }
+      try staged.add(block.value, from: block.sealed)
+      return block.value
+    }
+    // Nil unless all later blocks of this manifest have been read.
+    var manifest: [[UInt8]]?
+    var next: BlockName? = last
+    while let name = next {
+      guard let block = try stage(name) else {
+        manifest = nil
+        next = try predecessor(ofMissing: name)
+        continue
+      }
+      if !block.continues { manifest = block.kind == .manifest ? [] : nil }
+      manifest? += block.manifest
+      if manifest != nil, block.blocksBefore == 0 { break }
+      next = BlockName(block.previous).flatMap { $0.sequence < name.sequence ? $0 : nil }
+    }
+    for name in (manifest ?? []).compactMap({ BlockName($0) })
+    where name.sequence < next?.sequence ?? 0 {
+      _ = try stage(name)
+    }
+    if gaps > Self.namedGaps {
+      findings.report("the journal has \(gaps - Self.namedGaps) more gaps")
+    }
+  }
+
+  private func predecessor(ofMissing name: BlockName) throws -> BlockName? {
+    var candidate = name
+    while let earlier = try index.name(before: candidate), !earlier.isRoot {
+      if earlier.sequence < name.sequence { return earlier }
+      candidate = earlier
+    }
+    return nil
+  }
+}
+
+/// What the blocks after the end have shown.
+private struct SkippedBlocks {
+  var unopened = 0
+  var generations: Set<UInt32> = []
+  var highestSequence: UInt64 = 0
+  var firstDeleted: (previous: [UInt8], copies: BlockCopies)?
+  /// By site and id.
+  var objections: [[UInt8]: Fact] = [:]
+
+  /// Keeps the latest objection of each patient that the site has sealed.
+  mutating func addObjections(in block: JournalBlock, keys: KeyRing) {
+    for fact in block.facts {
+      guard let key = fact.key, case .row(let stated) = fact.value, let row = stated.row,
+        row.kind == .consent,
+        row.facts?.withheld == true, (try? RowCipher(site: key.scope, keys: keys).open(row)) != nil
+      else { continue }
+      let name = row.id + key.scope.utf8
+      if key.number > objections[name]?.key?.number ?? 0 { objections[name] = fact }
+    }
+  }
+}

@@ -1,0 +1,144 @@
+import Base
+import Enrollment
+import Keys
+import MasterState
+import Messages
+import RPC
+import Shadows
+import SlaveCloud
+
+/// Joins the shadows of one object from the sources.
+final class ObjectShadows: Sendable {
+  private struct Candidate {
+    let copy: RecordIndex.Copy
+    /// The shadows that it may be: several if it has moved since the restored time.
+    let indices: [Int]
+  }
+
+  private struct Window {
+    var range = 0..<0
+    var bytes: [UInt8] = []
+  }
+
+  private let codec: ShadowCodec
+  private let candidates: [Candidate]
+  private let verifiesAll: Bool
+  /// The last window of the descriptions, and that of the contents.
+  private let windows = Locked([Window(), Window()])
+  private let firstContentStripe: Int
+  /// The slaves whose shadows no source has.
+  let absent: [String]
+  /// The sources whose shadows have failed a MAC.
+  let damaged = Locked<Set<String>>([])
+
+  private static let windowBytes = 4 << 20
+
+  /// - Parameter verifiesAll: reads all shadows instead of r.
+  init(_ object: StoredObject, slaves: [String], in archive: Archive, verifiesAll: Bool) throws {
+    let record = object.record
+    let id = try RecordRules.objectID(record.objectID)
+    let encrypted = try EncryptedThreshold(parsing: object.encryptedThreshold)
+    guard let key = archive.keys.key(.threshold, version: encrypted.keyVersion) else {
+      throw RPCError(.noKey, "the root has no threshold key of version \(encrypted.keyVersion)")
+    }
+    let opened = try encrypted.open(key: key, objectID: id, epoch: object.epoch)
+    let layout = try StripeLayout(parts: record.partBytes, threshold: opened.threshold)
+    var found: [Candidate] = []
+    var missing: [ShadowPlacement] = []
+    for placement in object.placements {
+      let copies =
+        try placement.name.count == SlaveService.nameBytes
+        ? archive.index.shadows(startingWith: placement.name) : []
+      found += copies.map { Candidate(copy: $0, indices: [Int(placement.index)]) }
+      if copies.isEmpty { missing.append(placement) }
+    }
+    for slave in slaves where !missing.isEmpty {
+      let prefix = ShadowName(id: record.objectID, site: record.site, slave: slave).prefix
+      for copy in try archive.index.shadows(startingWith: prefix).prefix(ShadowName.maximumFound)
+      where !object.placements.contains(where: { $0.name == copy.name }) {
+        found.append(Candidate(copy: copy, indices: object.placements.map { Int($0.index) }))
+      }
+    }
+    codec = ShadowCodec(layout, objectID: id, epoch: object.epoch, macKey: opened.macKey)
+    candidates = found
+    absent = missing.map(\.slave)
+    firstContentStripe = layout.stripes(ofPart: Int(record.fileCount)).lowerBound
+    self.verifiesAll = verifiesAll
+  }
+
+  var copies: [RecordIndex.Copy] { candidates.map(\.copy) }
+
+  /// Reads a range of the encrypted object.
+  func reader(of range: Range<Int>) -> BulkReader {
+    let rest = Locked(range)
+    return BulkReader(count: range.count) {
+      let bytes = try await self.firstBytes(of: rest.withLock { $0 })
+      rest.withLock { $0 = $0.dropFirst(bytes.count) }
+      return bytes
+    }
+  }
+
+  private func firstBytes(of range: Range<Int>) async throws -> [UInt8] {
+    let layout = codec.layout
+    guard !range.isEmpty, range.upperBound <= layout.secretByteCount else {
+      throw RPCError(.dataLoss, "a file ends after its object")
+    }
+    let first = layout.stripes(covering: range).lowerBound
+    let slot = first < firstContentStripe ? 0 : 1
+    var window = windows.withLock { $0[slot] }
+    if !window.range.contains(range.lowerBound) {
+      let end = slot == 0 ? firstContentStripe : layout.stripes.upperBound
+      // A lost stripe must not cost the other files of its window.
+      do { window = try await join(layout.first(Self.windowBytes, of: first..<end)) } catch {
+        window = try await join(first..<first + 1)
+      }
+      windows.withLock { [window] in $0[slot] = window }
+    }
+    return Array(window.bytes[(range.lowerBound - window.range.lowerBound)...].prefix(range.count))
+  }
+
+  private func join(_ stripes: Range<Int>) async throws -> Window {
+    let needed = codec.layout.threshold
+    var shadows: [Int: Shadow] = [:]
+    var rest = candidates[...]
+    while shadows.count < needed, !rest.isEmpty {
+      let asked = rest.prefix(verifiesAll ? rest.count : needed - shadows.count)
+      rest = rest.dropFirst(asked.count)
+      await withTaskGroup(of: Shadow?.self) { group in
+        for candidate in asked {
+          group.addTask { await blocking { self.read(stripes, of: candidate) } }
+        }
+        for await case let shadow? in group { shadows[shadow.index] = shadow }
+      }
+    }
+    guard shadows.count >= needed else {
+      throw RPCError(
+        .dataLoss, "only \(shadows.count) of the \(needed) shadows that it needs can be read")
+    }
+    let bytes = try await compute { [codec, shadows] in try codec.join(Array(shadows.values)) }
+    return Window(range: codec.layout.secretRange(of: stripes), bytes: bytes)
+  }
+
+  private func read(_ stripes: Range<Int>, of candidate: Candidate) -> Shadow? {
+    var rest = codec.layout.bodyRange(of: stripes)
+    var body: [UInt8] = []
+    while !rest.isEmpty {
+      let (part, start) = rest.lowerBound.quotientAndRemainder(dividingBy: StoredKey.partBytes)
+      let count = min(rest.count, StoredKey.partBytes - start)
+      // A slave's folder and its bucket may each have some parts of a shadow.
+      let place =
+        candidate.copy.parts[part]
+        ?? copies.first { $0.name == candidate.copy.name && $0.parts[part] != nil }?.parts[part]
+      guard let bytes = place?.read(start..<start + count) else { break }
+      body += bytes
+      rest = rest.dropFirst(count)
+    }
+    for index in candidate.indices {
+      if let shadow = codec.verify(body, index: index, stripes: stripes) { return shadow }
+    }
+    if candidate.indices.count == 1 {
+      damaged.withLock { _ = $0.insert(candidate.copy.store.origin.name) }
+    }
+    return nil
+  }
+}

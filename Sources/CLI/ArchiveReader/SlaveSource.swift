@@ -1,0 +1,53 @@
+import Base
+import Buckets
+import DaemonSupport
+import SegmentStore
+import Terminal
+
+/// The two stores of a slave, in a folder or a bucket.
+package struct SlaveSource {
+  let journal: StoreCopy.Origin
+  /// Nil if only the journal was copied.
+  let shadows: StoreCopy.Origin?
+
+  /// Finds the stores of a folder, or those that a configuration names.
+  package static func find(at path: String) throws -> [SlaveSource] {
+    if Runtime.disk.isDirectory(path) { return [SlaveSource(folder: path)] }
+    guard Runtime.disk.exists(path) else { throw DiskError.missing(path: path) }
+    do throws(ConfigurationError) {
+      let file = try ConfigurationFile(path: path)
+      var sources: [SlaveSource] = []
+      let data = try file.optionalAbsolutePath("data_directory")
+      let state = try file.optionalAbsolutePath("state_directory")
+      if let folder = data ?? state, Runtime.disk.isDirectory(folder) {
+        sources.append(SlaveSource(folder: folder))
+      }
+      if !sources.isEmpty, !file.has("bucket") { return sources }
+      let node = try file.optionalNodeName("node")
+      var settings = try file.table("bucket").bucket(defaultPrefix: node ?? "")
+      let shadows = S3Bucket(settings)
+      settings.prefix += "/" + StoreCopy.journalFolder
+      return sources + [
+        SlaveSource(journal: .bucket(S3Bucket(settings)), shadows: .bucket(shadows))
+      ]
+    } catch {
+      throw CommandFailure(
+        .configuration, "\(error)",
+        advice: "name a slave's folder, or a configuration with its [bucket]")
+    }
+  }
+}
+
+extension SlaveSource {
+  private init(folder: String) {
+    let data =
+      [folder + "/segments", folder].first {
+        Runtime.disk.isDirectory("\($0)/\(StoreCopy.journalFolder)")
+      }
+      ?? (Runtime.disk.isDirectory(folder + "/segments") ? folder + "/segments" : nil)
+    // A sole store may be either one. Its keys tell.
+    self.init(
+      journal: .folder(data.map { "\($0)/\(StoreCopy.journalFolder)" } ?? folder),
+      shadows: data.map { .folder($0) })
+  }
+}

@@ -1,0 +1,116 @@
+import ArchiveReader
+import ArgumentParser
+import Base
+import Glibc
+import KeyControl
+import RPC
+import Terminal
+
+/// The sources and the key of `restore` and `check`.
+struct ArchiveOptions: ParsableArguments, Sendable {
+  static let help = """
+    A slave is its folder or a copy of it, or its configuration file if it has a bucket. The \
+    slaves may be running; nothing is changed there. No daemon and no certificate is needed. \
+    After an interruption, run the same command again: it continues.
+    """
+
+  static let resultHelp = """
+    JSON: a line {"type":"problem"} for each fault with problem, and if known source, file, \
+    offset, size_bytes, or site, patient, patient_id, series_id, lost_files; lines \
+    {"type":"remark"} with remark; then one {"type":"summary"} with files, lost_files, problems, \
+    read_bytes, ends_at_milliseconds.
+    Exit codes: 0 all is well; 1 something is lost, damaged or unproven; 65 the key is mistyped; \
+    66 there is no archive; 77 the key belongs to another archive.
+    """
+
+  @Argument(help: ArgumentHelp("Folders or configurations of the slaves.", valueName: "slave"))
+  var slaves: [String]
+  @Option(
+    help: ArgumentHelp(
+      "The recovery sheet, or - to type its lines. Repeat it for a split key.", valueName: "file"))
+  var key: [String]
+
+  func validate() throws {
+    guard !key.isEmpty else { throw ValidationError("name the recovery sheet with --key") }
+  }
+
+  func sources() throws -> [SlaveSource] { try slaves.flatMap(SlaveSource.find) }
+
+  func recoveryKey(_ output: Output) throws -> RecoveryKey {
+    var sheets: [(name: String, text: [UInt8])] = []
+    defer { for place in sheets.indices { zero(&sheets[place].text) } }
+    for path in key {
+      sheets.append(
+        path == "-"
+          ? ("standard input", Self.typedSheet(output))
+          : (path, try Runtime.disk.read(path, maximumBytes: Self.sheetBytes)))
+    }
+    do { return try RecoveryKey(sheets: sheets) } catch {
+      throw CommandFailure(
+        .badInput, "\(error)",
+        advice: "give each sheet with --key; a line looks like '1: 3F2A 9C41 0B7E 55D0'")
+    }
+  }
+
+  private static let sheetBytes = 16 << 10
+
+  /// Reads up to the last line of a key, and not beyond it, because another sheet may follow.
+  private static func typedSheet(_ output: Output) -> [UInt8] {
+    if isatty(STDIN_FILENO) == 1 {
+      output.remark("type the six lines of a sheet, each with its number and colon")
+    }
+    var text: [UInt8] = []
+    text.reserveCapacity(sheetBytes)
+    var lineStart = 0
+    var byte: UInt8 = 0
+    var input = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
+    while text.count < sheetBytes, !Task.isCancelled {
+      if poll(&input, 1, 200) <= 0 { continue }
+      guard read(STDIN_FILENO, &byte, 1) == 1 else { break }
+      text.append(byte)
+      guard byte == 10 else { continue }
+      if text[lineStart...].drop(while: { $0 <= 32 }).starts(with: "\(RecoveryKey.lineCount):".utf8)
+      {
+        break
+      }
+      lineStart = text.count
+    }
+    return text
+  }
+
+  /// Gives the errors of daemons' modules their exit codes.
+  static func reporting(_ body: () async throws -> ExitStatus) async throws -> ExitStatus {
+    do { return try await body() } catch let error as RPCError where error.reason == .inUse {
+      throw CommandFailure(.unavailable, error.message)
+    } catch let error as any ExitStatusConvertible where !(error is DiskError) {
+      throw CommandFailure(error.exitStatus, "\(error)")
+    }
+  }
+}
+
+extension Archive {
+  /// Deletes the work folder, prints the summary, and returns the exit code.
+  func finish(saying results: [String]) throws -> ExitStatus {
+    try close()
+    let output = findings.output
+    output.emit([
+      "type": "summary", "files": JSONValue(findings.files),
+      "lost_files": JSONValue(findings.lostFiles),
+      "problems": JSONValue(findings.problems), "read_bytes": JSONValue(readBytes),
+      "ends_at_milliseconds": JSONValue(endMilliseconds),
+    ])
+    if endMilliseconds > 0 {
+      output.print(
+        "cluster '\(keyStore.cluster)', last change at \(Units.time(milliseconds: endMilliseconds))"
+      )
+    }
+    for line in results { output.print(printable(line)) }
+    if findings.problems == 0 { return .success }
+    let lost = findings.lostFiles > 0 ? ", \(Units.count(findings.lostFiles, "file")) lost" : ""
+    output.print(
+      output.styled(
+        "\(Units.count(findings.problems, "problem"))\(lost); see above, and the runbook restore",
+        .red))
+    return .someFailed
+  }
+}

@@ -1,0 +1,184 @@
+import ArchiveReader
+import ArgumentParser
+import Base
+import ClusterClient
+import Glibc
+import KeyControl
+import Keys
+import MasterCloud
+import MasterState
+import Messages
+import Terminal
+
+struct RestoreCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "restore",
+    abstract: "Restore a cluster or plain files from the slaves.",
+    discussion: """
+      --kce and --master need only each slave's folder 'journal'. Stop all voters before you \
+      copy these folders for --master. The runbook restore has all steps.
+
+      \(ArchiveOptions.help)
+
+      EXAMPLE
+        sfmedir restore slaves/* --key recovery-sheet.txt --files restored
+        sfmedir restore slaves/* --key - --kce kce.toml --master mcs.toml
+        sfmedir restore slaves/* --key - --master mcs.toml --force --before 2d
+
+      \(ArchiveOptions.resultHelp)
+      """)
+
+  @OptionGroup var options: ArchiveOptions
+  @Option(
+    help: ArgumentHelp(
+      "Write each site's files and labels, as 'export --all' does.", valueName: "folder"))
+  var files: String?
+  @Option(
+    help: ArgumentHelp("Write the key store of this key control entity.", valueName: "config"))
+  var kce: String?
+  @Option(help: ArgumentHelp("Write the state and the log of this master.", valueName: "config"))
+  var master: String?
+  @Option(
+    help: ArgumentHelp(
+      "Return to before this time in UTC, within the slaves' undo_days. Later objections stay.",
+      valueName: "time"))
+  var before: String?
+  @Option(
+    help: ArgumentHelp(
+      "With --kce, after its theft: make a new authority, new keys and this new sheet.",
+      valueName: "file"))
+  var rekey: String?
+  @Flag(help: "Replace an existing key store or state.") var force = false
+  @OptionGroup var outputOptions: OutputOptions
+
+  var waitsForEvents: Bool { true }
+
+  private static let workName = ".restore"
+
+  private var time: UInt64? {
+    before.flatMap {
+      ($0.count >= 12 ? UInt64($0) : nil)
+        ?? ChangeOptions.milliseconds($0, now: Runtime.clock.wallMilliseconds())
+    }
+  }
+
+  func validate() throws {
+    guard files != nil || kce != nil || master != nil else {
+      throw ValidationError("give --files, --kce or --master")
+    }
+    guard rekey == nil || kce != nil else { throw ValidationError("--rekey requires --kce") }
+    if let before, time == nil {
+      throw ValidationError(
+        "--before must be like 2h, 2026-03-01 or '2026-03-01 14:05', not '\(before)'")
+    }
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let findings = Findings(output)
+    defer { findings.progress.end() }
+    return try await ArchiveOptions.reporting { try await restore(findings) }
+  }
+
+  private func restore(_ findings: Findings) async throws -> ExitStatus {
+    let sources = try options.sources()
+    let key = try options.recoveryKey(findings.output)
+    let keyControl = try kce.map { try KeyControlConfiguration(path: $0) }
+    let voter = try master.map { try MasterRecovery(MasterSettings(path: $0, isWitness: false)) }
+    defer { if let voter { Self.giveToOwner(of: voter.directory) } }
+    try checkOutputs(keyControl, voter)
+    let home = voter?.directory ?? files ?? keyControl?.common.stateDirectory ?? "."
+    let archive = try Archive(
+      sources, key: key, before: time, workFolder: "\(home)/\(Self.workName)", findings: findings)
+    var keyStore = archive.keyStore
+    if let keyControl { try keyStore.check(keyControl) }
+    if let voter, voter.cluster != keyStore.cluster {
+      throw CommandFailure(
+        .configuration,
+        "the archive belongs to cluster '\(keyStore.cluster)', the master to '\(voter.cluster)'")
+    }
+    reportLaterChanges(keyStore, findings)
+
+    var results: [String] = []
+    if files != nil || voter != nil { results += try await readFiles(archive) }
+    if let keyControl {
+      if let rekey { try keyStore.rekey(sheet: rekey) }
+      try keyStore.install(as: keyControl)
+      results.append(
+        "\(keyControl.common.node): key store restored, and sealed with \(keyControl.sealKey)")
+      if let rekey {
+        results.append("print the new sheet \(rekey); all nodes and people must join again")
+      }
+    }
+    if let voter {
+      try await voter.install(stateAt: archive.statePath)
+      let others = voter.otherVoters.joined(separator: " and ")
+      results.append(
+        "\(voter.node): state restored; start it"
+          + (others.isEmpty ? "" : ", and let \(others) join with --initialize --join"))
+    }
+    return try archive.finish(saying: results)
+  }
+
+  private func checkOutputs(_ keyControl: KeyControlConfiguration?, _ voter: MasterRecovery?) throws
+  {
+    let present = [keyControl?.storePath, voter.map { $0.directory + "/state.sqlite" }].compactMap {
+      $0
+    }
+    if !force, let path = present.first(where: Runtime.disk.exists) {
+      throw CommandFailure(
+        .inputOutput, "\(path) exists already", advice: "replace it with --force",
+        code: "FILE_EXISTS")
+    }
+    if let rekey, Runtime.disk.exists(rekey) { throw CommandFailure.taken(rekey) }
+  }
+
+  private func reportLaterChanges(_ keyStore: RestoredKeyStore, _ findings: Findings) {
+    if case let count = keyStore.undoneErasures.count, count > 0 {
+      let consequence =
+        kce != nil || master == nil
+        ? "this restore undoes that"
+        : "the key control entity repeats that unless it is restored too"
+      findings.remark(
+        "officers have ordered \(Units.count(count, "erasure")) since then; \(consequence)")
+    }
+    if master != nil, kce == nil, !keyStore.revived.isEmpty {
+      findings.remark(
+        "retired since then: \(keyStore.revived.names); restore the key store to the same time")
+    }
+  }
+
+  /// Builds the state, writes the plain files, and returns lines about both.
+  private func readFiles(_ archive: Archive) async throws -> [String] {
+    let state = try archive.buildState()
+    defer { state.database.close() }
+    let counts = try state.counts()
+    let line = SubjectCounts(
+      patients: counts.patients, studies: counts.studies, series: counts.series, files: counts.files
+    ).text
+    guard let files else {
+      archive.findings.files = Int(counts.files)
+      return [line]
+    }
+    try await ArchiveExport.write(archive, state, to: files)
+    return [
+      line,
+      "\(files): \(Units.count(archive.findings.files, "file")) with labels, objections and"
+        + " lists, not encrypted",
+    ]
+  }
+
+  /// Root reads the sources, but the daemon must own what it gets.
+  private static func giveToOwner(of folder: String) {
+    var owner = stat()
+    guard geteuid() == 0, stat(folder, &owner) == 0 else { return }
+    func give(_ path: String) {
+      if (try? Runtime.disk.status(of: path, followingLinks: false))?.kind == .directory {
+        for name in (try? Runtime.disk.names(in: path)) ?? [] { give("\(path)/\(name)") }
+      }
+      lchown(path, owner.st_uid, owner.st_gid)
+    }
+    for name in ["master.lock", "state.sqlite", "raft", "recovery.old"] {
+      give("\(folder)/\(name)")
+    }
+  }
+}

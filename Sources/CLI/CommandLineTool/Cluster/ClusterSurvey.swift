@@ -1,0 +1,169 @@
+import Base
+import ClusterClient
+import Messages
+import RPC
+
+/// Asks all daemons for their state.
+enum ClusterSurvey {
+  static func gather(_ cluster: ClusterConnection, timeout: Duration) async -> ClusterReport {
+    let isOperator = cluster.person.roles.contains(.operator)
+    async let keyControl = isOperator ? keyControl(cluster, timeout) : nil
+    async let masters = isOperator ? masters(cluster, timeout) : []
+    async let state = state(cluster, timeout)
+    async let owners = cluster.configuration.imageOwners.concurrentMap {
+      await node($0, .imageOwner, ImageOwnerMethods.ownerStatus, cluster, timeout)
+    }
+    async let users = cluster.configuration.imageUsers.concurrentMap {
+      await node($0, .imageUser, ImageUserMethods.userStatus, cluster, timeout)
+    }
+    async let doors = doors(cluster, timeout)
+    async let register = try? cluster.keyControl().unary(
+      TrustMethods.progress, Empty(), CallOptions(timeout: timeout))
+    var report = ClusterReport(
+      cluster: cluster.configuration.cluster,
+      operatorExpiresMilliseconds: cluster.certificateExpiresMilliseconds, site: cluster.person.site
+    )
+    if let (daemon, keys) = await keyControl { (report.daemons, report.keys) = ([daemon], keys) }
+    report.daemons += await masters
+    report.state = await state
+    report.daemons += await comparingModels(owners + users) + doors
+    report.slaves = await (isOperator ? report.state?.slaves ?? [] : []).concurrentMap { slave in
+      let daemon = DaemonReport(
+        role: .slave, address: slave.address, node: slave.node, isUsed: slave.condition != .lost)
+      return slave.reachable ? await daemon.inspectedIfPossible(cluster, timeout) : daemon
+    }
+    report.register = await register
+    let others = report.unlistedDaemons(for: cluster.person)
+    report.addRegistered(
+      await others.concurrentMap { daemon in
+        let mayAsk =
+          !daemon.role.servesOneSite || Identity.site(of: daemon.node) == cluster.person.site
+        return mayAsk ? await daemon.inspectedIfPossible(cluster, timeout) : daemon
+      })
+    return report
+  }
+
+  /// The gateway, the web server and the participant of the configuration.
+  private static func doors(_ cluster: ClusterConnection, _ timeout: Duration) async
+    -> [DaemonReport]
+  {
+    let configuration = cluster.configuration
+    let named: [(role: Role, address: Address?, node: String?)] = [
+      (.gateway, configuration.gateway, configuration.gatewayNode),
+      (.web, configuration.web, configuration.webNode),
+      (.participant, configuration.participant, configuration.participantNode),
+    ]
+    return await named.concurrentMap { door -> DaemonReport? in
+      guard let address = door.address else { return nil }
+      var daemon = DaemonReport(role: door.role, address: "\(address)", node: door.node ?? "")
+      await daemon.inspect(cluster.channel(to: address, role: door.role, node: door.node), timeout)
+      return daemon
+    }.compactMap { $0 }
+  }
+
+  /// Reports a problem of each daemon whose models differ from those of the first that answers.
+  private static func comparingModels(_ daemons: [DaemonReport]) -> [DaemonReport] {
+    guard let first = daemons.compactMap(\.status).first else { return daemons }
+    return daemons.map { daemon in
+      guard let status = daemon.status, daemon.problem.isEmpty else { return daemon }
+      var daemon = daemon
+      daemon.problem = first.differences(from: status).joined(separator: "; ")
+      return daemon
+    }
+  }
+
+  private static func keyControl(
+    _ cluster: ClusterConnection, _ timeout: Duration
+  ) async -> (DaemonReport, ListKeysReply?) {
+    var daemon = DaemonReport(role: .keyControl, address: "\(cluster.configuration.keyControl)")
+    do {
+      let keys = try await cluster.keyControl().unary(
+        KeyControlMethods.listKeys, Empty(), CallOptions(timeout: timeout))
+      await daemon.inspect(cluster.keyControl(), timeout)
+      return (daemon, keys)
+    } catch {
+      (daemon.isReachable, daemon.problem) = (false, error.message)
+      return (daemon, nil)
+    }
+  }
+
+  private static func state(
+    _ cluster: ClusterConnection, _ timeout: Duration
+  ) async -> ClusterStatusReply? {
+    try? await cluster.master().unary(
+      MasterCloudMethods.clusterStatus, Empty(), CallOptions(timeout: timeout))
+  }
+
+  /// The voters that the known masters name; the known masters if none answers.
+  private static func masters(_ cluster: ClusterConnection, _ timeout: Duration) async
+    -> [DaemonReport]
+  {
+    let daemons = await cluster.configuration.masters.concurrentMap { endpoint in
+      let channel = cluster.channel(to: endpoint.address, role: .master, node: endpoint.node)
+      return await voter(.master, endpoint.address, endpoint.node ?? "", channel, timeout)
+    }
+    let newest = daemons.compactMap(\.consensus).max { $0.commitIndex < $1.commitIndex }
+    guard let voters = newest?.voters.filter({ !$0.leaving }), !voters.isEmpty else {
+      return daemons
+    }
+    if newest?.problem == nil { cluster.remember(voters) }
+    var strangers = daemons.filter { daemon in
+      daemon.isReachable && !voters.contains { $0.node == daemon.node }
+    }
+    for index in strangers.indices {
+      strangers[index].problem = "it is no voter of this cluster: stop it, or add it"
+    }
+    let sorted = voters.filter { !$0.witness } + voters.filter(\.witness)
+    return await strangers
+      + sorted.concurrentMap {
+        voter -> DaemonReport in
+        if let asked = daemons.first(where: { $0.node == voter.node }) { return asked }
+        let role = voter.witness ? Role.witness : .master
+        guard let address = Address(voter.address) else {
+          return DaemonReport(
+            role: role, address: "-", node: voter.node, problem: "its address is unknown",
+            isReachable: false)
+        }
+        let channel = cluster.channel(to: address, role: role, node: voter.node)
+        return await Self.voter(role, address, voter.node, channel, timeout)
+      }
+  }
+
+  private static func voter(
+    _ role: Role, _ address: Address, _ node: String, _ channel: Channel, _ timeout: Duration
+  ) async -> DaemonReport {
+    var daemon = DaemonReport(role: role, address: "\(address)", node: node)
+    do {
+      let status = try await channel.unary(
+        ConsensusMethods.consensusStatus, Empty(), CallOptions(timeout: timeout))
+      if !status.node.isEmpty { daemon.node = status.node }
+      daemon.consensus = status
+      daemon.problem = status.problem ?? ""
+      await daemon.inspect(channel, timeout)
+    } catch {
+      daemon.isReachable = false
+      daemon.problem = error.message
+    }
+    return daemon
+  }
+
+  private static func node(
+    _ endpoint: ServiceClient.Endpoint, _ role: Role, _ method: Method<Empty, NodeStatusReply>,
+    _ cluster: ClusterConnection, _ timeout: Duration
+  ) async -> DaemonReport {
+    let address = endpoint.address
+    var daemon = DaemonReport(role: role, address: "\(address)", node: endpoint.node ?? "")
+    do {
+      let status = try await cluster.channel(to: address, role: role).unary(
+        method, Empty(), CallOptions(timeout: timeout))
+      daemon.node = status.node
+      daemon.status = status
+      daemon.problem = status.problem
+      await daemon.inspect(cluster.channel(to: address, role: role), timeout)
+    } catch {
+      daemon.isReachable = false
+      daemon.problem = error.message
+    }
+    return daemon
+  }
+}

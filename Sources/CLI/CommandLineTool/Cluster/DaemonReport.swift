@@ -1,0 +1,90 @@
+import Audit
+import Base
+import ClusterClient
+import DaemonSupport
+import Messages
+import RPC
+
+/// The state of one daemon, as it reports it.
+struct DaemonReport: Sendable {
+  let role: Role
+  let address: String
+  var node = ""
+  var status: NodeStatusReply?
+  /// Only masters and the witness have one.
+  var consensus: ConsensusStatusReply?
+  /// Empty if there is no problem.
+  var problem = ""
+  var isReachable = true
+  /// False for a registered voter or slave that the masters do not list.
+  var isUsed = true
+  /// Empty if it is unknown.
+  var version = ""
+  var workers: [WorkerStatus] = []
+  /// Open and acknowledged ones.
+  var alarms: [RaisedAlarm] = []
+  /// The channel over which the daemon itself has listed its alarms.
+  var channel: Channel?
+
+  var leads: Bool { consensus.map { !$0.node.isEmpty && $0.leader == $0.node } ?? false }
+  var works: Bool { isReachable && problem.isEmpty }
+  var name: String { node.isEmpty ? role.rawValue : node }
+  var openAlarms: [RaisedAlarm] { alarms.filter(\.isOpen) }
+
+  var state: String {
+    guard isUsed else { return "unused" }
+    return !isReachable ? "unreachable" : problem.isEmpty ? "ok" : "problem"
+  }
+
+  /// The workers with a problem other than the daemon's own, which has its own line.
+  var otherFailingWorkers: [WorkerStatus] {
+    workers.filter { worker in
+      let isKnown = worker.problem.hasSuffix(problem) || problem.hasSuffix(worker.problem)
+      return !worker.problem.isEmpty && (problem.isEmpty || !isKnown)
+    }
+  }
+
+  /// Asks the daemon to judge itself. Without an answer it counts as unreachable.
+  mutating func inspect(_ channel: Channel, _ timeout: Duration) async {
+    do {
+      add(
+        try await channel.unary(DaemonMethods.daemonStatus, Empty(), CallOptions(timeout: timeout)))
+      self.channel = channel
+    } catch {
+      isReachable = false
+      problem = error.message
+    }
+  }
+
+  /// Does the same for a daemon that a firewall may hide from this machine.
+  func inspectedIfPossible(_ cluster: ClusterConnection, _ timeout: Duration) async -> Self {
+    guard let address = Address(address), Identity.isNodeName(node) else { return self }
+    var daemon = self
+    await daemon.inspect(
+      cluster.channel(to: address, role: role, node: node), min(timeout, .seconds(5)))
+    return daemon.isReachable ? daemon : self
+  }
+
+  mutating func add(_ reply: DaemonStatusReply) {
+    if node.isEmpty { node = reply.node }
+    version = reply.version.shortened(toBytes: 40)
+    workers = reply.workers
+    alarms = Array(reply.alarms.prefix(100))
+    problem = [reply.problem, problem].filter { !$0.isEmpty }.joined(separator: "; ")
+    guard problem.isEmpty, let stuck = reply.stuckWorker else { return }
+    problem = "its job '\(stuck.name)' \(stuck.state)"
+  }
+
+  /// Adds what the key control entity says. That never overrides the daemon's own answer.
+  mutating func add(_ entry: NodeProgress, isHolding: Bool) {
+    if node.isEmpty { node = entry.node }
+    guard channel == nil else { return }
+    let verdict = entry.verdict ?? NodeVerdict()
+    if problem.isEmpty, entry.reports { problem = verdict.problem }
+    let actions = verdict.alarms.isEmpty && isHolding ? ["loss"] : verdict.alarms
+    alarms = actions.map {
+      RaisedAlarm(
+        action: $0, detail: "as it has told the key control entity", count: 1, isLoss: isHolding)
+    }
+  }
+}

@@ -1,0 +1,98 @@
+import Audit
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// Lets a daemon judge itself: its disk, its audit, and whatever its role needs.
+public final class SelfCheck: Sendable {
+  private typealias Need = (name: String, check: @Sendable () async throws -> Void)
+
+  private static let minimumFreeBytes: UInt64 = 4 << 20
+  /// A person is waiting for the status.
+  private static let timeout = Duration.seconds(4)
+
+  private let audit: AuditLog
+  private let workers: Workers
+  private let needs = Locked<[Need]>([])
+  private let lastProblem = Locked("")
+  /// Why the last routine call to the masters has failed, or empty.
+  let mastersProblem = Locked("")
+
+  init(stateDirectory: String, audit: AuditLog, workers: Workers) {
+    self.audit = audit
+    self.workers = workers
+    need("its disk") {
+      let free = try await blocking { try Runtime.disk.freeSpaceBytes(stateDirectory) }
+      guard free < Self.minimumFreeBytes else { return }
+      throw RPCError(.resourceExhausted, "\(stateDirectory) is full (\(free >> 10) KiB free)")
+    }
+  }
+
+  /// Adds something without which the daemon cannot do its work. The check throws if it fails.
+  public func need(_ name: String, _ check: @escaping @Sendable () async throws -> Void) {
+    needs.withLock { $0.append((name, check)) }
+  }
+
+  /// Adds the daemons of a role, one of which must answer.
+  public func need(_ role: Role, at channel: Channel) {
+    need("its \(role.profile.title)") {
+      _ = try await channel.unary(
+        HealthMethods.check, HealthCheckRequest(), CallOptions(timeout: Self.timeout))
+    }
+  }
+
+  func start() {
+    workers.start(Worker("self check", every: .seconds(15), after: .seconds(5))) {
+      await self.problem().isEmpty ? .idle : .after(.seconds(2))
+    }
+  }
+
+  /// Runs all checks now. The result is empty if the daemon can work.
+  func problem() async -> String {
+    let running = needs.withLock { $0 }.map { need in Task { await failure(of: need) } }
+    var problems: [String] = []
+    for task in running {
+      let failure = await withTaskCancellationHandler {
+        await task.value
+      } onCancel: {
+        task.cancel()
+      }
+      if let failure { problems.append(failure) }
+    }
+    if let problem = audit.problem { problems.append("its audit journal: \(problem)") }
+    let text = problems.joined(separator: "; ").shortened(toBytes: 1000)
+    if !Task.isCancelled { lastProblem.withLock { $0 = text } }
+    return text
+  }
+
+  /// A check may block, so this does not wait for its end.
+  private func failure(of need: Need) async -> String? {
+    let failure = Locked<String?>("no answer")
+    let done = Wakeup()
+    let check = Task {
+      defer { done.signal() }
+      do {
+        try await need.check()
+        failure.withLock { $0 = nil }
+      } catch {
+        failure.withLock { $0 = (error as? RPCError)?.message ?? "\(error)" }
+      }
+    }
+    defer { check.cancel() }
+    await done.wait(atMost: Self.timeout, on: workers.clock)
+    return failure.withLock { $0 }.map { "\(need.name): \($0)" }
+  }
+
+  /// The result of the last checks, with the open alarms.
+  public var verdict: NodeVerdict {
+    let problems = [
+      lastProblem.withLock { $0 }, mastersProblem.withLock { $0 },
+      DaemonStatusReply(workers).stuckWorker.map { "its job '\($0.name)': \($0.problem)" } ?? "",
+    ]
+    let open = audit.alarms.open
+    return NodeVerdict(
+      problem: problems.first { !$0.isEmpty } ?? "", alarms: open.map(\.action),
+      hasLoss: open.contains(where: \.isLoss))
+  }
+}

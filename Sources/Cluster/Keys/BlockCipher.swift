@@ -1,0 +1,67 @@
+import Base
+import Enrollment
+import Messages
+
+/// Seals the blocks of the journal under K_rEK (docs/formats/journal.md#seal).
+///
+/// The seal is deterministic, so that all masters make the same bytes. A name has the digest of its
+/// text, so each derived key seals only one text.
+public enum BlockCipher {
+  private static let format: UInt8 = 1
+  private static let headerBytes = 5
+  private static let paddingStep = 512
+  private static let nonce = [UInt8](repeating: 0, count: AES256GCM.nonceBytes)
+
+  public static func seal(_ text: [UInt8], as name: BlockName, key: SecretBytes, version: UInt32)
+    -> SealedBlock
+  {
+    var header = [format]
+    header.append(bigEndian: version)
+    var padded: [UInt8] = []
+    padded.append(bigEndian: UInt32(text.count))
+    padded += text
+    padded += repeatElement(0, count: (paddingStep - padded.count % paddingStep) % paddingStep)
+    var key = derive(key, name)
+    defer { zero(&key) }
+    return SealedBlock(
+      name: name,
+      bytes: header + AES256GCM.seal(padded, key: key, nonce: nonce, authenticating: header))
+  }
+
+  public static func keyVersion(of block: SealedBlock) -> UInt32 {
+    UInt32(bigEndian: block.bytes, at: 1) ?? 0
+  }
+
+  /// Returns nil if the block was altered or renamed, or if the ring lacks its key.
+  public static func open(_ block: SealedBlock, keys: KeyRing) -> JournalBlock? {
+    guard block.bytes.count >= headerBytes + AES256GCM.macBytes, block.bytes[0] == format,
+      let secret = keys.key(.threshold, version: keyVersion(of: block))
+    else { return nil }
+    var key = derive(secret, block.name)
+    defer { zero(&key) }
+    guard
+      let padded = try? AES256GCM.open(
+        Array(block.bytes[headerBytes...]), key: key, nonce: nonce,
+        authenticating: Array(block.bytes[..<headerBytes])),
+      let count = UInt32(bigEndian: padded, at: 0)
+    else { return nil }
+    let text = Array(padded.dropFirst(4).prefix(Int(count)))
+    guard BlockName.digest(of: text) == block.name.digest else { return nil }
+    return try? JournalBlock(decoding: text, memoryLimitBytes: 2 * BlockName.maximumBytes)
+  }
+
+  private static func derive(_ key: SecretBytes, _ name: BlockName) -> [UInt8] {
+    key.withBytes {
+      HKDF.derive(
+        salt: name.bytes, inputKeyMaterial: $0, info: "SFMedIR/journal/1",
+        byteCount: AES256GCM.keyBytes)
+    }
+  }
+}
+
+extension [KnownKey] {
+  /// The digest in the name of a root that has those of these keys which are not retired.
+  public var rootDigest: [UInt8] {
+    BlockName.digest(of: filter { $0.state != .retired }.flatMap(\.fingerprint))
+  }
+}

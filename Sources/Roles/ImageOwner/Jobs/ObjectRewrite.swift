@@ -1,0 +1,111 @@
+import Base
+import ImagePipeline
+import Keys
+import Logging
+import Messages
+import RPC
+
+/// Replaces stored objects by one that has their files, except those that are gone.
+struct ObjectRewrite {
+  let owner: ImageOwner
+  /// Invariant: not empty.
+  let sources: [RewriteSource]
+
+  /// The versions of a row that fit one commit.
+  private static let maximumVersions = 128
+
+  func run() async throws {
+    var files: [PreparedFile] = []
+    for source in sources {
+      var rest = source.files[...]
+      while !rest.isEmpty {
+        let batch = try await fetch(rest, of: source.view)
+        rest.removeFirst(batch.count)
+        files += batch
+      }
+    }
+    // The owner may have pseudonymised only some of them.
+    guard let first = files.first, case let kind = first.kind,
+      sources.count == 1 || files.allSatisfy({ $0.kind == kind })
+    else { return }
+    var object = try await ObjectSealer(
+      site: owner.identity.site, model: owner.models.model, keys: owner.keys.ring
+    )
+    .seal(exchange(&files, with: []), by: owner.readers)
+    object.record.objectID = nextID()
+    let replaced = sources.map {
+      RowVersion(kind: .object, id: $0.view.id.bytes, version: $0.present.version)
+    }
+    let committer = Committer(.store, at: owner, .background(seconds: 600))
+    _ = try await owner.rows.sealing(versions(for: object, committer.command)) {
+      try await committer.put(
+        object, PutObjectHeader(record: object.record, commit: $0, replaces: replaced))
+    }
+    owner.middles.noteGrowth(of: sources[0].view.lineage.series)
+    owner.newObjects.signal()
+    owner.logger.info(
+      "objects written anew",
+      metadata: ["objects": "\(sources.count)", "files": "\(object.record.fileCount)"])
+  }
+
+  /// An id just above those of the sources. So a listing in the order of ids misses no file.
+  private func nextID() -> [UInt8] {
+    let highest = sources.compactMap { UInt64(bigEndian: $0.view.id.bytes, at: 0) }.max() ?? 0
+    var id: [UInt8] = []
+    id.append(bigEndian: highest &+ 1)
+    return ObjectID(marking: id + owner.entropy.bytes(8)).bytes
+  }
+
+  /// The history of the sources, with the new key and the new numbers of the files.
+  private func versions(for object: SealedObject, _ merge: PlainRow.Command) -> [PlainRow] {
+    let source = sources[0]
+    let numbers = Dictionary(object.record.files.map { ($0.fileID, $0.number) }) { $1 }
+    let ids = Dictionary(source.files.map { ($0.number, $0.fileID) }) { $1 }
+    // The undo of one upload must not remove the files of the others.
+    let isOneCommand = Set(sources.map { $0.versions[0].command }).count == 1
+    let kept =
+      sources.count == 1 ? source.versions.suffix(Self.maximumVersions) : source.versions.prefix(1)
+    return kept.map { old in
+      var row = PlainRow(RowName(.object, object.record.objectID))
+      row.version = old.version
+      row.command = isOneCommand ? old.command : merge.id.bytes
+      row.content = old.content
+      row.facts = source.present.facts
+      row.facts.removed = old.facts.removed.compactMap { ids[$0].flatMap { numbers[$0] } }.sorted()
+      row.objectKey = object.key
+      return row
+    }
+  }
+
+  /// Returns the first of these files; at least one.
+  private func fetch(_ wanted: ArraySlice<ObjectFile>, of view: CaseView) async throws
+    -> [PreparedFile]
+  {
+    let ids = wanted.prefix(FetchBatch.maximumFiles).map(\.fileID)
+    let context = CallContext.background()
+    let naming = try owner.naming
+    return try await context.retrying(attempts: 4) { [master = owner.master] in
+      let call = try await master.open(MasterCloudMethods.fetchFiles, CallOptions(within: context))
+      try await call.sendLast(FetchFilesRequest(fileIDs: ids, objectID: view.id.bytes))
+      guard let files = try await call.receiveMessage()?.records.first?.files, !files.isEmpty,
+        ids.starts(with: files.map(\.fileID))
+      else { throw PipelineError.foreignRecord("asked for files of \(view.id)") }
+      var prepared: [PreparedFile] = []
+      for file in files {
+        do {
+          let opened = try view.open(file)
+          let source = MasterReads(leader: master).source(of: file.fileID, in: view.id) { context }
+          let sealed =
+            try await file.sealedBytes <= FetchBatch.contentBytes
+            ? call.receiveBulk(count: file.sealedBytes, maximum: .max)
+            : opened.sealedContent(from: source)
+          prepared.append(
+            try await compute { try PreparedFile(opened, sealed: sealed, naming: naming) })
+        } catch let error as PipelineError {
+          throw RPCError(.dataLoss, "file \(file.fileID.hex): \(error)")
+        }
+      }
+      return prepared
+    }
+  }
+}

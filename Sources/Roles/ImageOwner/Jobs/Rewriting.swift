@@ -1,0 +1,128 @@
+import Base
+import ImagePipeline
+import Keys
+import Logging
+import Messages
+import RPC
+
+/// The job that writes objects anew: it leaves out erased and expired files, and merges the small
+/// objects of a series (docs/design/archive.md, section 8).
+///
+/// The masters list the work, so a restarted daemon or a second one continues it.
+struct Rewriting: Sendable {
+  private struct Retry {
+    var failures = 0
+    var due = Instant.now
+  }
+
+  private let owner: ImageOwner
+  private let scannedUntil = Locked<UInt64>(0)
+  /// The objects and series that have failed, by their ids.
+  private let retries = Locked<[[UInt8]: Retry]>([:])
+
+  private static let backoff = Backoff(first: .seconds(5), longest: .seconds(3600))
+  private static let maximumRetries = 10_000
+  private static let mergeAttempts = 30
+
+  init(owner: ImageOwner) { self.owner = owner }
+
+  func start(on workers: Workers) {
+    let pause = Duration.seconds(10)
+    workers.start(
+      Worker("rewrite", every: pause, after: pause, wakeOn: owner.erasures, priority: .utility)
+    ) {
+      // A master that is away is no news from here.
+      (try? await pass()) == true ? .busy : .idle
+    }
+  }
+
+  /// Returns whether further series wait.
+  @discardableResult
+  func pass() async throws -> Bool {
+    let listed = try await compactObjects()
+    let failed = retries.withLock { $0.keys.filter { Subject($0) != nil } }
+    // Two owners rarely choose the same series at the same time.
+    for id in Array(Set(listed.seriesIDs + failed)).shuffled(using: &Runtime.random) {
+      guard try await attempt(id, { try await merge(id, storedSince: listed.oldestMilliseconds) })
+      else { continue }
+      // An erasure must not wait for all merges.
+      _ = try await compactObjects()
+    }
+    scannedUntil.withLock { $0 = listed.scannedUntilMilliseconds }
+    return listed.more
+  }
+
+  /// Writes the objects with gone files anew. Returns the masters' last reply.
+  private func compactObjects() async throws -> ListRewritesReply {
+    var request = ListRewritesRequest(
+      scannedUntilMilliseconds: scannedUntil.withLock { $0 },
+      quietMilliseconds: owner.limits.quietTime.wholeNanoseconds / 1_000_000)
+    while true {
+      let reply = try await owner.ask(MasterCloudMethods.listRewrites, request, .background())
+      guard let last = reply.objectIDs.last, request.after.lexicographicallyPrecedes(last) else {
+        return reply
+      }
+      request.after = last
+      for id in reply.objectIDs.shuffled(using: &Runtime.random) {
+        _ = try await attempt(id) { try await compact(id) }
+      }
+    }
+  }
+
+  /// Runs the work unless it has failed a moment ago. Returns whether it has succeeded.
+  private func attempt(_ id: [UInt8], _ work: () async throws -> Void) async throws -> Bool {
+    var retry = retries.withLock { $0[id] } ?? Retry()
+    guard retry.due <= .now else { return false }
+    retries.withLock { $0[id] = nil }
+    do {
+      try await work()
+      return true
+    } catch {
+      try Task.checkCancellation()
+      let failure = RPCError(answering: error)
+      // A person or another owner may have been faster.
+      let isConflict = [.rowChanged, .notStored].contains(failure.reason)
+      if !isConflict {
+        owner.damage.note(error, of: "the rewrite of \(id.hex.prefix(32))")
+        owner.logger.warning(
+          "objects cannot be written anew",
+          metadata: ["id": "\(id.hex.prefix(32))", "reason": "\(failure.message)"])
+      }
+      retry.failures += 1
+      if !isConflict || retry.failures > 3 {
+        retry.due = .now + Self.backoff.delay(afterFailures: retry.failures)
+      }
+      let isGivenUp =
+        Subject(id) != nil
+        && (failure.code == .invalidArgument || retry.failures >= Self.mergeAttempts)
+      retries.withLock {
+        if $0.count >= Self.maximumRetries { $0 = [:] }
+        if !isGivenUp { $0[id] = retry }
+      }
+      return false
+    }
+  }
+
+  private func compact(_ id: [UInt8]) async throws {
+    let draft = try Draft(at: owner, .background())
+    guard let source = try await RewriteSource.all(named: id, in: draft).first else {
+      if draft.found.object(id) == nil { return }
+      throw PipelineError.sealBroken("its record")
+    }
+    try await ObjectRewrite(owner: owner, sources: [source]).run()
+  }
+
+  private func merge(_ series: [UInt8], storedSince oldest: UInt64) async throws {
+    let draft = try Draft(at: owner, .background())
+    var sources = try await RewriteSource.all(named: series, in: draft).filter {
+      $0.isMergeable && $0.view.record.storedAtMilliseconds >= oldest
+    }
+    // The undo of a correction needs the command that has stored the new copy.
+    try await draft.load(sources.flatMap(\.files).map(\.instanceToken), .objects)
+    sources.removeAll { $0.files.contains { draft.found.copies($0.instanceToken).count > 1 } }
+    for group in RewriteSource.groups(of: sources) {
+      try await owner.yieldToUploads()
+      try await ObjectRewrite(owner: owner, sources: group).run()
+    }
+  }
+}

@@ -1,0 +1,174 @@
+import Base
+import ImagePipeline
+import Keys
+import Messages
+import RPC
+
+/// Opens each changed object of the site, and a steady sample of the others
+/// (docs/design/archive.md#health).
+actor ObjectOpener {
+  /// What has arrived of one object.
+  private struct Opening {
+    let id: [UInt8]
+    var view: CaseView?
+    var lastFile: OpenedFile?
+    var failure: (any Error)?
+  }
+
+  private static let batch = 32
+  private static let maximumWaiting = 500_000
+  /// A listing names all objects, so it fills the queue only up to here.
+  private static let maximumListed = 2000
+  /// Bounds the work on contents during a large upload. Descriptions are opened beyond it.
+  private static let burstBytes = 16 << 20
+  private static let bytesPerSecond = 256 << 10
+
+  private let site: String
+  private let keys: KeySource
+  private let master: ServiceClient
+  private let damage: DamageAlarm
+
+  /// Invariant: both have the same ids.
+  private var queue: ArraySlice<ObjectID> = []
+  private var waiting: Set<ObjectID> = []
+  /// Objects that have met an outage. They must not delay the others.
+  private var postponed: Set<ObjectID> = []
+  /// New objects that have replaced others. All their files are opened while the old ones exist.
+  private var replacements: Set<ObjectID> = []
+  private var budgetBytes = ObjectOpener.burstBytes
+  private var budgetSeconds: UInt64 = 0
+
+  init(site: String, keys: KeySource, master: ServiceClient, damage: DamageAlarm) {
+    self.site = site
+    self.keys = keys
+    self.master = master
+    self.damage = damage
+  }
+
+  nonisolated func start(on workers: Workers) {
+    let pause = Duration.seconds(10)
+    let backoff = Backoff(first: .seconds(2), longest: .seconds(5))
+    workers.start(
+      Worker("opening", every: pause, after: pause, backoff: backoff, priority: .utility)
+    ) {
+      try await self.openChanged()
+      return .idle
+    }
+    workers.start(Worker("sample", every: pause * 3, after: pause * 3, priority: .utility)) {
+      try await self.openSample()
+      return .idle
+    }
+  }
+
+  func note(_ changes: [ObjectChange], isListing: Bool, replacements new: [ObjectID]) {
+    let limit = isListing ? Self.maximumListed : Self.maximumWaiting
+    for change in changes where change.record?.site == site {
+      guard waiting.count + postponed.count < limit else { return }
+      guard let id = ObjectID(change.objectID) else { continue }
+      if waiting.insert(id).inserted { queue.append(id) }
+      if new.contains(id) { replacements.insert(id) }
+    }
+  }
+
+  /// Opens the objects that wait. Throws after an outage; a later call tries these objects again.
+  func openChanged() async throws {
+    var outage: (any Error)?
+    for _ in stride(from: 0, to: queue.count, by: Self.batch) {
+      let ids = Array(queue.prefix(Self.batch))
+      queue = queue.dropFirst(ids.count)
+      waiting.subtract(ids)
+      outage = try await open(ids) ?? outage
+    }
+    // A slice keeps the memory of the ids that it has dropped.
+    queue = ArraySlice(Array(queue))
+    var retried = postponed.shuffled(using: &Runtime.random)[...]
+    while outage == nil, !retried.isEmpty {
+      outage = try await open(Array(retried.prefix(Self.batch)))
+      retried = retried.dropFirst(Self.batch)
+    }
+    if let outage { throw outage }
+  }
+
+  /// Opens an object that the master chooses.
+  func openSample() async throws {
+    if let outage = try await open([]) { throw outage }
+  }
+
+  /// Returns the error of an object that cannot be read now. Throws if the call fails.
+  private func open(_ ids: [ObjectID]) async throws -> (any Error)? {
+    postponed.formUnion(ids)
+    refillBudget()
+    let call = try await master.open(
+      MasterCloudMethods.sampleObjects,
+      CallOptions(
+        timeout: ids.contains(where: replacements.contains) ? .seconds(1800) : .seconds(120)))
+    try await call.sendLast(
+      SampleObjectsRequest(
+        objectIDs: ids.map(\.bytes), thoroughBytes: ids.isEmpty ? 1 : UInt64(max(0, budgetBytes)),
+        wholeIDs: ids.filter(replacements.contains).map(\.bytes)))
+    var done = Set(ids)
+    var outage: (any Error)?
+    var next = try await call.receiveMessage()
+    while let first = next {
+      var opening = Opening(id: first.objectID)
+      while let part = next, part.objectID == opening.id {
+        if budgetBytes > 0 { budgetBytes -= part.encodedByteCount }
+        if opening.failure == nil { opening = await add(part, to: opening) }
+        next = try await call.receiveMessage()
+      }
+      guard let error = conclude(opening) else { continue }
+      outage = error
+      if let id = ObjectID(opening.id) { done.remove(id) }
+    }
+    postponed.subtract(done)
+    replacements.subtract(done)
+    return outage
+  }
+
+  private func refillBudget() {
+    let now = Runtime.clock.monotonicNanoseconds() / 1_000_000_000
+    let seconds = Int(min(now - min(now, budgetSeconds), 3600))
+    budgetBytes = min(Self.burstBytes, budgetBytes + seconds * Self.bytesPerSecond)
+    budgetSeconds = now
+  }
+
+  private func add(_ part: ObjectSample, to opening: Opening) async -> Opening {
+    var opening = opening
+    do {
+      guard part.problem.isEmpty else {
+        throw RPCError(
+          part.isDamaged ? .dataLoss : .unavailable, part.problem.shortened(toBytes: 300))
+      }
+      if let record = part.record { opening.view = try await CaseView(record, keys: keys) }
+      guard let view = opening.view, view.id.bytes == opening.id, view.record.site == site else {
+        throw PipelineError.foreignRecord("it is not that of the sampled object")
+      }
+      let earlier = opening.lastFile
+      opening.lastFile = try await compute(sizeBytes: part.encodedByteCount) {
+        if part.record != nil { try view.verify() }
+        if !part.content.isEmpty { try earlier?.verify(beginning: part.content) }
+        return try part.files.map { try Self.open($0, of: view) }.last ?? earlier
+      }
+    } catch { opening.failure = error }
+    return opening
+  }
+
+  private static func open(_ file: ObjectFile, of view: CaseView) throws -> OpenedFile {
+    guard file.sealed != nil,
+      view.record.files.allSatisfy({ $0.number != file.number || $0.fileID == file.fileID })
+    else { throw PipelineError.malformedRecord("file \(file.number) has no valid description") }
+    return try view.open(file)
+  }
+
+  /// Notes damage for the alarm, and returns any other error.
+  private func conclude(_ opening: Opening) -> (any Error)? {
+    if opening.failure == nil, opening.lastFile != nil { return nil }
+    let error = opening.failure ?? PipelineError.malformedRecord("it came without a file")
+    guard RPCError(answering: error).code == .dataLoss else { return error }
+    let series = opening.view.map { " of series \($0.lineage.series)" } ?? ""
+    damage.note(
+      error, of: "object \(Array(opening.id.prefix(16)).hex)\(series)",
+      files: opening.view?.record.files.map(\.fileID) ?? [])
+    return nil
+  }
+}

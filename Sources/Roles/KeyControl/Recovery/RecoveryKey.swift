@@ -1,0 +1,182 @@
+import Base
+import Enrollment
+import Shadows
+
+/// The printed key that opens the root, and so the archive (docs/formats/journal.md#the-sheet).
+package struct RecoveryKey: Sendable {
+  package enum Failure: Error, Equatable, CustomStringConvertible {
+    case missingLine(Int, sheet: String)
+    case mistypedLine(Int, sheet: String)
+    case tooFewSheets(given: Int, needed: Int)
+    case mixedSheets
+
+    package var description: String {
+      switch self {
+      case .missingLine(let line, let sheet):
+        "\(sheet): line \(line) of the recovery key is missing"
+      case .mistypedLine(let line, let sheet):
+        "\(sheet): line \(line) of the recovery key is mistyped"
+      case .tooFewSheets(let given, let needed):
+        "this recovery key takes \(needed) different sheets, not \(given)"
+      case .mixedSheets: "these lines or sheets belong to different recovery keys"
+      }
+    }
+  }
+
+  package static let lineCount = 6
+  private static let lineBytes = 6
+  private static let byteCount = 32
+  /// The number of needed sheets, the sheet's own number, and two bytes that identify the key.
+  private static let headerBytes = 4
+
+  private let secret: SecretBytes
+
+  init() { secret = SecretBytes(randomCount: Self.byteCount, entropy: Runtime.entropy) }
+
+  /// Reads the texts of enough sheets. It ignores all but their numbered lines.
+  package init(sheets: [(name: String, text: [UInt8])]) throws(Failure) {
+    var values: [[UInt8]] = []
+    var headers: [[UInt8]] = []
+    defer { for place in values.indices { zero(&values[place]) } }
+    for sheet in sheets {
+      var bytes = try Self.bytes(in: sheet.text, of: sheet.name)
+      defer { zero(&bytes) }
+      let header = Array(bytes[..<Self.headerBytes])
+      guard header[1] > 0, header[2...] == (headers.first ?? header)[2...] else {
+        throw .mixedSheets
+      }
+      if headers.contains(where: { $0[1] == header[1] }) { continue }
+      headers.append(header)
+      values.append(Array(bytes[Self.headerBytes...]))
+    }
+    let needed = max(1, Int(headers.first?[0] ?? 1))
+    guard values.count >= needed else { throw .tooFewSheets(given: values.count, needed: needed) }
+    if needed > 1 {
+      let indices = headers.prefix(needed).map { Int($0[1]) }
+      values.append(KeySharing.value(at: 0, indices: indices, shares: Array(values.prefix(needed))))
+    }
+    secret = SecretBytes(values[values.count - 1])
+    guard tag[...] == headers[0][2...] else { throw .mixedSheets }
+  }
+
+  /// Seals the root. The key store has only this key, so it cannot print the sheet again.
+  var rootKey: SealKey {
+    var bytes = secret.withBytes {
+      HKDF.derive(salt: [], inputKeyMaterial: $0, info: "SFMedIR/root/1", byteCount: 32)
+    }
+    defer { zero(&bytes) }
+    return SealKey(secret: SecretBytes(bytes))
+  }
+
+  private var tag: [UInt8] { Array(rootKey.identifier.prefix(2)) }
+
+  /// Writes one sheet to each path. Throws if a file exists.
+  func write(to paths: [String], needed: Int = 1, cluster: String) throws {
+    var values = secret.withBytes { key in
+      needed == 1
+        ? [key.map { $0 }]
+        : KeySharing.split(
+          key, threshold: needed, shadowCount: paths.count, entropy: Runtime.entropy)
+    }
+    defer { for place in values.indices { zero(&values[place]) } }
+    for (place, path) in paths.enumerated() {
+      var bytes = [UInt8(needed), UInt8(place + 1)] + tag + values[place]
+      let share =
+        needed == 1 ? "" : "Sheet \(place + 1) of \(paths.count). It takes any \(needed).\n"
+      var text = Array(Self.heading(cluster, share).utf8)
+      // A reallocation would leave a copy of the key in memory.
+      text.reserveCapacity(4096)
+      defer {
+        zero(&bytes)
+        zero(&text)
+      }
+      for line in 1...Self.lineCount { Self.append(line, of: bytes, to: &text) }
+      text += Self.instructions.utf8
+      try writeNewFile(text, to: path)
+    }
+  }
+
+  private static func heading(_ cluster: String, _ share: String) -> String {
+    let day = timeText(milliseconds: Runtime.clock.wallMilliseconds()).prefix(10)
+    return """
+      SFMedIR recovery sheet
+
+      Cluster '\(cluster)', made on \(day)
+      \(share)
+
+      """
+  }
+
+  private static let instructions = """
+
+    This key and the slaves' folders or buckets restore the whole archive.
+    They also open all files of all sites. Print this sheet twice, lock the
+    copies away in two buildings, and delete the file.
+
+    Type the six lines with their numbers into a file, or after '--key -'.
+
+      sfmedir check   SLAVE... --key FILE                 tests all bytes
+      sfmedir restore SLAVE... --key FILE --files FOLDER  writes plain files
+      sfmedir restore --help                              for a new cluster
+
+    """
+
+  // MARK: Lines
+
+  private static let digits = Array("0123456789ABCDEF".utf8)
+
+  /// CRC-16/XMODEM of the line's number and bytes. It finds each error within four adjacent digits.
+  private static func check(_ line: Int, _ bytes: ArraySlice<UInt8>) -> [UInt8] {
+    func add(_ sum: UInt16, _ byte: UInt8) -> UInt16 {
+      (0..<8).reduce(sum ^ UInt16(byte) << 8) { sum, _ in sum << 1 ^ (sum >> 15) * 0x1021 }
+    }
+    let sum = bytes.reduce(add(0, UInt8(line)), add)
+    return [UInt8(sum >> 8), UInt8(sum & 0xff)]
+  }
+
+  private static func append(_ line: Int, of bytes: [UInt8], to text: inout [UInt8]) {
+    let own = bytes[((line - 1) * lineBytes)...].prefix(lineBytes)
+    text += "    \(line):".utf8
+    for (place, byte) in [own, check(line, own)[...]].joined().enumerated() {
+      if place % 2 == 0 { text += " ".utf8 }
+      text.append(digits[Int(byte >> 4)])
+      text.append(digits[Int(byte & 15)])
+    }
+    text += "\n".utf8
+  }
+
+  private static func bytes(in text: [UInt8], of sheet: String) throws(Failure) -> [UInt8] {
+    let lines = text.split(separator: 10).map { $0.drop { $0 <= 32 || $0 > 127 } }
+    var bytes = [UInt8](repeating: 0, count: lineCount * lineBytes)
+    var typed = [UInt8](repeating: 0, count: lineBytes + 2)
+    defer {
+      zero(&typed)
+      zero(&bytes)
+    }
+    for number in 1...lineCount {
+      guard let line = lines.last(where: { $0.starts(with: "\(number):".utf8) }) else {
+        throw .missingLine(number, sheet: sheet)
+      }
+      let values = line.dropFirst(2).lazy.filter { $0 > 32 && $0 != UInt8(ascii: "-") }.map(value)
+      guard values.count == 2 * typed.count, !values.contains(nil) else {
+        throw .mistypedLine(number, sheet: sheet)
+      }
+      for (place, value) in values.enumerated() {
+        typed[place / 2] = typed[place / 2] << 4 | (value ?? 0)
+      }
+      guard check(number, typed[..<lineBytes])[...] == typed[lineBytes...] else {
+        throw .mistypedLine(number, sheet: sheet)
+      }
+      bytes[(number - 1) * lineBytes..<number * lineBytes] = typed[..<lineBytes]
+    }
+    return bytes.map { $0 }
+  }
+
+  /// Accepts small letters, and the letters that look like 0 and 1.
+  private static func value(of character: UInt8) -> UInt8? {
+    let capital = (97...122).contains(character) ? character - 32 : character
+    if capital == UInt8(ascii: "O") { return 0 }
+    if "IL".utf8.contains(capital) { return 1 }
+    return digits.firstIndex(of: capital).map { UInt8($0) }
+  }
+}

@@ -1,0 +1,142 @@
+import Base
+import Enrollment
+import Keys
+import Messages
+
+/// The key store of one root, with what it must take from the others
+/// (docs/design/archive.md, section 6).
+package struct RestoredKeyStore: Sendable {
+  private(set) var contents: KeyStoreContents
+  private let serial: UInt64
+  /// A thief may have made the later roots. They must not fill the store, or a rekey would fail.
+  private var roomForLaterKeys = 256
+  private static let maximumRevocations = 20_000
+  /// The keys that a later root has retired.
+  package private(set) var revived: [KnownKey] = []
+  /// The numbers of the erasures that only later roots have.
+  package private(set) var undoneErasures: Set<UInt64> = []
+
+  /// Returns nil if the key does not open the root.
+  package init?(_ root: SealedBlock, key: RecoveryKey) {
+    guard let contents = KeyStoreContents(root: root, key: key) else { return nil }
+    self.contents = contents
+    serial = root.name.sequence
+  }
+
+  package var cluster: String { contents.state.cluster }
+
+  package var ring: KeyRing {
+    KeyRing(
+      keys: contents.secrets.filter { ![.authority, .root].contains($0.key.name) },
+      known: contents.state.keys)
+  }
+
+  /// Takes the keys that this store lacks, because nodes may hold them. From a later root it also
+  /// takes all that ends an access. Pass the roots in the order of their serial numbers.
+  ///
+  /// - Parameter isLater: the root arrived after the time that is restored.
+  package mutating func merge(_ other: RestoredKeyStore, isLater: Bool) {
+    let theirs = other.contents
+    for key in theirs.state.keys where key.version < 1 << 30 && key.revivals < 1 << 30 {
+      take(key, of: theirs, isLater: isLater)
+    }
+    // A thief must not use up the numbers.
+    if other.serial < BlockName.sequenceLimit / 2 {
+      contents.state.rootSerial = max(contents.state.rootSerial, other.serial)
+    }
+    guard isLater else { return }
+    contents.state.grants.removeAll { !theirs.state.grants.contains($0) }
+    var revoked = Set(contents.state.revocations.map(\.keyDigest))
+    for revocation in theirs.state.revocations
+    where revoked.count < Self.maximumRevocations && revocation.encodedByteCount <= 200
+      && revoked.insert(revocation.keyDigest).inserted
+    {
+      contents.add(
+        revocation, by: "restored from a later root", at: Runtime.clock.wallMilliseconds())
+    }
+    let own = contents.state.erasures.compactMap(\.order?.number)
+    undoneErasures.formUnion(
+      Set(theirs.state.erasures.compactMap(\.order?.number)).subtracting(own))
+  }
+
+  private mutating func take(_ key: KnownKey, of other: KeyStoreContents, isLater: Bool) {
+    guard let place = contents.state.keys.firstIndex(where: { $0.id == key.id }) else {
+      // A second id secret would give the site's patients other ids.
+      let isNewSite = key.kind == .identity && contents.currentKey(key.name) == nil
+      guard isNewSite || [.image, .index, .threshold].contains(key.kind) else { return }
+      if isLater {
+        guard roomForLaterKeys > 0, key.encodedByteCount <= 200 else { return }
+        roomForLaterKeys -= 1
+      }
+      contents.state.keys.append(key)
+      contents.secrets[key.id] = other.secrets[key.id]
+      return
+    }
+    let own = contents.state.keys[place]
+    guard isLater, key.state == .retired, own.state != .retired, key.stage > own.stage else {
+      return
+    }
+    // Nodes take the state with the higher stage.
+    contents.state.keys[place].revivals = key.revivals + 2
+    revived.append(own)
+  }
+
+  /// Ends all that a thief of the key control entity has, except the keys of the stored files.
+  package mutating func rekey(sheet: String) throws {
+    let now = Runtime.clock.wallMilliseconds()
+    let old = contents.state
+    contents.state = KeyStoreState(
+      cluster: old.cluster, rootSerial: old.rootSerial, keys: old.keys, grants: old.grants,
+      erasures: old.erasures, purge: old.purge)
+    contents.secrets = contents.secrets.filter { $0.key.name != .authority }
+    try contents.addAuthority(usedFrom: 0, at: now)
+    let authority = try contents.authority(at: now).key
+    for (place, erasure) in old.erasures.enumerated() {
+      contents.state.erasures[place].order?.signature = authority.signature(
+        for: erasure.order?.signedBytes ?? [])
+    }
+    for name in contents.currentKeys.keys where name.kind != .identity {
+      try contents.addKey(name, isUrgent: true, at: now)
+    }
+    let key = RecoveryKey()
+    try key.write(to: [sheet], cluster: cluster)
+    contents.use(key, at: now)
+  }
+
+  /// Throws if ``install(as:)`` would fail because of the configuration or a running daemon.
+  package func check(_ configuration: KeyControlConfiguration) throws {
+    let wanted = configuration.common.cluster
+    guard wanted == cluster else {
+      throw KeyStoreError.wrongCluster(path: "on the slaves", wanted: wanted, found: cluster)
+    }
+    try Runtime.disk.createDirectories(configuration.common.stateDirectory)
+    try configuration.asDaemon { try configuration.lockState() }.release()
+  }
+
+  /// Writes the key store under the configured seal key, and makes that key's file if it is
+  /// missing. A present store stays as `key-store.previous`.
+  package func install(as configuration: KeyControlConfiguration) throws {
+    try check(configuration)
+    let lock = try configuration.asDaemon { try configuration.lockState() }
+    defer { lock.release() }
+    if let path = configuration.sealKeyFiles?.present, !Runtime.disk.exists(path) {
+      try SealKey().write(to: path)
+    }
+    var contents = contents
+    let now = Runtime.clock.wallMilliseconds()
+    // A root follows neither the use of decisions nor renewals. A revocation must outlast those.
+    contents.state.decisions = []
+    for (place, member) in contents.state.members.enumerated() where member.isActive {
+      contents.state.members[place].expiresAtMilliseconds = max(
+        member.expiresAtMilliseconds, now + configuration.policy.nodeLifetime)
+    }
+    contents.advanceRoot(at: now)
+    let bytes = KeyStoreFormat.seal(
+      contents, sealKey: try SealKey(configuration.sealKey), entropy: Runtime.entropy)
+    let path = configuration.storePath
+    try configuration.asDaemon {
+      _ = try configuration.tokens.removeAll()
+      try Runtime.disk.write(bytes, to: path, keepingPrevious: path + ".previous")
+    }
+  }
+}

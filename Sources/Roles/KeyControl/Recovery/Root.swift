@@ -1,0 +1,56 @@
+import Base
+import Enrollment
+import Keys
+import Messages
+import RPC
+
+/// The root: the key store under the recovery key (docs/formats/journal.md#the-root).
+extension KeyStoreContents {
+  private static let rootKey = KeyID(.root, 1)
+
+  mutating func use(_ key: RecoveryKey, at now: UInt64) {
+    secrets[Self.rootKey] = key.rootKey.secret
+    advanceRoot(at: now)
+  }
+
+  /// The date keeps the order of roots even if an older copy of the store has made one.
+  mutating func advanceRoot(at now: UInt64) {
+    state.rootSerial = min(max(now, state.rootSerial + 1), BlockName.sequenceLimit - 1)
+  }
+
+  /// Renewed certificates and open decisions need no new root.
+  func needsRoot(after old: KeyStoreContents) -> Bool {
+    func lasting(_ all: KeyStoreState) -> KeyStoreState {
+      KeyStoreState(
+        authorities: all.authorities, keys: all.keys, grants: all.grants,
+        members: all.members.map { MemberRecord(keyDigest: $0.keyDigest) },
+        revocations: all.revocations, voters: all.voters, erasures: all.erasures)
+    }
+    return secrets != old.secrets || lasting(state) != lasting(old.state)
+  }
+
+  func root() throws -> SealedBlock {
+    guard let secret = secrets[Self.rootKey] else {
+      throw RPCError(.noKey, "the key store has no recovery key; run 'sfmedir-kce reseal --sheet'")
+    }
+    let key = SealKey(secret: secret)
+    return SealedBlock(
+      name: rootName(key), bytes: KeyStoreFormat.seal(self, sealKey: key, entropy: Runtime.entropy))
+  }
+
+  /// Returns nil if the root was altered or renamed, or belongs to another recovery key.
+  init?(root: SealedBlock, key: RecoveryKey) {
+    let key = key.rootKey
+    guard let contents = try? KeyStoreFormat.open(root.bytes, sealKey: key, path: "root"),
+      contents.rootName(key) == root.name
+    else { return nil }
+    self = contents
+  }
+
+  private func rootName(_ key: SealKey) -> BlockName {
+    let retired = state.keys.filter { $0.state == .retired }.flatMap(\.fingerprint)
+    return BlockName(
+      isRoot: true, generation: UInt32(bigEndian: sha256(key.identifier + retired), at: 0) ?? 0,
+      sequence: state.rootSerial, digest: state.keys.rootDigest)
+  }
+}

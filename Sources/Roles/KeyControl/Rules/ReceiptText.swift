@@ -1,0 +1,91 @@
+import Base
+import Enrollment
+import Messages
+
+/// The text of a receipt: what an erasure has reached, and what it has not.
+struct ReceiptText {
+  let erasure: Erasure
+  let contents: KeyStoreContents
+  let reports: NodeReports
+
+  private var order: ErasureOrder { erasure.order ?? ErasureOrder() }
+  private var outcome: ErasureOutcome { erasure.outcome ?? ErasureOutcome() }
+  private var isFinished: Bool { erasure.stage == .finished }
+
+  func text(at now: UInt64) -> String {
+    let day = timeText(milliseconds: erasure.dueAtMilliseconds).prefix(10)
+    var lines = [
+      "SFMedIR erasure receipt \(order.number)", "",
+      "Cluster:    \(contents.state.cluster)",
+      "Site:       \(order.site)",
+      "Signed by:  \(erasure.decision?.signers ?? "")",
+      "Ordered:    \(timeText(milliseconds: order.orderedAtMilliseconds))",
+      (isFinished ? "Finished:   " : "Purged:     ") + timeText(milliseconds: now),
+    ]
+    func add(_ title: String, _ items: [String]) {
+      if !items.isEmpty { lines += ["", title] + items.map { "  " + $0 } }
+    }
+    let erased = order.subjectIDs.filter { !outcome.unknownIDs.contains($0) }
+    let count = SubjectLevel.file.text(count: outcome.erasedFiles)
+    add(
+      "Erased, with removed and replaced copies (\(count)):",
+      order.wholeSite
+        ? ["all files and keys of the site \(order.site)"] : erased.map(ErasureOrder.text(of:)))
+    if order.unknownShadows { add("Deleted:", ["all shadows that no object has"]) }
+    add("Not stored at this site, or erased earlier:", outcome.unknownIDs.map(\.hex))
+    let nodes = reports.purgingNodes(contents)
+    let slaves = nodes.filter { contents.member(named: $0)?.roleSet == [.slave] }
+    // A slave that was lost meanwhile may have purged before it has destroyed anything.
+    let purged = nodes.filter {
+      !slaves.contains($0) || outcome.deletions.map(\.slave).contains($0)
+    }
+    add("Nodes that confirmed the purge of their files:", purged)
+    if !isFinished {
+      add(
+        "The slaves destroy the last encrypted byte by \(day):",
+        [
+          "until then the recovery key can restore the data",
+          "downtime and open alarms about loss delay that day",
+          "this receipt is completed then",
+        ])
+    }
+    let remarks = purged.flatMap { node in reports.remarks(of: node).map { "\(node) says: \($0)" } }
+    add(
+      "Not reached:", leftovers + disks(besides: isFinished ? purged : nodes) + remarks.prefix(500))
+    return lines.joined(separator: "\n") + "\n"
+  }
+
+  private var leftovers: [String] {
+    var items = [
+      "copies and snapshots of the nodes' disks or buckets",
+      "copies that people have fetched; 'sfmedir admin audit --id ID' names them",
+      "thumbnails in summary pictures that a PACS has received",
+      "free blocks of the nodes' file systems",
+      "the ids of the files, which stay in audit journals and in the masters' history",
+      "a patient's objection, which keeps the Patient ID",
+      "notes that were deleted from lists earlier, until their undo_days end",
+    ]
+    items += outcome.movedStudies.map {
+      "the present files of study \($0.hex), which has another patient now"
+    }
+    if outcome.unknownShadows > 0 {
+      items.append(
+        "\(outcome.unknownShadows) shadows that no object has; 'sfmedir rm --erase"
+          + " --unknown-shadows' deletes them")
+    }
+    return items
+  }
+
+  private func disks(besides reached: [String]) -> [String] {
+    let members = contents.state.members.filter {
+      !$0.roleSet.isDisjoint(with: [.master, .witness, .slave, .imageOwner, .imageUser, .gateway])
+        && (!$0.isActive || !reached.contains($0.name))
+    }
+    return members.suffix(500).map {
+      "the disk of \($0.name), "
+        + ($0.isActive
+          ? "which is lost or not in use"
+          : "whose key was revoked \(timeText(milliseconds: $0.revokedAtMilliseconds))")
+    }
+  }
+}

@@ -1,0 +1,106 @@
+import Base
+import MasterState
+import Messages
+import RPC
+
+/// Answers `SampleObjects`, by which a site proves that its objects open.
+struct SampleCalls: Sendable {
+  let log: any ReplicatedLog
+  let queries: StateQueries
+  let fetches: FetchPipeline
+  /// Bounds the memory, and the share of the slaves' time.
+  let gate = AdmissionGate(name: "samples", places: 8, bytes: 1, queueLimit: 256)
+
+  private typealias Call = ServerCall<SampleObjectsRequest, ObjectSample>
+
+  private enum Depth { case oneDescription, thorough, allFiles }
+
+  /// The audit entry has room for so many ids.
+  private static let maximumObjects = 32
+  /// Has the table and the first stripe of an encrypted file.
+  private static let contentBytes: UInt64 = 576 << 10
+
+  func register(on router: inout Router) {
+    router.streaming(MasterCloudMethods.sampleObjects) { try await answer($0) }
+  }
+
+  private func answer(_ call: Call) async throws {
+    let request = try await call.receiveMessage()
+    try CallLimits.check(request.objectIDs, atMost: Self.maximumObjects)
+    try CallLimits.check(ids: request.objectIDs)
+    try await log.readBarrier()
+    let pass = try await gate.enter(sizeBytes: 0, for: call.context.caller)
+    defer { pass.leave() }
+    var ids = request.objectIDs
+    if ids.isEmpty {
+      let site = call.context.identity.site
+      let start = ObjectID(marking: Runtime.entropy.bytes(ObjectID.byteCount)).bytes
+      ids = try await queries.read(call.context) { reader in
+        try reader.objectTable.visibleObject(of: site, near: start).map { [$0] } ?? []
+      }
+    }
+    if ids.isEmpty { return }
+    call.context.audit(detail: "objects " + ids.map(\.hex).joined(separator: " "))
+    var sent = 0
+    for id in ids {
+      var depth = sent < request.thoroughBytes ? Depth.thorough : .oneDescription
+      if request.wholeIDs.contains(id) { depth = .allFiles }
+      try await sample(id, depth, call.context) {
+        sent += $0.encodedByteCount
+        try await call.send($0)
+      }
+    }
+  }
+
+  private func sample(
+    _ id: [UInt8], _ depth: Depth, _ context: CallContext,
+    send: (ObjectSample) async throws -> Void
+  ) async throws {
+    let found = try await queries.read(context) { reader -> (ObjectRecord, [RequestedFile])? in
+      guard let record = try reader.record(id, pictures: .whole),
+        record.site == context.identity.site
+      else { return nil }
+      return (record, try reader.requestedFiles(of: id, where: \.isVisible))
+    }
+    guard var (record, files) = found, !files.isEmpty else { return }
+    let chosen = files.remove(at: Int.random(in: files.indices, using: &Runtime.random))
+    let object = chosen.object
+    record.sharedSummary = object.record.sharedSummary
+    try await send(ObjectSample(objectID: id, record: record))
+    do {
+      while depth == .thorough, !files.isEmpty {
+        var page = files.first(fitting: CallLimits.replyBytes)
+        files.removeFirst(page.count)
+        try await fetches.describe(&page, of: object, mayBeOld: false, within: context)
+        try await send(ObjectSample(objectID: id, files: page.map(\.file)))
+      }
+      for file in [chosen] + (depth == .allFiles ? files : []) {
+        try await sample(file, withContent: depth != .oneDescription, context, send: send)
+      }
+    } catch let error as RPCError where ![.cancelled, .deadlineExceeded].contains(error.code) {
+      let isUnchanged = try await queries.state.object(id) == object
+      let isDamaged = isUnchanged && (error.code == .dataLoss || error.reason == .noKey)
+      try await send(ObjectSample(objectID: id, problem: error.message, isDamaged: isDamaged))
+    }
+  }
+
+  private func sample(
+    _ requested: RequestedFile, withContent: Bool, _ context: CallContext,
+    send: (ObjectSample) async throws -> Void
+  ) async throws {
+    let object = requested.object
+    var file = requested.file
+    let isWhole = withContent && file.sealedBytes <= Self.contentBytes
+    var fetched = try await fetches.fetch(
+      [requested], withContents: isWhole, mayBeOld: false, within: context)[0]
+    file.sealed = fetched.description
+    try await send(ObjectSample(objectID: object.record.objectID, files: [file]))
+    guard withContent else { return }
+    if !isWhole {
+      let start = object.contentOffset(ofFile: file.number)
+      let range = start..<start + Int(Self.contentBytes)
+      try await fetches.fetch(object, range: range, within: context) { fetched.content += $0 }
+    }
+    try await send(ObjectSample(objectID: object.record.objectID, content: fetched.content))
+  }
+}

@@ -1,0 +1,291 @@
+import Base
+import Enrollment
+import MasterState
+import Messages
+import RPC
+
+/// Compares a slave's blocks with those of the state, and mends the difference.
+///
+/// Every master does this, because any other may be a thief. Only the leader deletes.
+final class JournalAudit: Sendable {
+  /// A slave's copy as it was when it last had all blocks and a root.
+  struct Finding: Sendable {
+    fileprivate var revision: UInt64
+    fileprivate var lastKey: [UInt8]
+    fileprivate var rootKey: [UInt8]?
+    /// The leader has then deleted all other blocks.
+    var wasLeading: Bool
+    var forgottenThrough: UInt64
+  }
+
+  private struct Listing {
+    var revision: UInt64
+    /// Empty if the listing is complete.
+    var after: [UInt8]
+    var keys: Set<[UInt8]>
+  }
+
+  private struct Difference {
+    var missing: [[UInt8]] = []
+    var surplus: [[UInt8]] = []
+    var lastKey: [UInt8]
+
+    var isEmpty: Bool { missing.isEmpty && surplus.isEmpty }
+  }
+
+  private let sender: BlockSender
+  private let log: any ReplicatedLog
+  private let trail: (any AuditTrail)?
+  let findings = Locked<[String: Finding]>([:])
+  /// The keys of each slave's first roots at its last comparison.
+  private let firstRoots = Locked<[String: Set<[UInt8]>]>([:])
+  private let lastAlarms = Locked<[String: Instant]>([:])
+
+  private static let maximumListed = 2_000_000
+  private static let page = 2000
+  /// The next comparison continues a long copy, so that the other slaves need not wait.
+  private static let copyingTime = Duration.seconds(10)
+
+  init(sender: BlockSender, log: any ReplicatedLog, trail: (any AuditTrail)?) {
+    self.sender = sender
+    self.log = log
+    self.trail = trail
+  }
+
+  func run(_ slave: SlaveJournal, isLeading: Bool) async throws {
+    let position = try await position()
+    let rootKey = sender.roots?.latest?.key
+    let known = findings.withLock { $0[slave.node] }.flatMap {
+      $0.forgottenThrough == position.forgottenThrough && $0.rootKey == rootKey
+        && $0.wasLeading == isLeading ? $0 : nil
+    }
+    await slave.drain()
+    let listing = try await list(slave, since: known)
+    var found = try await difference(listing, position)
+    if !found.isEmpty {
+      // The state must have all that was committed before the listing.
+      if !isLeading { try await Runtime.clock.sleep(for: .seconds(1)) }
+      try await log.readBarrier(maximumAgeMilliseconds: isLeading ? 0 : 1000)
+      found = try await difference(listing, position)
+    }
+    guard try await self.position().forgottenThrough == position.forgottenThrough else { return }
+    await report(found.surplus, on: slave.node, position)
+    if !found.missing.isEmpty { findings.withLock { $0[slave.node] = nil } }
+    guard try await supply(found.missing, to: slave, position, isLeading: isLeading) else { return }
+    if listing.after.isEmpty { try await keepRoot(on: slave, listing.keys, isLeading: isLeading) }
+    if isLeading, !found.surplus.isEmpty {
+      // The manifest that drops these blocks must be safe first.
+      try await sender.flush()
+      try await slave.delete(found.surplus)
+    }
+    let finding = Finding(
+      revision: listing.revision, lastKey: found.lastKey, rootKey: rootKey, wasLeading: isLeading,
+      forgottenThrough: position.forgottenThrough)
+    findings.withLock { $0[slave.node] = finding }
+  }
+
+  private func position() async throws -> BlockTable.Position {
+    try await sender.state.read { try $0.blockTable.position() }
+  }
+
+  /// Lists only the new blocks if nothing else has changed.
+  private func list(_ slave: SlaveJournal, since known: Finding?) async throws -> Listing {
+    var reply = try await slave.list(after: known?.lastKey ?? [])
+    if let known, reply.revision != known.revision { return try await list(slave, since: nil) }
+    var listing = Listing(
+      revision: reply.revision, after: known?.lastKey ?? [], keys: Set(reply.keys))
+    let deadline = Instant.now + .seconds(30)
+    while reply.more, let last = reply.keys.last {
+      guard listing.keys.count < Self.maximumListed, Instant.now < deadline else {
+        throw RPCError(.resourceExhausted, "its list of blocks does not end")
+      }
+      reply = try await slave.list(after: last)
+      listing.keys.formUnion(reply.keys)
+    }
+    return listing
+  }
+
+  private func difference(_ listing: Listing, _ position: BlockTable.Position) async throws
+    -> Difference
+  {
+    var result = Difference(lastKey: listing.after)
+    var rest = listing.keys
+    var unsent: Set<BlockName> = []
+    var after = BlockName(listing.after)?.sequence ?? 0
+    while true {
+      let blocks = try await sender.state.read { [after] in
+        try $0.blockTable.blocks(after: after, limit: Self.page)
+      }
+      for block in blocks {
+        after = block.name.sequence
+        guard let key = block.key, after <= position.sentThrough else {
+          unsent.insert(block.name)
+          continue
+        }
+        if rest.remove(key) == nil { result.missing.append(key) }
+        result.lastKey = key
+      }
+      if blocks.count < Self.page { break }
+    }
+    result.surplus =
+      rest.filter { BlockName($0).map { !$0.isRoot && !unsent.contains($0) } == true }.inOrder
+    return result
+  }
+
+  /// Blocks that a checkpoint or a restore has dropped are no reason for an alarm.
+  private func report(_ surplus: [[UInt8]], on node: String, _ position: BlockTable.Position) async
+  {
+    let count = surplus.compactMap { BlockName($0) }.count { name in
+      let dropped =
+        name.generation < position.generation ? position.seenByRestore : position.forgottenThrough
+      return name.generation > position.generation || name.sequence > dropped
+    }
+    if count == 0 { return }
+    await raise(
+      "false journal",
+      "\(node) has \(count) blocks that these masters have not written; after a restore, its"
+        + " sources were too old; otherwise see the runbook voter-stolen")
+  }
+
+  /// Returns whether the slave has all these blocks now.
+  private func supply(
+    _ missing: [[UInt8]], to slave: SlaveJournal, _ position: BlockTable.Position, isLeading: Bool
+  ) async throws -> Bool {
+    let restored = try await slave.restore(missing)
+    // A restore to an earlier time needs deleted blocks of the generations before it.
+    if restored.contains(where: { BlockName($0)?.generation == position.generation }) {
+      await raise(
+        "journal deleted",
+        "\(slave.node) had deleted \(restored.count) blocks in use; see the runbook voter-stolen")
+    }
+    var rest = missing.filter { !restored.contains($0) }[...]
+    var lost: [UInt64] = []
+    let deadline = Instant.now + Self.copyingTime
+    while !rest.isEmpty, Instant.now < deadline {
+      var blocks: [SealedBlock] = []
+      while blocks.count < 16, let key = rest.popFirst() {
+        if let block = try await find(key, for: slave) {
+          blocks.append(block)
+        } else {
+          lost.append(BlockName(key)?.sequence ?? 0)
+        }
+      }
+      if !blocks.isEmpty { try await slave.put(blocks) }
+    }
+    if isLeading, !lost.isEmpty {
+      await raise(
+        "journal lost", "no slave has \(lost.count) blocks; a checkpoint writes them again")
+      try await log.propose(.continueCheckpoint(ContinueCheckpoint(lost: Array(lost.prefix(1000)))))
+        .check()
+    }
+    return rest.isEmpty && lost.isEmpty
+  }
+
+  /// Returns nil if no other slave has the block. Throws if one may have it, and does not answer.
+  private func find(_ key: [UInt8], for slave: SlaveJournal) async throws -> SealedBlock? {
+    var failure: RPCError?
+    let availability = sender.slaves.availability()
+    for other in sender.holders.shuffled(using: &Runtime.random)
+    where other !== slave && availability[other.node] != .lost {
+      do throws(RPCError) {
+        if availability[other.node] == .away {
+          throw RPCError(.unavailable, "\(other.node) does not answer")
+        }
+        if let block = try await other.block(key) { return block }
+      } catch { failure = error }
+    }
+    if let failure { throw failure }
+    return nil
+  }
+
+  // MARK: Roots
+
+  private func keepRoot(on slave: SlaveJournal, _ listed: Set<[UInt8]>, isLeading: Bool)
+    async throws
+  {
+    guard let roots = sender.roots else { return }
+    guard let root = roots.latest else {
+      if roots.isAmong(listed) { return }
+      return try await slave.put([roots.fetch()])
+    }
+    if !listed.contains(root.key) {
+      // The leader may have deleted it for a newer one.
+      let newest = (try? await roots.fetch()) ?? root
+      try await slave.put([newest])
+      if try await !slave.restore([newest.key]).isEmpty {
+        await raise(
+          "journal deleted", "\(slave.node) had deleted the root; see the runbook voter-stolen")
+      }
+    }
+    let first = try await keepFirstRoots(on: slave, listed, upTo: root, from: roots)
+    guard isLeading else { return }
+    func later(than root: SealedBlock) -> [[UInt8]] {
+      listed.filter { BlockName($0).map { $0.isRoot && $0.sequence > root.name.sequence } == true }
+        .inOrder
+    }
+    if !later(than: root).isEmpty, let newest = try? await roots.fetch(),
+      case let foreign = later(than: newest), !foreign.isEmpty
+    {
+      await raise(
+        "false journal",
+        "\(slave.node) has a later root than the key control entity; see the runbook restore")
+      try await slave.delete(foreign)
+    }
+
+    var replaced: [[UInt8]] = []
+    for key in listed.filter({ BlockName($0)?.isRoot == true }).inOrder {
+      guard let name = BlockName(key), name.sequence < root.name.sequence else { continue }
+      if name.generation != root.name.generation {
+        await raise(
+          "root replaced",
+          "a key was retired, or the recovery sheet replaced; test the sheet with 'sfmedir check'",
+          isLoss: false)
+      } else if first.contains(key) {
+        continue
+      }
+      replaced.append(key)
+    }
+    try await slave.delete(replaced)
+  }
+
+  /// The first root of each set of keys must stay, because a stolen KCE could make later ones
+  /// garbage. Takes back those that were deleted, and returns all.
+  private func keepFirstRoots(
+    on slave: SlaveJournal, _ listed: Set<[UInt8]>, upTo root: SealedBlock, from roots: RootSource
+  ) async throws -> Set<[UInt8]> {
+    var first = firstRoots.withLock { $0[slave.node] ?? [] }
+    if !first.isSubset(of: listed) {
+      // The leader deletes the roots of other generations, and may know a newer one.
+      let generation = ((try? await roots.fetch()) ?? root).name.generation
+      let gone = first.subtracting(listed).filter { BlockName($0)?.generation == generation }
+      let restored = try await slave.restore(gone.inOrder)
+      if !restored.isEmpty {
+        await raise(
+          "journal deleted", "\(slave.node) had deleted a root; see the runbook voter-stolen")
+      }
+      first = first.intersection(listed).union(restored)
+    }
+    var lowest: [[UInt8]: UInt64] = [:]
+    for key in listed.filter({ BlockName($0)?.isRoot == true }).union(first).inOrder {
+      guard let name = BlockName(key), name.generation == root.name.generation,
+        name.sequence <= lowest[name.digest] ?? root.name.sequence
+      else { continue }
+      lowest[name.digest] = name.sequence
+      first.insert(key)
+    }
+    firstRoots.withLock { $0[slave.node] = first }
+    return first
+  }
+
+  /// One fault usually shows on all slaves, and in several comparisons.
+  private func raise(_ action: String, _ detail: String, isLoss: Bool = true) async {
+    let isDue = lastAlarms.withLock { times in
+      if let last = times[action], Instant.now < last + .seconds(30) { return false }
+      times[action] = .now
+      return true
+    }
+    guard isDue else { return }
+    try? await trail?.record(
+      AuditEvent(action: action, detail: detail, isAlarm: true, isLoss: isLoss))
+  }
+}

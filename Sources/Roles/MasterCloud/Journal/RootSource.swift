@@ -1,0 +1,68 @@
+import Base
+import Enrollment
+import Keys
+import Messages
+import RPC
+
+/// Fetches the root from the key control entity. A master cannot open it.
+final class RootSource: Sendable {
+  private let keyControl: Channel
+  private let keys: KeySource
+  private let bulletin: Locked<Bulletin?>
+  private let fetched = Locked<SealedBlock?>(nil)
+  private let digest = Locked<(ring: KeyRing, value: [UInt8])?>(nil)
+
+  init?(_ keyControl: Channel?, keys: KeySource, bulletin: Locked<Bulletin?>) {
+    guard let keyControl else { return nil }
+    self.keyControl = keyControl
+    self.keys = keys
+    self.bulletin = bulletin
+  }
+
+  /// The digest of a root with all keys under which this master accepts data.
+  var neededDigest: [UInt8] {
+    let ring = keys.ring
+    return digest.withLock { known in
+      if let known, known.ring === ring { return known.value }
+      let value = (ring.inventory?.keys ?? []).rootDigest
+      known = (ring, value)
+      return value
+    }
+  }
+
+  /// The last fetched root, if it has these keys.
+  var latest: SealedBlock? {
+    fetched.withLock { $0 }.flatMap { $0.name.digest == neededDigest ? $0 : nil }
+  }
+
+  /// Whether the key control entity has a root that this master lacks.
+  var isBehind: Bool {
+    latest.map { $0.name.sequence < bulletin.withLock { $0?.rootSerial ?? 0 } } ?? true
+  }
+
+  /// Whether a slave with these keys of blocks has such a root.
+  func isAmong(_ listed: some Sequence<[UInt8]>) -> Bool {
+    let needed = neededDigest
+    return listed.contains { BlockName($0).map { $0.isRoot && $0.digest == needed } == true }
+  }
+
+  @discardableResult
+  func fetch() async throws -> SealedBlock {
+    let root: SealedBlock
+    do throws(RPCError) {
+      let call = try await keyControl.open(
+        KeyControlMethods.fetchRoot, CallOptions(timeout: .seconds(5)))
+      try await call.sendLast(Empty())
+      root = try await SealedBlock(from: call)
+    } catch {
+      throw RPCError(
+        .keyControlUnreachable, "the key control entity gives no root: \(error.message)")
+    }
+    if root.name.digest != neededDigest { try await keys.refresh() }
+    guard root.name.isRoot, root.name.digest == neededDigest else {
+      throw RPCError(.keysNotFresh, "the root has other keys than this master knows")
+    }
+    fetched.withLock { $0 = root }
+    return root
+  }
+}

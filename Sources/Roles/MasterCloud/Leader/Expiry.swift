@@ -1,0 +1,59 @@
+import Base
+import Keys
+import MasterState
+import Messages
+import RPC
+
+/// Advances the cluster's running time, and deletes what can no longer be undone.
+struct Expiry: Sendable {
+  let undoDays: Int
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let keys: KeySource
+  let audit: (any AuditTrail)?
+
+  private var isHeld: Bool { audit?.holdsExpiry == true }
+
+  /// A new leader waits a whole interval first, so the running time is never ahead.
+  func startTicking(on workers: Workers, while isSound: @escaping @Sendable () -> Bool) {
+    let interval = Duration.milliseconds(RunningTime.tickMilliseconds)
+    // A proposal that has failed may be applied, so its retry has the same time.
+    var pending: Tick?
+    workers.start(Worker("clock", every: interval, after: interval)) {
+      guard isSound() else { return .idle }
+      let now = try await state.read { try $0.runningTime() }.milliseconds
+      let tick = pending ?? Tick(runningMilliseconds: now + RunningTime.tickMilliseconds)
+      pending = tick
+      try await log.propose(.tick(tick)).check()
+      pending = nil
+      return .idle
+    }
+  }
+
+  /// Erases removed files and former versions of rows, unless an alarm about loss is open.
+  func run() async throws {
+    try await eraseFiles()
+    let expired = ForgetHistory(replacedUntilMilliseconds: try await limit())
+    for forget in [expired] + keys.ring.retiredHistory {
+      while !isHeld, try await state.read({ try $0.rowHistory.hasVersions(for: forget) }) {
+        try await log.propose(.forgetHistory(forget)).check()
+      }
+    }
+  }
+
+  func eraseFiles() async throws {
+    let until = try await limit()
+    while !isHeld {
+      let ids = try await state.read {
+        try $0.fileTable.removedFiles(until: until, limit: ObjectLimits.files)
+      }
+      if ids.isEmpty { return }
+      let erase = EraseFiles(fileIDs: ids, removedUntilMilliseconds: until)
+      try await log.propose(.eraseFiles(erase)).check()
+    }
+  }
+
+  private func limit() async throws -> UInt64 {
+    try await state.read { try $0.runningTime() }.expiry(undoDays: undoDays)
+  }
+}

@@ -1,0 +1,68 @@
+import Base
+import Enrollment
+import Keys
+import Messages
+import SQLite
+
+/// The latest fact of each key among blocks that arrive in any order. They are in a file, so that a
+/// restore needs little memory and can continue.
+package struct StagedFacts {
+  let database: Database
+
+  package init(path: String) throws {
+    database = try Database(path: path)
+    try database.execute(
+      """
+      PRAGMA wal_autocheckpoint = 4000;
+      CREATE TABLE IF NOT EXISTS facts (
+        key BLOB NOT NULL UNIQUE, kind INTEGER, position INTEGER, block INTEGER, fact BLOB);
+      CREATE INDEX IF NOT EXISTS facts_in_order ON facts (kind, position);
+      -- outline is the JournalBlock without its facts. A full part has their number as `settled`.
+      CREATE TABLE IF NOT EXISTS blocks (
+        sequence INTEGER PRIMARY KEY, key BLOB, key_version INTEGER, size INTEGER, settled INTEGER,
+        outline BLOB);
+      """)
+  }
+
+  /// A block that was added before, without its facts.
+  package func outline(of name: BlockName) throws -> JournalBlock? {
+    try database.message("SELECT outline FROM blocks WHERE sequence = ?", [.number(name.sequence)])
+  }
+
+  package func add(_ block: JournalBlock, from sealed: SealedBlock) throws {
+    try database.begin()
+    for fact in block.facts { try add(fact, sequence: sealed.name.sequence) }
+    var outline = block
+    outline.facts = []
+    let isFull = block.kind == .part && sealed.bytes.count >= BlockWriter.fullBytes
+    try database.query(
+      "INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?)",
+      [
+        .number(sealed.name.sequence), .blob(sealed.key),
+        .number(BlockCipher.keyVersion(of: sealed)),
+        .number(sealed.bytes.count), .number(isFull ? block.facts.count : -1),
+        .blob(outline.encoded()),
+      ])
+    try database.commit()
+  }
+
+  private func add(_ fact: Fact, sequence: UInt64) throws {
+    guard let key = fact.key else { return }
+    try database.query(
+      """
+      INSERT INTO facts VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE
+      SET position = excluded.position, block = excluded.block, fact = excluded.fact
+      WHERE excluded.block > block
+      """,
+      [
+        .blob(key.encoded()), .number(key.kind.rawValue), .number(fact.position), .number(sequence),
+        .blob(fact.encoded()),
+      ])
+  }
+
+  package func count() throws -> Int {
+    try database.first("SELECT max(rowid) FROM facts", []) { Int($0.integer(0)) } ?? 0
+  }
+
+  package func close() { database.close() }
+}

@@ -1,0 +1,235 @@
+import Base
+import Enrollment
+import Keys
+import Messages
+import RPC
+import SQLite
+
+/// Builds the masters' state from facts. After an interruption it continues with its last step.
+///
+/// A stolen master may have written the facts, and a gap may have taken some. So each is checked,
+/// and an unusable one is left out.
+package struct StateBuilder: StateTable {
+  package let machine: StateMachine
+  package var database: Database { machine.database }
+
+  /// What a new generation must know about the journal that it continues.
+  package struct Origin: Sendable {
+    package var last: BlockName
+    package var generation: UInt32
+    package var highestSequence: UInt64
+    package var copies: UInt32
+
+    package init(last: BlockName, generation: UInt32, highestSequence: UInt64, copies: UInt32) {
+      self.last = last
+      self.generation = generation
+      self.highestSequence = highestSequence
+      self.copies = copies
+    }
+  }
+
+  private static let factsAtOnce = 200
+  private static let cursor = ["built_kind", "built_position", "built_row"]
+  private static let positionLimit: UInt64 = 1 << 48
+
+  package init(path: String) throws {
+    machine = try StateMachine(path: path)
+    try database.execute("PRAGMA wal_autocheckpoint = 16000")
+  }
+
+  package func builtFacts() throws -> Int { Int(try database.meta("built_facts")) }
+  package func unusableFacts() throws -> Int { Int(try database.meta("unusable_facts")) }
+
+  /// Takes the next facts. Returns false if none is left.
+  package func step(from staged: StagedFacts) throws -> Bool {
+    let after = try Self.cursor.map { DatabaseValue.integer(try database.meta($0)) }
+    // SQLite would scan all equal positions to compare three columns at once.
+    var rows = try next(staged, "kind = ? AND position = ? AND rowid > ?", after)
+    if rows.isEmpty { rows = try next(staged, "(kind, position) > (?, ?)", Array(after[..<2])) }
+    guard let last = rows.last else { return false }
+    try database.begin()
+    for row in rows {
+      let fact = try Fact(decoding: row.fact)
+      guard let key = fact.key, fact.value != nil else { continue }
+      guard fact.position < Self.positionLimit, try insert(fact, key, staged) else {
+        try database.addToMeta("unusable_facts", 1)
+        continue
+      }
+      try database.query(
+        "INSERT INTO facts VALUES (?, ?, ?)",
+        [.blob(key.encoded()), .number(key.kind.rawValue), .integer(row.block)])
+    }
+    for (name, value) in zip(Self.cursor, last.cursor) { try database.setMeta(name, value) }
+    try database.addToMeta("built_facts", Int64(rows.count))
+    try database.query("DELETE FROM touched")
+    try database.commit()
+    return true
+  }
+
+  private func next(_ staged: StagedFacts, _ condition: String, _ values: [DatabaseValue]) throws
+    -> [(cursor: [Int64], block: Int64, fact: [UInt8])]
+  {
+    try staged.database.all(
+      """
+      SELECT kind, position, rowid, block, fact FROM facts INDEXED BY facts_in_order
+      WHERE \(condition) ORDER BY kind, position, rowid LIMIT \(Self.factsAtOnce)
+      """, values
+    ) { ([$0.integer(0), $0.integer(1), $0.integer(2)], $0.integer(3), $0.blob(4)) }
+  }
+
+  /// Begins the new generation with a manifest.
+  ///
+  /// - Parameter later: rows from after the restored time, which the state must keep.
+  package func finish(
+    _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], keys: KeyRing
+  ) throws {
+    guard try appliedIndex() == 0 else { return }
+    try database.begin()
+    try takeBlocks(of: staged)
+    try database.setMeta("generation", Int64(origin.generation))
+    try database.setMeta("seen_by_restore", Int64(origin.highestSequence))
+    try database.setMeta("block_key", Int64(keys.current(.threshold)?.version ?? 0))
+    try database.setConsensus("last_block", origin.last.bytes)
+    let time = try staged.outline(of: origin.last)?.atMilliseconds ?? 0
+    let command = LogCommand(proposedAtMilliseconds: time, copies: origin.copies)
+    try Checkpoints(database: database).noteChange(at: time)
+    var manifest = try BlockWriter(.manifest, for: command, in: database)
+    try manifest.writeManifest()
+    for var fact in later {
+      fact.position = 0
+      guard let key = fact.key, try insert(fact, key, staged) else { continue }
+      try objectTable.refresh(Set(nameTable(of: key.scope).objects(below: key.id).map(\.objectID)))
+    }
+    try blockTable.recordChanges(of: command)
+
+    // No reader has this history, so all start again.
+    let history = Runtime.entropy.bytes(32)
+    try database.setConsensus("history", history)
+    try machine.changeLog.keep([], at: ChangeMark(index: 1, history: Array(history.prefix(8))))
+    for site in try siteTable.sites() { try exclusionTable.noteChange(of: history, at: site.site) }
+    try database.setMeta("applied_index", 1)
+    try database.setMeta("applied_term", 1)
+    try machine.checkpoint()
+  }
+
+  private func takeBlocks(of staged: StagedFacts) throws {
+    try staged.database.query("SELECT sequence, key, key_version, size, settled FROM blocks") {
+      (row) throws(DatabaseError) in
+      let sequence = DatabaseValue.integer(row.integer(0))
+      let key = row.blob(1)
+      let held = try database.first("SELECT count(*) FROM facts WHERE block = ?", [sequence]) {
+        $0.integer(0)
+      }
+      let stage: BlockTable.Stage = held == row.integer(4) ? .settled : .loose
+      try database.query(
+        "INSERT INTO blocks VALUES (?, ?, ?, ?, ?)",
+        [
+          sequence, .blob(Array(key[..<BlockName.byteCount])), .integer(row.integer(2)),
+          .integer(row.integer(3)), stage.value,
+        ])
+      try database.query(
+        "INSERT INTO block_checksums VALUES (?, ?)",
+        [sequence, .blob(Array(key[BlockName.byteCount...]))])
+    }
+  }
+
+  // MARK: Facts
+
+  private func insert(_ fact: Fact, _ key: FactKey, _ staged: StagedFacts) throws -> Bool {
+    let named: [DatabaseValue] = [.text(key.scope), .blob(key.id)]
+    switch (key.kind, fact.value) {
+    case (.row, .row(let row)): return try insert(row, key, position: Int64(fact.position))
+    case (.object, .object(let object)):
+      return try insert(object, key, position: Int64(fact.position), staged)
+    case (.sharing, .sharing): return try objectTable.entry(key.id) != nil
+    case (.pictures, .pictures(let stated)): return try insert(stated.pictures, of: key.id)
+    case (.tombstone, .tombstone(let tombstone)):
+      try database.query(
+        "INSERT OR IGNORE INTO tombstones (site, name, is_instance) VALUES (?, ?, ?)",
+        named + [.integer(tombstone.isInstance ? 1 : 0)])
+    case (.order, .order(let order)):
+      try database.query(
+        "INSERT OR IGNORE INTO orders (number, body) VALUES (?, ?)",
+        [key.storedNumber, .blob(order.encoded())])
+    case (.erased, .erased(let erased)):
+      for id in erased.fileIDs {
+        try database.query(
+          "INSERT OR IGNORE INTO erasures (number, object_id, file_id) VALUES (?, ?, ?)",
+          [key.storedNumber, .blob(key.id), .blob(id)])
+      }
+    case (.garbage, .garbage(let garbage)):
+      guard try !placementTable.knows(key.id, on: key.scope) else { return false }
+      try database.query(
+        "INSERT INTO garbage (slave, name, object_id, epoch, shadow) VALUES (?, ?, ?, ?, ?)",
+        named + [.blob(garbage.objectID), .number(garbage.epoch), .number(garbage.index)])
+    case (.slave, .slave(let slave)):
+      try slaveTable.set(
+        key.scope, to: slave.entry.flatMap(SlaveAddress.init),
+        configured: slave.configured.flatMap(SlaveAddress.init))
+      _ = try slaveTable.apply(
+        SetSlaveCondition(
+          slave: key.scope, condition: slave.condition, replacement: slave.replacement))
+    case (.quota, .quota(let quota)):
+      try siteTable.apply(
+        SetQuota(
+          site: key.scope, maximumBytes: quota.maximumBytes, maximumFiles: quota.maximumFiles))
+    default: return false
+    }
+    return true
+  }
+
+  private func insert(_ fact: RowFact, _ key: FactKey, position: Int64) throws -> Bool {
+    let rows = rowTable(of: key.scope)
+    guard let row = fact.row, Identity.isName(key.scope), row.name == RowName(key.rowKind, key.id),
+      row.version == key.number, try row.version > rows.version(of: row.name)
+    else { return false }
+    try rows.write(row, at: fact.writtenAtMilliseconds)
+    try database.query(
+      "UPDATE rows SET number = ?1 WHERE number = (SELECT max(number) FROM rows) AND number < ?1",
+      [.integer(position)])
+    return true
+  }
+
+  private func insert(_ fact: ObjectFact, _ key: FactKey, position: Int64, _ staged: StagedFacts)
+    throws -> Bool
+  {
+    let other: Fact? = try staged.database.message(
+      "SELECT fact FROM facts WHERE key = ?", [.blob(FactKey(kind: .sharing, id: key.id).encoded())]
+    )
+    guard let record = fact.record, key == FactKey(kind: .object, id: record.objectID),
+      RecordRules.isPlausible(stored: record), case .sharing(let sharing) = other?.value
+    else { return false }
+    try objectTable.insert(
+      record, in: fact.seriesID, epoch: sharing.epoch, threshold: sharing.encryptedThreshold,
+      number: position)
+    for file in record.files where !file.isVisible {
+      try database.query(
+        """
+        UPDATE files SET removed_at = ?, erased = ?
+        WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
+        """,
+        [
+          .number(file.removedAtMilliseconds), .integer(file.erased ? 1 : 0), .blob(key.id),
+          .number(file.number),
+        ])
+    }
+    for placement in sharing.placements {
+      try placementTable.insert(placement, of: key.id, epoch: sharing.epoch)
+    }
+    try database.query(
+      "INSERT INTO epochs VALUES (?, ?, 0, x'', x'')", [.blob(key.id), .number(sharing.epoch)])
+    try objectTable.refresh([key.id])
+    return true
+  }
+
+  private func insert(_ pictures: [SearchablePicture], of id: [UInt8]) throws -> Bool {
+    guard let entry = try objectTable.entry(id), (try? RecordRules.check(pictures)) != nil else {
+      return false
+    }
+    let count = try objectTable.record(of: entry).fileCount
+    guard pictures.allSatisfy({ $0.file < count }) else { return false }
+    try pictureTable.replace(pictureTable.pictures(of: entry), by: pictures, of: entry)
+    try objectTable.refresh([id])
+    return true
+  }
+}

@@ -1,0 +1,144 @@
+import Base
+import Keys
+import Messages
+import RPC
+import SQLite
+
+/// An object that takes the place of others (docs/design/archive.md, section 8).
+///
+/// The initializer only reads. It refuses the object unless files, removals, series and collection
+/// stay as they are.
+struct Replacement: StateTable, CheckedUpload {
+  let database: Database
+  private let record: ObjectRecord
+  /// The versions of its row. Invariant: not empty, the oldest first.
+  private let versions: [SealedRow]
+  private var old: [ObjectEntry] = []
+  /// One for each file of the record.
+  private var origins: [Origin] = []
+
+  private struct Origin {
+    let entry: ObjectEntry
+    let file: ObjectFile
+    let storedAt: UInt64
+  }
+
+  private static let changed = RPCError(.rowChanged, "the replaced objects have changed")
+
+  var series: [UInt8] { old[0].series }
+  private var rows: RowTable { rowTable(of: record.site) }
+  private var present: SealedRow { versions[versions.count - 1] }
+  private var storedAt: UInt64 { origins.map(\.storedAt).min() ?? 0 }
+
+  /// - Parameter upload: has passed ``RecordRules``.
+  init(_ upload: CommitUpload, at time: UInt64, in database: Database) throws {
+    self.database = database
+    record = upload.record ?? ObjectRecord()
+    versions = upload.commit?.rows ?? []
+    guard try objectTable.entry(record.objectID) == nil else { throw Self.changed }
+    for replaced in upload.replaces {
+      guard let entry = try objectTable.entry(replaced.id),
+        let row = try rows.present(RowName(.object, entry.id)), row.version == replaced.version
+      else { throw Self.changed }
+      try require(
+        versions.allSatisfy { $0.stated.parent == entry.series }
+          && row.stated.collection == present.stated.collection && entry.tokens == record.tokens,
+        "keep series, collection and tokens")
+      try require(
+        !database.hasRow("rejections WHERE object = ?", [.integer(entry.number)]),
+        "replace no rejection note")
+      old.append(entry)
+    }
+    try require(upload.replaces.contains { $0.version >= present.version }, "add no version")
+    let records = try old.map(objectTable.record)
+    try matchFiles(records)
+    try checkNeed(records, at: time)
+    try keyTable.requireOpen(
+      record.pictures.indexKeys.union(versions.flatMap { $0.keys(at: record.site) }))
+  }
+
+  private func require(_ holds: Bool, _ rule: String) throws {
+    if !holds { throw RPCError(.invalidArgument, "an object that is written anew must \(rule)") }
+  }
+
+  private mutating func matchFiles(_ records: [ObjectRecord]) throws {
+    guard old.reduce(0, { $0 + $1.keptFiles }) == record.files.count else { throw Self.changed }
+    var kept: [[UInt8]: Origin] = [:]
+    for (entry, stored) in zip(old, records) {
+      for file in try fileTable.files(of: entry) where file.isKept {
+        let delay = stored.fileDelays.dropFirst(Int(file.number)).first ?? 0
+        kept[file.fileID] = Origin(
+          entry: entry, file: file, storedAt: entry.storedAtMilliseconds + UInt64(delay))
+      }
+    }
+    for file in record.files {
+      guard let origin = kept.removeValue(forKey: file.fileID), origin.file.salt == file.salt,
+        origin.file.instanceToken == file.instanceToken
+      else { throw Self.changed }
+      origins.append(origin)
+    }
+    let removed = zip(record.files, origins).filter { !$1.file.isVisible }.map(\.0.number)
+    try require(removed == present.stated.removed, "keep the removals")
+  }
+
+  private func checkNeed(_ records: [ObjectRecord], at time: UInt64) throws {
+    // No quota counts the upload. Another version of zstd may need a few more bytes.
+    let bytes = records.reduce(0) { $0 + $1.sealedBytes }
+    try require(record.sealedBytes <= bytes + bytes / 8, "not grow")
+    if old.count == 1 {
+      return try require(record.fileCount < records[0].fileCount, "free some space")
+    }
+    try require(
+      storedAt >= RewriteCandidates.oldestMerged(at: time) && versions.count == 1
+        && present.stated.removed.isEmpty, "merge only recent objects without removed files")
+    let labels = try record.files.compactMap {
+      try rows.present(RowName(.labels, $0.fileID))?.answerBytes
+    }
+    try require(labels.reduce(0, +) <= RowLimits.fileLabelBytes, "fit a message with its labels")
+  }
+
+  func date(_ record: inout ObjectRecord) {
+    let first = storedAt
+    record.storedAtMilliseconds = first
+    record.fileDelays = origins.map { UInt32(clamping: $0.storedAt - first) }
+  }
+
+  func apply() throws -> Applied {
+    for (file, origin) in zip(record.files, origins) where !origin.file.isVisible {
+      try database.query(
+        """
+        UPDATE files SET (removed_at, removed_after) =
+          (SELECT removed_at, removed_after FROM files WHERE object = ? AND number = ?)
+        WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
+        """,
+        [
+          .integer(origin.entry.number), .number(origin.file.number), .blob(record.objectID),
+          .number(file.number),
+        ])
+    }
+    for row in versions { try rows.write(row, at: storedAt) }
+    if old.count == 1 { try copyTimesOfVersions() }
+    for entry in old {
+      try pictureTable.replace(pictureTable.pictures(of: entry), by: [], of: entry)
+      // `ObjectTable.refresh` deletes an object whose files are all gone.
+      try database.query("UPDATE files SET salt = x'' WHERE object = ?", [.integer(entry.number)])
+    }
+    return Applied(
+      outcome: LogOutcome(commit: CommitReply()), changed: Set(old.map(\.id) + [record.objectID]))
+  }
+
+  /// Lets each version be found and expire like the one that it copies.
+  private func copyTimesOfVersions() throws {
+    try database.query(
+      """
+      UPDATE rows SET written_at = o.written_at, replaced_after = o.replaced_after,
+        replaced_at = iif(rows.replaced_at > 0, max(1, o.replaced_at), 0)
+      FROM (SELECT * FROM rows WHERE site = ?1 AND kind = ?2 AND id = ?3) o
+      WHERE rows.site = ?1 AND rows.kind = ?2 AND rows.id = ?4 AND rows.version = o.version
+      """,
+      [
+        .text(record.site), .number(RowKind.object.rawValue), .blob(old[0].id),
+        .blob(record.objectID),
+      ])
+  }
+}

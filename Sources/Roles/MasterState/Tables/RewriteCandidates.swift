@@ -1,0 +1,57 @@
+import Messages
+import SQLite
+
+/// Finds the objects that an owner should write anew (docs/design/archive.md, section 8).
+package struct RewriteCandidates: StateTable {
+  package let database: Database
+
+  /// Older objects are not merged, so a stolen owner cannot replace the whole archive.
+  private static let mergeMilliseconds: UInt64 = 3 * 86_400_000
+
+  static func oldestMerged(at now: UInt64) -> UInt64 { now - min(now, mergeMilliseconds) }
+
+  package func list(_ request: ListRewritesRequest, of site: String, at now: UInt64) throws
+    -> ListRewritesReply
+  {
+    let oldest = Self.oldestMerged(at: now)
+    let quiet = now - min(now, request.quietMilliseconds)
+    // A position in the future comes from a wrong date.
+    let start =
+      request.scannedUntilMilliseconds > now
+      ? oldest : max(oldest, request.scannedUntilMilliseconds)
+    let period =
+      "FROM objects INDEXED BY objects_by_time"
+      + " WHERE site = ?1 AND stored_at > ?2 AND stored_at <= ?3"
+    let end = try database.first(
+      "SELECT stored_at \(period) ORDER BY stored_at LIMIT 1 OFFSET 500",
+      [.text(site), .number(start), .number(quiet)]
+    ) { UInt64($0.integer(0)) }
+    // A series that is not quiet yet comes again with its last object.
+    let series = try database.all(
+      """
+      SELECT series FROM objects INDEXED BY objects_by_series
+      WHERE site = ?1 AND series IN (SELECT series \(period))
+      GROUP BY series HAVING max(stored_at) <= ?4 AND sum(kept < ?5) > 1
+      """,
+      [
+        .text(site), .number(start), .number(end ?? quiet), .number(quiet),
+        .number(ObjectLimits.files / 2),
+      ]
+    ) { $0.blob(0) }
+    return ListRewritesReply(
+      objectIDs: try withGoneFiles(at: site, after: request.after), seriesIDs: series,
+      scannedUntilMilliseconds: end ?? quiet, oldestMilliseconds: oldest, more: end != nil)
+  }
+
+  /// An expired file waits for the other removed files of its object, which saves rewrites.
+  private func withGoneFiles(at site: String, after id: [UInt8]) throws -> [[UInt8]] {
+    try database.all(
+      """
+      SELECT DISTINCT object_id FROM files INDEXED BY gone_files
+      CROSS JOIN objects o ON o.number = object
+      WHERE salt = x'' AND site = ? AND object_id > ? AND (erased OR kept = visible)
+      ORDER BY object_id LIMIT 1000
+      """, [.text(site), .blob(id)]
+    ) { $0.blob(0) }
+  }
+}

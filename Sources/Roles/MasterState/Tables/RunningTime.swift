@@ -1,0 +1,39 @@
+import Messages
+import SQLite
+
+/// The time for which the cluster has had a leader. Removed files and former versions expire by it,
+/// so neither a wrong date nor a downtime shortens `undo_days`. It is 0 in a restored state.
+package struct RunningTime: Sendable, Equatable {
+  /// The leader advances the time by this much, after it has waited for as long.
+  package static let tickMilliseconds: UInt64 = 600_000
+  /// The present time in SQL.
+  static let now = "coalesce((SELECT value FROM meta WHERE key = 'running_time'), 0)"
+
+  package let milliseconds: UInt64
+  /// The date of the last command, in milliseconds since 1970; 0 before the first one.
+  package let dateMilliseconds: UInt64
+
+  package init(milliseconds: UInt64, dateMilliseconds: UInt64) {
+    self.milliseconds = milliseconds
+    self.dateMilliseconds = dateMilliseconds
+  }
+
+  /// Changes before the returned running time can no longer be undone.
+  package func expiry(undoDays: Int) -> UInt64 {
+    undoDays == 0
+      ? milliseconds + 1 : milliseconds - min(milliseconds, UInt64(undoDays) * 86_400_000)
+  }
+}
+
+extension StateTable {
+  package func runningTime() throws(DatabaseError) -> RunningTime {
+    RunningTime(
+      milliseconds: UInt64(try database.meta("running_time")),
+      dateMilliseconds: UInt64(try database.meta("clock")))
+  }
+
+  func advanceRunningTime(_ tick: Tick) throws(DatabaseError) {
+    let time = max(try runningTime().milliseconds, tick.runningMilliseconds)
+    try database.setMeta("running_time", Int64(clamping: time))
+  }
+}

@@ -1,0 +1,277 @@
+import Base
+
+/// Reads a store from its folder or its bucket. It takes no lock and writes nothing, so the store
+/// may be in use, or on a read-only medium. All calls block.
+public final class StoreCopy: Sendable {
+  /// A slave has its second store below the first, under this name.
+  public static let journalFolder = "journal"
+
+  public enum Origin: Sendable {
+    case folder(String)
+    case bucket(any Bucket)
+
+    public var name: String {
+      switch self {
+      case .folder(let path): path
+      case .bucket(let bucket): bucket.name
+      }
+    }
+  }
+
+  /// A segment file as it was when the copy was opened.
+  public struct File: Sendable {
+    public let name: String
+    public let identifier: UInt64
+    public let sizeBytes: UInt64
+    fileprivate let header: SegmentHeader?
+    fileprivate let hints: String
+  }
+
+  /// A value or a tombstone.
+  public struct Record: Sendable {
+    public let key: [UInt8]
+    public let sequence: UInt64
+    /// Its place in the file; nil for a tombstone.
+    public let payload: Range<UInt64>?
+  }
+
+  public struct Damage: Sendable {
+    public let file: String
+    public let bytes: Range<UInt64>
+  }
+
+  public let origin: Origin
+  /// In the order of their identifiers.
+  public let files: [File]
+  /// The number of segments that a folder has moved to its bucket.
+  public let evictedSegments: Int
+  /// Whether segments before the last one are missing.
+  public let hasGaps: Bool
+  private let store: StoreIdentifier
+  private let readBytes: Locked<UInt64>
+
+  /// Copies of one store have the same identity.
+  public var identity: [UInt8] { store.bytes }
+
+  /// Returns nil if there is no store.
+  ///
+  /// - Parameter readBytes: counts all that this copy reads.
+  public init?(_ origin: Origin, counting readBytes: Locked<UInt64>) throws {
+    var found: [File]
+    var evicted: [SegmentHeader] = []
+    var stated: StoreIdentifier?
+    switch origin {
+    case .bucket(let bucket): found = try Self.files(in: bucket, readBytes)
+    case .folder(let path):
+      guard Runtime.disk.isDirectory(path) else { return nil }
+      let folder = SegmentFiles(disk: Runtime.disk, directory: path, bucket: nil)
+      let names = try Runtime.disk.listDirectory(path)
+      let local = Set(names.compactMap(FileName.segmentIdentifier))
+      found = try local.map { try Self.file($0, in: folder) }
+      evicted = names.compactMap(FileName.uploadIdentifier).filter { !local.contains($0) }
+        .compactMap { folder.readUpload($0)?.header }
+      if case .valid(let manifest) = try? folder.readManifest() { stated = manifest.store }
+    }
+    found.sort { $0.identifier < $1.identifier }
+    guard let store = stated ?? found.compactMap(\.header).last?.store else { return nil }
+    let all = found.map { ($0.identifier, $0.header) } + evicted.map { ($0.segmentIdentifier, $0) }
+    let identifiers = all.map(\.0).sorted()
+    let coverage = SegmentCoverage(all, store: store, last: identifiers.last ?? 1)
+    self.origin = origin
+    self.store = store
+    self.readBytes = readBytes
+    files = found.filter { !coverage.contains($0.identifier) }
+    evictedSegments = evicted.count
+    hasGaps = !coverage.missing(from: 1, among: identifiers).isEmpty
+  }
+
+  private static func file(_ identifier: UInt64, in folder: SegmentFiles) throws -> File {
+    let name = FileName.segment(identifier)
+    let file = try folder.disk.open(folder.path(name), mode: .readOnly)
+    return File(
+      name: name, identifier: identifier, sizeBytes: try file.sizeBytes(), header: header(of: file),
+      hints: FileName.hint(identifier))
+  }
+
+  /// Takes the latest upload of each segment. A segment without its mark is complete too.
+  private static func files(in bucket: any Bucket, _ readBytes: Locked<UInt64>) throws -> [File] {
+    var latest: [UInt64: (name: ObjectName, sizeBytes: UInt64)] = [:]
+    for version in try bucket.versions() where version.isCurrent && version.sizeBytes <= UInt32.max
+    {
+      guard let name = ObjectName(key: version.key), name.segmentKey == version.key,
+        name.revision >= latest[name.segment]?.name.revision ?? 0
+      else { continue }
+      latest[name.segment] = (name, version.sizeBytes)
+    }
+    return latest.values.map { name, size in
+      File(
+        name: name.segmentKey, identifier: name.segment, sizeBytes: size,
+        header: header(of: CountedFile(name.segmentKey, in: .bucket(bucket), readBytes)),
+        hints: name.markKey)
+    }
+  }
+
+  private static func header(of file: any ReadableFile) -> SegmentHeader? {
+    let bytes = (try? file.read(at: 0, count: SegmentHeader.sizeBytes)) ?? []
+    return if case .valid(let header) = SegmentHeader.decode(bytes) { header } else { nil }
+  }
+
+  /// Whether a running slave has compacted or evicted the file since.
+  public func hasReplaced(_ file: File) -> Bool {
+    if let header = Self.header(of: CountedFile(file.name, in: origin, readBytes)) {
+      return header != file.header
+    }
+    switch origin {
+    case .folder(let path): return !Runtime.disk.exists("\(path)/\(file.name)")
+    case .bucket(let bucket):
+      return (try? bucket.versions())?.contains { $0.key == file.name && $0.isCurrent } == false
+    }
+  }
+
+  /// The caller must verify the bytes. Returns fewer at the end of the file.
+  public func read(_ range: Range<UInt64>, of file: File) throws -> [UInt8] {
+    try CountedFile(file.name, in: origin, readBytes).read(at: range.lowerBound, count: range.count)
+  }
+
+  /// Lists the records of a file, also those with a damaged payload. Reads only its hints or
+  /// its headers, if it can.
+  public func records(of file: File) throws -> [Record] {
+    var records: [Record] = []
+    func add(_ kind: RecordKind, _ key: [UInt8], _ sequence: UInt64, at offset: UInt64, count: Int)
+    {
+      let start = offset + UInt64(RecordHeader.sizeBytes + key.count)
+      records.append(
+        Record(
+          key: key, sequence: sequence,
+          payload: kind == .value ? start..<start + UInt64(count) : nil))
+    }
+    if let hint = try? hints(of: file)?.hint, hint.store == store,
+      hint.segmentSizeBytes == file.sizeBytes,
+      hint.segmentGeneration == file.header?.generation
+    {
+      hint.visit {
+        add($0.kind, $0.key, $0.sequence, at: $0.offsetBytes, count: $0.payloadSizeBytes)
+      }
+      return records
+    }
+    var offset = UInt64(SegmentHeader.sizeBytes)
+    while case .folder = origin, let (header, key) = recordHeader(at: offset, of: file) {
+      if header.isData {
+        add(header.kind, key, header.sequence, at: offset, count: header.payloadSizeBytes)
+      }
+      offset += header.recordSizeBytes
+    }
+    // In a bucket, each header would cost a request. After damage, the next one must be searched.
+    var scanner = scanner(of: file, from: offset)
+    while let item = try scanner.next() {
+      switch item {
+      case .record(let header, let key, _, let offset),
+        .badPayload(let header, let key, let offset, false):
+        if header.isData {
+          add(header.kind, key, header.sequence, at: offset, count: header.payloadSizeBytes)
+        }
+      default: break
+      }
+    }
+    return records
+  }
+
+  /// Reads all bytes of a file and its hints, and verifies their checksums.
+  public func damage(in file: File) throws -> [Damage] {
+    var found: [Damage] = []
+    if file.header == nil {
+      found.append(Damage(file: file.name, bytes: 0..<UInt64(SegmentHeader.sizeBytes)))
+    }
+    if let hints = try hints(of: file), hints.isDamaged {
+      found.append(Damage(file: file.hints, bytes: 0..<UInt64(hints.sizeBytes)))
+    }
+    // The last write may be running, or a crash has cut it.
+    let mayBeTorn =
+      if case .folder = origin { file.identifier == files.last?.identifier } else { false }
+    var scanner = scanner(of: file)
+    while let item = try scanner.next() {
+      switch item {
+      case .record: continue
+      case .badPayload(_, _, _, true) where mayBeTorn: continue
+      case .unparseable(_, let size) where mayBeTorn && size < RecordHeader.sizeBytes: continue
+      default: found.append(Damage(file: file.name, bytes: item.offset..<scanner.offset))
+      }
+    }
+    return found
+  }
+
+  /// Returns nil unless a whole record begins here.
+  private func recordHeader(at offset: UInt64, of file: File) -> (RecordHeader, key: [UInt8])? {
+    let longest = UInt64(RecordHeader.sizeBytes + RecordHeader.keyLimitBytes)
+    guard offset < file.sizeBytes, let bytes = try? read(offset..<offset + longest, of: file) else {
+      return nil
+    }
+    let binding = RecordBinding(store: store, segmentIdentifier: file.identifier)
+    let decoded = bytes.withUnsafeBytes {
+      RecordHeader.decode($0, binding: binding, offset: offset)
+    }
+    guard case .valid(let header) = decoded, header.recordSizeBytes <= file.sizeBytes - offset
+    else { return nil }
+    return (header, Array(bytes[RecordHeader.sizeBytes...].prefix(header.keySizeBytes)))
+  }
+
+  private func scanner(of file: File, from offset: UInt64 = UInt64(SegmentHeader.sizeBytes))
+    -> SegmentScanner
+  {
+    let window = SegmentWindow(
+      file: CountedFile(file.name, in: origin, readBytes), sizeBytes: file.sizeBytes,
+      capacityBytes: 4 << 20)
+    return SegmentScanner(
+      window: window, binding: RecordBinding(store: store, segmentIdentifier: file.identifier),
+      path: "\(origin.name)/\(file.name)", offset: offset)
+  }
+
+  /// Returns nil if there is no such file.
+  private func hints(of file: File) throws -> (hint: HintFile?, isDamaged: Bool, sizeBytes: Int)? {
+    let limit = HintBuilder.limitBytes + 1024
+    let bytes: [UInt8]
+    var start = 0
+    switch origin {
+    case .folder(let path):
+      guard Runtime.disk.exists("\(path)/\(file.hints)") else { return nil }
+      bytes = try Runtime.disk.read("\(path)/\(file.hints)", maximumBytes: limit)
+    case .bucket(let bucket):
+      guard let mark = try bucket.contents(of: file.hints, maximumBytes: limit) else { return nil }
+      guard UploadRecord.decode(mark) != nil else { return (nil, true, mark.count) }
+      bytes = mark
+      start = UploadRecord.sizeBytes
+    }
+    readBytes.withLock { $0 += UInt64(bytes.count) }
+    guard case .valid(let hint) = HintFile.decode(Array(bytes[start...])) else {
+      return (nil, bytes.count > start, bytes.count)
+    }
+    return (hint, false, bytes.count)
+  }
+}
+
+/// Opens the file for each read, because an archive has more segments than a process has handles.
+private final class CountedFile: ReadableFile {
+  private let name: String
+  private let origin: StoreCopy.Origin
+  private let readBytes: Locked<UInt64>
+
+  init(_ name: String, in origin: StoreCopy.Origin, _ readBytes: Locked<UInt64>) {
+    self.name = name
+    self.origin = origin
+    self.readBytes = readBytes
+  }
+
+  func read(into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(DiskError) -> Int
+  {
+    let count: Int
+    switch origin {
+    case .folder(let path):
+      count = try Runtime.disk.open("\(path)/\(name)", mode: .readOnly).read(
+        into: buffer, at: offset)
+    case .bucket(let bucket):
+      do { count = try bucket.read(name, into: buffer, at: offset) } catch { throw .remote(error) }
+    }
+    readBytes.withLock { $0 += UInt64(count) }
+    return count
+  }
+}

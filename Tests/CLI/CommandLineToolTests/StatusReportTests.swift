@@ -1,0 +1,64 @@
+import Messages
+import RPC
+import TestScheduling
+import Testing
+
+@testable import CommandLineTool
+
+@Suite(.computes) struct StatusReportTests {
+  private var report = ClusterReport(cluster: "c", operatorExpiresMilliseconds: 1)
+  private var answers: ClusterAnswers { ClusterAnswers(report: report) }
+
+  init() {
+    report.daemons = [DaemonReport(role: .imageOwner, address: "h:1", node: "mo-1")]
+    report.state = ClusterStatusReply(
+      slaves: (1...6).map { SlaveHealth(node: "scs-\($0)", reachable: true, freeBytes: 1) },
+      journal: JournalStatus(safeUntilMilliseconds: 1, completeCopies: 6), toleratedSlaves: 2)
+  }
+
+  private mutating func register(_ reply: ProgressReply) throws {
+    report.register = reply
+    let person = try #require(Identity(cluster: "c", role: .operator, node: "otto"))
+    report.addRegistered(report.unlistedDaemons(for: person))
+  }
+
+  @Test mutating func theMarginIsThatOfTheWeakestPart() {
+    #expect(answers.margin == 2)
+    report.state?.slaves[0].reachable = false
+    #expect(answers.margin == 1)
+    report.state?.repair = RepairStatus(pendingFiles: 1)
+    #expect(answers.margin == 0)
+    report.state?.repair = nil
+    report.state?.journal?.completeCopies = 1
+    #expect(answers.margin == 0)
+  }
+
+  @Test mutating func aSiteStoresWhileOneOwnerAndTheJournalWork() {
+    report.daemons[0].problem = "full"
+    #expect(answers.storeProblem == "mo-1: full" && answers.findProblem == nil)
+    report.daemons.append(DaemonReport(role: .imageOwner, address: "h:2", node: "north/mo"))
+    #expect(answers.storeProblem != nil)
+    report.daemons.append(DaemonReport(role: .imageOwner, address: "h:3", node: "mo-2"))
+    #expect(answers.storeProblem == nil && !report.isHealthy)
+    report.daemons[0].problem = ""
+    report.state?.journal?.problem = "too few slaves"
+    #expect(answers.lines[0].hasSuffix("NO, too few slaves") && !report.isHealthy)
+  }
+
+  @Test mutating func eachRegisteredDaemonHasARow() throws {
+    try register(
+      ProgressReply(nodes: [
+        NodeProgress(node: "mo-1", role: "mo"), NodeProgress(node: "mo-2", role: "mo"),
+        NodeProgress(node: "scs-9", role: "scs"),
+        NodeProgress(node: "north/mu", role: "mu", reports: true, verdict: .init(problem: "full")),
+      ]))
+    #expect(report.daemons.map(\.state) == ["ok", "unreachable", "unused", "problem"])
+  }
+
+  @Test mutating func anAlarmAtAnotherSiteNamesTheErasuresThatItDelays() throws {
+    let node = NodeProgress(node: "north/mu", role: "mu", reports: true)
+    try register(ProgressReply(nodes: [node], holding: ["north/mu"], delayedErasures: [7, 8]))
+    #expect(report.works && !report.isHealthy)
+    #expect(SafetyReport(report: report).alarmLines.last == "this delays erasure 7, 8")
+  }
+}

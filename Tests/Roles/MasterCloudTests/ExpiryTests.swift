@@ -1,0 +1,76 @@
+import Base
+import Messages
+import RPC
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import MasterCloud
+@testable import MasterState
+
+/// Removed files and former versions under wrong dates, downtimes and holds.
+@Suite(.calls, .teardown) struct ExpiryTests {
+  private static let day: UInt64 = 86_400_000
+  private let harness: MasterHarness
+  private let object = SampleObject(1)
+  private let trail = CapturedAudit()
+
+  private var expiry: Expiry {
+    let master = harness.master
+    return Expiry(
+      undoDays: 14, state: master.state, log: master.log, keys: master.keys, audit: trail)
+  }
+
+  init() async throws {
+    harness = try await MasterHarness(slaves: 3, background: false) { $0.undoDays = 14 }
+    _ = try await harness.store(object)
+  }
+
+  private func keptFiles(afterDays days: UInt64) async throws -> UInt64 {
+    try await harness.master.log.propose(.tick(Tick(runningMilliseconds: days * Self.day))).check()
+    try await expiry.run()
+    return try await harness.master.state.counts().removedFiles
+  }
+
+  private func undoableVersions() async throws -> [UInt32] {
+    try await harness.owner.rows(.sinceMilliseconds(1)).filter { $0.id == object.id }.map(\.version)
+  }
+
+  @Test(arguments: [1971, 2069] as [UInt64])
+  func aRemovalWithAnyDateCanBeUndoneForFourteenRunningDays(year: UInt64) async throws {
+    let date = (year - 1970) * 365 * Self.day
+    let removal = CommitRows(site: "main", commit: RowCommit([object.removal]))
+    try await harness.master.log.propose(
+      LogCommand(command: .commitRows(removal), proposedAtMilliseconds: date)
+    ).check()
+    #expect(try await keptFiles(afterDays: 14) == 1)
+    #expect(try await undoableVersions() == [1, 2])
+    let now = SystemClock().wallMilliseconds()
+    let state = harness.master.state
+    let dates = try await state.read { try $0.rowHistory.dates(undoDays: 14, at: now) }
+    let time = try await state.read { try $0.runningTime() }
+    #expect(dates.contains(date) && (now - Self.day...now).contains(time.dateMilliseconds))
+    #expect(try await keptFiles(afterDays: 15) == 0)
+  }
+
+  @Test func nothingExpiresWhileAnAlarmAboutLossIsOpen() async throws {
+    try await harness.owner.remove(object)
+    trail.isHolding.withLock { $0 = true }
+    #expect(try await keptFiles(afterDays: 100) == 1)
+    #expect(try await undoableVersions() == [1, 2])
+    trail.isHolding.withLock { $0 = false }
+    #expect(try await keptFiles(afterDays: 100) == 0)
+  }
+
+  @Test func theRunningTimeIsNeverAheadOfTheLeadersClock() async throws {
+    let clock = ManualClock()
+    let workers = Workers(clock: clock, logger: CapturedLog().logger)
+    expiry.startTicking(on: workers) { true }
+    try await clock.advance(workers) {
+      let running = try await harness.master.state.read { try $0.runningTime() }.milliseconds
+      #expect(running <= clock.monotonicNanoseconds() / 1_000_000)
+      return running >= 3 * RunningTime.tickMilliseconds
+    }
+    await workers.stop()
+  }
+}

@@ -1,0 +1,149 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import SlaveCloud
+
+/// The journal on one slave.
+@Suite(.calls, .teardown) struct BlockStoreTests {
+  private let clock = ManualClock()
+  private let disk = FillableDisk()
+  private let slave: ServedSlave
+  private let options = CallOptions(timeout: .seconds(120))
+
+  init() throws { slave = try ServedSlave(on: disk, clock: clock) }
+
+  private func block(_ sequence: UInt64) -> SealedBlock {
+    let name = BlockName(generation: 1, sequence: sequence, digest: BlockName.digest(of: []))
+    return SealedBlock(name: name, bytes: SystemEntropy().bytes(1000))
+  }
+
+  private func put(_ blocks: SealedBlock...) async throws {
+    let headers = blocks.map { BlockHeader(name: $0.name.bytes, sizeBytes: UInt64($0.bytes.count)) }
+    try await put(headers, bytes: blocks.flatMap(\.bytes))
+  }
+
+  private func put(_ headers: [BlockHeader], bytes: [UInt8]) async throws {
+    let call = try await slave.channel.open(SlaveCloudMethods.putBlocks, options)
+    try await call.send(PutBlocksHeader(blocks: headers))
+    try await call.send(bulk: bytes)
+    try await call.finishSending()
+    _ = try await call.receiveOnly()
+  }
+
+  private func get(_ key: [UInt8]) async throws -> [UInt8] {
+    let call = try await slave.channel.open(SlaveCloudMethods.getBlock, options)
+    try await call.sendLast(BlockRequest(key: key))
+    let count = try await call.receiveMessage()?.sizeBytes ?? 0
+    return try await call.receiveBulk(count: count, maximum: 1000)
+  }
+
+  private func list(after key: [UInt8] = []) async throws -> ListBlocksReply {
+    try await slave.call(SlaveCloudMethods.listBlocks, BlockRequest(key: key))
+  }
+
+  @Test func aLaterArrivalDoesNotBecomeTheFirstRootOfItsKeys() async throws {
+    func root(_ sequence: UInt64, keys: UInt8) -> SealedBlock {
+      let name = BlockName(
+        isRoot: true, generation: 7, sequence: sequence, digest: BlockName.digest(of: [keys]))
+      return SealedBlock(name: name, bytes: [1])
+    }
+    try await put(root(5, keys: 1))
+    try await put(root(4, keys: 1), root(6, keys: 1), root(3, keys: 2))
+    #expect(try await list().keys.map { BlockName($0)?.sequence } == [3, 5, 6])
+  }
+
+  @Test func noWriteChangesTheBytesOrTheArrivalOfABlock() async throws {
+    let genuine = block(1)
+    let forged = block(1)
+    let arrival = clock.storedDate
+    try await put(genuine)
+    clock.advance(seconds: 60)
+    try await put(forged, genuine)
+    await slave.stop()
+    let again = try ServedSlave(in: slave.directory)
+    let store = again.service.journalMaintenance.segments.store
+    #expect(try await store.read(key: genuine.key) == arrival + genuine.bytes)
+    #expect(try await store.read(key: forged.key) == clock.storedDate + forged.bytes)
+    #expect(await again.service.status().shadows == 0)
+  }
+
+  @Test func theRevisionStaysOnlyWhileKeysAreAddedAtTheEnd() async throws {
+    let blocks = (1...3).map(block)
+    let empty = try await list().revision
+    for added in blocks[1...] { try await put(added) }
+    #expect(
+      try await list(after: blocks[1].key)
+        == ListBlocksReply(keys: [blocks[2].key], revision: empty))
+    try await put(blocks[0])
+    var revisions = [empty, try await list().revision]
+    let names = ShadowNames(names: [blocks[1].key])
+    try await slave.call(SlaveCloudMethods.deleteShadows, names)
+    revisions.append(try await list().revision)
+    #expect(try await slave.call(SlaveCloudMethods.restoreShadows, names) == names)
+    revisions.append(try await list().revision)
+    #expect(try await list().keys == blocks.map(\.key) && Set(revisions).count == 4)
+  }
+
+  @Test func aDeletedBlockCanBeReadForFourteenDays() async throws {
+    let deleted = block(1)
+    try await put(deleted)
+    try await slave.call(SlaveCloudMethods.deleteShadows, ShadowNames(names: [deleted.key]))
+    // A master that is behind sends it again.
+    try await put(deleted)
+    #expect(try await list().keys == [])
+    clock.advance(seconds: 14 * 86_400 - 1)
+    #expect(try await slave.keeps(deleted.bytes))
+    #expect(try await get(deleted.key) == deleted.bytes)
+    clock.advance(seconds: 1)
+    #expect(try await !slave.keeps(deleted.bytes))
+    #expect(await rpcError { try await get(deleted.key) }?.reason == .noSuchShadow)
+  }
+
+  @Test func aScrubTakesARottenBlockOffTheListUntilItIsSentAgain() async throws {
+    let rotten = block(1)
+    try await put(rotten)
+    let before = try await list().revision
+    try damageSegments(in: slave.directory.path("segments/journal"), from: 500, every: 10_000)
+    await slave.service.maintenance.scrub(steps: 10)
+    #expect(await slave.service.status().lastFullScrubMilliseconds == 0)
+    await slave.service.journalMaintenance.scrub(steps: 10)
+    let status = await slave.service.status()
+    #expect(status.lastFullScrubMilliseconds > 0 && status.scrubFindings == 1)
+    let after = try await list()
+    #expect(after.keys == [] && after.revision != before)
+    try await put(rotten)
+    #expect(try await list().keys == [rotten.key])
+    #expect(try await get(rotten.key) == rotten.bytes)
+  }
+
+  @Test func aDiskTakesBlocksLongerThanShadowsAndAgainAfterItWasFull() async throws {
+    disk.freeBytes = 100 << 20
+    let name = SystemEntropy().bytes(16)
+    #expect(await rpcError { try await slave.put([1], named: name) }?.reason == .diskNearlyFull)
+    try await put(block(1))
+    disk.isFull = true
+    #expect(await rpcError { try await put(block(2)) }?.reason == .diskNearlyFull)
+    disk.isFull = false
+    try await put(block(2))
+    #expect(try await list().keys.count == 2)
+  }
+
+  @Test func invalidNamesAndSizesAreRefused() async throws {
+    let name = block(1).name.bytes
+    for header in [
+      BlockHeader(name: [1], sizeBytes: 1), BlockHeader(name: name.map { ~$0 }, sizeBytes: 1),
+      BlockHeader(name: name, sizeBytes: .max), BlockHeader(name: name, sizeBytes: 2),
+    ] {
+      #expect(await rpcError { try await put([header, header], bytes: [1, 2]) } != nil)
+    }
+    for key in [[], name, name + name + name] {
+      #expect(await rpcError { try await get(key) }?.reason == .noSuchShadow)
+      #expect(try await list(after: key).keys == [])
+    }
+  }
+}
