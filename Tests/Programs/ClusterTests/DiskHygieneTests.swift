@@ -58,7 +58,9 @@ import Testing
       try await cluster.waitForErasures("finished")
       #expect(try found() == 0)
       let alarms = try await admin.lines("audit", "--alarms").compactMap { line in
-        line["action"]?.text.map { "\(line["node"]?.text ?? ""): \($0)" }
+        line["action"]?.text.map {
+          "\(line["node"]?.text?.split(separator: "/").last ?? ""): \($0)"
+        }
       }
       #expect(alarms.sorted() == ["mcs-1: erased", "mcs-2: erased"])
       #expect(try await admin.status("rm", "--undo", id) == 66)

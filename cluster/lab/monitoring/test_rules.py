@@ -23,6 +23,7 @@ WITHOUT_ALERT = {
     "seal-key-command",
     "unknown-shadows",
     "voter-stolen",
+    "wrong-change",
 }
 # Samples of one histogram or summary.
 SUFFIXES = re.compile(r"_(bucket|sum|count)$")
