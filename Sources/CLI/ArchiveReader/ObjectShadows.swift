@@ -25,6 +25,8 @@ final class ObjectShadows: Sendable {
   private let verifiesAll: Bool
   /// The last window of the descriptions, and that of the contents.
   private let windows = Locked([Window(), Window()])
+  /// The stripes of the last windows that could not be joined. They are read one by one.
+  private let failedWindows = Locked([0..<0, 0..<0])
   private let firstContentStripe: Int
   /// The slaves whose shadows no source has.
   let absent: [String]
@@ -88,10 +90,14 @@ final class ObjectShadows: Sendable {
     var window = windows.withLock { $0[slot] }
     if !window.range.contains(range.lowerBound) {
       let end = slot == 0 ? firstContentStripe : layout.stripes.upperBound
-      // A lost stripe must not cost the other files of its window.
-      do { window = try await join(layout.first(Self.windowBytes, of: first..<end)) } catch {
-        window = try await join(first..<first + 1)
+      let stripes = layout.first(Self.windowBytes, of: first..<end)
+      if !failedWindows.withLock({ $0[slot].contains(first) }) {
+        do { window = try await join(stripes) } catch {
+          failedWindows.withLock { $0[slot] = stripes }
+        }
       }
+      // A lost stripe must not cost the other files of its window.
+      if !window.range.contains(range.lowerBound) { window = try await join(first..<first + 1) }
       windows.withLock { [window] in $0[slot] = window }
     }
     return Array(window.bytes[(range.lowerBound - window.range.lowerBound)...].prefix(range.count))
