@@ -303,7 +303,8 @@ class Play:
 
     def wipe(self):
         """Deletes the archive, to test that the checks detect the loss."""
-        nodes = self.cluster.of_role("mcs", "witness", "scs")
+        # Voters come first. Otherwise a master would answer a list without its slaves.
+        nodes = self.cluster.of_role("mcs", "witness") + self.cluster.of_role("scs")
         daemons = [self.cluster.daemons[node] for node in nodes]
         # Stop all of them first: a running voter would restore the state of the others.
         for daemon in daemons:
