@@ -83,7 +83,7 @@ extension PermissionTable {
       WebServerMethods.webStatus.name: [.officer, .auditor],
 
       MasterCloudMethods.putObject.name: [.imageOwner],
-      MasterCloudMethods.hasFiles.name: [.imageOwner],
+      MasterCloudMethods.hasFiles.name: [.imageOwner, .imageUser],
       MasterCloudMethods.commit.name: [.imageOwner, .imageUser],
       MasterCloudMethods.lookup.name: [.imageOwner],
       MasterCloudMethods.listRecords.name: [.imageOwner],

@@ -31,10 +31,10 @@ import Testing
     Check Watch Join
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Renew
     mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Report
-    mo: PutObject HasFiles Lookup ListRecords
+    mo: PutObject Lookup ListRecords
     mo mcs mu: FetchKeys
     mo: SetCodes CountCodes ListRewrites
-    mo mu: MasterCloud/ListFiles FetchFiles Commit ReadRows
+    mo mu: MasterCloud/ListFiles FetchFiles HasFiles Commit ReadRows
     mo mu operator: ListMasters MasterCloud/CompleteID
     mo mu admin operator auditor: ClusterStatus
     mcs: CheckJoin InstallSnapshot PutShadow DeleteShadows RestoreShadows ListShadows KeepMark

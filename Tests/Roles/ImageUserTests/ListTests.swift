@@ -111,6 +111,11 @@ import Testing
     #expect(try await change() == [ids[2].bytes])
     #expect(await refusalOf { try await change(put: [ids[0].bytes]) }?.reason == .notStored)
 
+    // The removal can still be undone, so the erasure of another file must not take its note.
+    _ = try await fixture.user.purge(through: 8)
+    let before = try await CaseList(decoding: fixture.site.row(RowName(.list, id)).content.value)
+    #expect(before.entries.count == 3)
+    try await fixture.network.erase([ids[1].bytes])
     _ = try await fixture.user.purge(through: 9)
     let kept = [ids[0].bytes, ids[2].bytes]
     let stored = try await CaseList(decoding: fixture.site.row(RowName(.list, id)).content.value)

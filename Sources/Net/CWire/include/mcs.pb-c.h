@@ -155,6 +155,7 @@ struct  Sfmedir__V1__HasFilesReply
   ProtobufCMessage base;
   /*
    * For each name: whether the caller's site has such a file that is neither removed nor lost.
+   * For a user's daemon: whether the file is not gone for good.
    */
   size_t n_stored;
   protobuf_c_boolean *stored;

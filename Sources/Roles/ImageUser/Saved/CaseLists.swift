@@ -67,7 +67,8 @@ struct CaseLists: Sendable {
     for list in try await all(context) {
       let saved = list.entries.map(\.fileID)
       let known = try await view.entries(saved.compactMap { FileID($0) })
-      let gone = Set(saved).subtracting(known.stored.map(\.fileID) + known.unreadable)
+      let hidden = Set(saved).subtracting(known.stored.map(\.fileID) + known.unreadable)
+      let gone = try await Self.gone(among: Array(hidden), at: view.access.user.master, context)
       if gone.isEmpty { continue }
       try await rows.retryingConflicts {
         let row = try await rows.row(list.listID, context)
@@ -78,6 +79,20 @@ struct CaseLists: Sendable {
         )
       }
     }
+  }
+
+  /// Leaves out the files whose removal can still be undone.
+  private static func gone(among ids: [[UInt8]], at master: ServiceClient, _ context: CallContext)
+    async throws -> Set<[UInt8]>
+  {
+    var gone = Set(ids)
+    for start in stride(from: 0, to: ids.count, by: 1000) {
+      let names = Array(ids[start...].prefix(1000))
+      let reply = try await master.unary(
+        MasterCloudMethods.hasFiles, HasFilesRequest(names: names), CallOptions(within: context))
+      for (id, isKept) in zip(names, reply.stored) where isKept { gone.remove(id) }
+    }
+    return gone
   }
 
   private static func list(in row: PlainRow) -> CaseList? {

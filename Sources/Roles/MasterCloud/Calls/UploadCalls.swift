@@ -40,6 +40,12 @@ struct UploadCalls: Sendable {
     try CallLimits.check(request.names, atMost: 2000)
     try await log.readBarrier()
     let site = context.identity.site
+    if context.identity.role == .imageUser {
+      let kept = try await queries.flatMap(request.names, context) { reader, name -> [Bool] in
+        [try !reader.fileTable.copies(named: name, at: site).isEmpty]
+      }
+      return HasFilesReply(stored: kept)
+    }
     let objects = try await queries.flatMap(request.names, context) { reader, name -> [[UInt8]?] in
       [try reader.fileTable.copies(named: name, at: site).first(where: \.file.isVisible)?.objectID]
     }
