@@ -165,7 +165,7 @@ public final class AuditLog: AuditTrail {
   private func expire() async throws {
     let now = clock.wallMilliseconds()
     let date = SteadyDate(folder: journal.folder.path, disk: journal.folder.disk)
-    // A daemon with a wrong date cannot call others, so nobody overlooks it for a week.
+    // A daemon with a wrong date cannot call others, so operators notice it within a week.
     guard await blocking({ date.observe(now) }) >= 7 * 86_400_000 else { return }
     try await journal.expire(
       beforeMilliseconds: now - min(now, UInt64(settings.retentionDays) * 86_400_000),

@@ -54,7 +54,7 @@ public struct BlockName: Hashable, Sendable {
 public struct SealedBlock: Sendable {
   public let name: BlockName
   public let bytes: [UInt8]
-  /// Slaves compute the key themselves, so nobody can take or overwrite that of other bytes.
+  /// Slaves compute the key themselves, so a caller cannot store other bytes under it.
   public let key: [UInt8]
 
   public init(name: BlockName, bytes: [UInt8]) {

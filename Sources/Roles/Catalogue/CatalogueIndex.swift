@@ -113,7 +113,7 @@ package actor CatalogueIndex {
         "UPDATE records SET listing = ? WHERE id = ?", [.integer(progress.listing), key])
     }
     let opened = record.map { OpenedRecord($0, id: id, keys: keys) }
-    // A new listing may come from a restored backup, so the versions before it do not bind.
+    // A new listing may come from restored masters, so the versions before it do not bind.
     let binding = old?.listing == progress.listing ? old?.versions : nil
     if let former = old?.versions ?? watch.formerVersions[id],
       let row = try opened?.view?.replayedRow(since: ObjectRecord(decoding: former))

@@ -82,7 +82,8 @@ enum ClusterSurvey {
       await daemon.inspect(cluster.keyControl(), timeout)
       return (daemon, keys)
     } catch {
-      (daemon.isReachable, daemon.problem) = (false, error.message)
+      daemon.isReachable = false
+      daemon.problem = error.message
       return (daemon, nil)
     }
   }

@@ -107,7 +107,7 @@ public final class CaseView: Sendable {
   }
 
   /// A row that an earlier record of this object had in a newer version, or with other content. A
-  /// master has then replayed or omitted it, or was restored from a backup.
+  /// master has then replayed or omitted it, or was restored to an earlier time.
   public func replayedRow(since earlier: ObjectRecord) -> RowName? {
     let present = Dictionary(record.rows.map { ($0.name, $0) }) { first, _ in first }
     let files = earlier.files.filter { !hidden.contains($0.number) }.map(\.fileID)

@@ -8,7 +8,7 @@ package struct ChangeMark: Equatable, Sendable {
   /// The log index of a change; 0 before the first one.
   package var index: UInt64 = 0
   /// The first 8 bytes of the hash of all entries up to this index. Another cluster has a different
-  /// hash, and so has a master that was restored from a backup.
+  /// hash, and so has a restored master.
   var history: [UInt8] = []
 }
 

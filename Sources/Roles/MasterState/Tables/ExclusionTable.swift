@@ -53,7 +53,7 @@ package struct ExclusionTable: StateTable {
     sha256(try database.consensus("exclusions of \(site)"))
   }
 
-  /// A counter would repeat its values after masters are restored from a backup.
+  /// A counter would repeat its values after masters are restored.
   func noteChange(of id: [UInt8], at site: String) throws {
     try database.setConsensus("exclusions of \(site)", sha256(version(at: site) + id))
   }
