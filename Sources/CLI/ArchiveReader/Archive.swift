@@ -65,10 +65,13 @@ package final class Archive {
     try prepareFolder(for: end)
     let staged = try StagedFacts(path: stateFolder + "/facts.sqlite")
     defer { staged.close() }
-    let problems = findings.problems
-    try reader.read(from: end.origin.last, keys: keys, into: staged)
-    // The next run may find the missing blocks, and must then start again.
-    if findings.problems > problems { try Runtime.disk.removeDurably(stateFolder + "/plan") }
+    var origin = end.origin
+    try reader.read(from: origin.last, keys: keys, into: staged) { [stateFolder] gap in
+      // The next run may find the missing blocks, and must then start again.
+      if origin.gaps.isEmpty { try Runtime.disk.removeDurably(stateFolder + "/plan") }
+      origin.gaps.append(gap)
+    }
+
     let builder = try StateBuilder(path: statePath)
     let total = try staged.count()
     while try builder.step(from: staged) {
@@ -76,7 +79,8 @@ package final class Archive {
       let built = try builder.builtFacts()
       findings.progress.show("building the index: \(built) of \(total) facts")
     }
-    try builder.finish(staged, as: end.origin, keeping: end.objections, keys: keys)
+    findings.progress.show("sorting the ids of all files")
+    try builder.finish(staged, as: origin, keeping: end.objections, keys: keys)
     if case let count = try builder.unusableFacts(), count > 0 {
       findings.report(
         "left out: \(Units.count(count, "fact")) of the journal, incomplete or invalid")
@@ -85,7 +89,8 @@ package final class Archive {
       findings.report(missing.missingKeysText)
     }
     try judgeSources(
-      slaves: builder.slaveTable.roster().inUse.count, copies: Int(end.origin.copies))
+      slaves: builder.slaveTable.roster().inUse.count, copies: Int(origin.copies),
+      since: builder.lastRetirement())
     return builder.machine
   }
 
@@ -103,9 +108,10 @@ package final class Archive {
     try Runtime.disk.write(plan, to: stateFolder + "/plan")
   }
 
-  private func judgeSources(slaves: Int, copies: Int) {
+  /// A source that ends before the last retirement may be a slave that is no longer in use.
+  private func judgeSources(slaves: Int, copies: Int, since retirement: UInt64) {
     let partial = partialFolders().map(\.identity)
-    let present = index.journals.subtracting(partial).count
+    let present = index.journals.count { $1 >= max(1, retirement) && !partial.contains($0) }
     hasAllSlaves = present >= slaves
     let text = "the sources have the journal of \(present) of \(slaves) slaves"
     if slaves - present >= max(2, copies) {

@@ -59,6 +59,9 @@ package struct ArchiveCheck {
   }
 
   package func run() async throws {
+    for source in walk.archive.index.emptySources where !walk.archive.hasAllSlaves {
+      findings.report("a slave is missing, and \(source) is empty", ["source": .string(source)])
+    }
     for store in walk.archive.index.stores {
       for (place, file) in store.files.enumerated() where covers(file.identifier) {
         findings.progress.show(

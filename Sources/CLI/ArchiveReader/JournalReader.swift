@@ -146,7 +146,12 @@ struct JournalReader {
   // MARK: The blocks
 
   /// Stages the blocks from the last one back to a manifest, and those that the manifest names.
-  func read(from last: BlockName, keys: KeyRing, into staged: StagedFacts) throws {
+  ///
+  /// - Parameter atGap: gets the sequence number of each block that cannot be read.
+  func read(
+    from last: BlockName, keys: KeyRing, into staged: StagedFacts,
+    atGap: @escaping (UInt64) throws -> Void
+  ) throws {
     var count = 0
     var gaps = 0
     func stage(_ name: BlockName) throws -> JournalBlock? {
@@ -158,6 +163,7 @@ struct JournalReader {
       guard let block = try BlockCopies(name, in: index).open({ BlockCipher.open($0, keys: keys) })
       else {
         gaps += 1
+        try atGap(name.sequence)
         if gaps <= Self.namedGaps {
           findings.report("the journal has a gap: no source has a readable block \(name.sequence)")
         }
@@ -213,6 +219,10 @@ private struct SkippedBlocks {
     for fact in block.facts {
       guard let key = fact.key, case .row(let stated) = fact.value, let row = stated.row,
         row.kind == .consent,
+        key
+          == FactKey(
+            kind: .row, scope: key.scope, rowKind: .consent, id: row.id, number: UInt64(row.version)
+          ),
         row.facts?.withheld == true, (try? RowCipher(site: key.scope, keys: keys).open(row)) != nil
       else { continue }
       let name = row.id + key.scope.utf8

@@ -35,8 +35,10 @@ final class RecordIndex {
 
   let readBytes = Locked<UInt64>(0)
   private(set) var stores: [StoreCopy] = []
-  /// The identities of the stores with blocks. A folder and its bucket count once.
-  private(set) var journals: Set<[UInt8]> = []
+  /// The highest sequence number of each journal, by the identity of its store. A folder and its
+  /// bucket count once.
+  private(set) var journals: [[UInt8]: UInt64] = [:]
+  private(set) var emptySources: [String] = []
   private let database: Database
   private let findings: Findings
 
@@ -62,7 +64,10 @@ final class RecordIndex {
     do { store = try StoreCopy(origin, counting: readBytes) } catch {
       return findings.report("\(error)", ["source": .string(origin.name)])
     }
-    guard let store else { return findings.remark("\(origin.name) has no segments") }
+    guard let store else {
+      emptySources.append(origin.name)
+      return findings.remark("\(origin.name) has no segments")
+    }
     stores.append(store)
     if store.hasGaps {
       findings.report("\(origin.name) lacks segments", ["source": .string(origin.name)])
@@ -116,7 +121,10 @@ final class RecordIndex {
     case nil: return
     }
     let isBlock = BlockName(name) != nil
-    if isBlock { journals.insert(stores[store].identity) }
+    if let block = BlockName(name) {
+      let identity = stores[store].identity
+      journals[identity] = max(journals[identity] ?? 0, block.isRoot ? 0 : block.sequence)
+    }
     let numbers = [
       store, part, Int(clamping: record.sequence), file, Int(record.payload?.lowerBound ?? 0),
       record.payload?.count ?? -1,
@@ -174,10 +182,13 @@ final class RecordIndex {
 struct BlockCopies {
   let name: BlockName
   let copies: [RecordIndex.Copy]
+  /// The slaves that must confirm a date. A thief could pick the one with a wrong clock.
+  private let witnesses: Int
 
   init(_ name: BlockName, in index: RecordIndex) throws {
     self.name = name
     copies = try index.copies(of: name)
+    witnesses = index.journals.count > 2 ? 2 : 1
   }
 
   /// Tries the copies until one opens.
@@ -198,10 +209,10 @@ struct BlockCopies {
     Array(Dictionary(grouping: copies, by: \.store.identity).values)
   }
 
-  /// The median of the slaves' times of arrival.
+  /// The median of the slaves' times of arrival; nil if too few have it.
   var arrival: UInt64? {
     let dates = bySlave.compactMap { $0.compactMap { $0.parts[0]?.date }.min() }.sorted()
-    return dates.isEmpty ? nil : dates[(dates.count - 1) / 2]
+    return dates.count < witnesses ? nil : dates[max(witnesses - 1, (dates.count - 1) / 2)]
   }
 
   func hasArrived(before time: UInt64?) -> Bool { time.map { arrival ?? .max < $0 } ?? true }

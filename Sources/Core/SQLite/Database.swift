@@ -172,16 +172,6 @@ package final class Database {
     }
   }
 
-  /// Throws if pages of the file are damaged.
-  package func checkIntegrity() throws(DatabaseError) {
-    var result = ""
-    try query("PRAGMA quick_check(1)") { (row) throws(DatabaseError) in result = row.text(0) }
-    guard result == "ok" else {
-      throw DatabaseError(
-        code: SQLITE_CORRUPT, description: "SQLite: the file is damaged: \(result)")
-    }
-  }
-
   /// The number of rows that the last statement changed.
   package var changes: Int { Int(sqlite3_changes(connection)) }
 

@@ -81,7 +81,8 @@ struct SyntheticArchive {
       var sealed = SearchablePicture(frame: frame, code: MaskedCode(codeSpace: Self.codeSpace))
       sealed.encoder = Self.encoder
       cipher.add(descriptor: picture.descriptor, to: &sealed)
-      cipher.add(embedding: picture.embedding, regions: [], to: &sealed)
+      let regions = [UInt8](repeating: 0, count: PatchCells.byteCount)
+      cipher.add(embedding: picture.embedding, regions: regions, to: &sealed)
       sealed.sealedRegions = []
       return sealed
     }

@@ -1376,7 +1376,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__sample_objects_request__descriptor
   (ProtobufCMessageInit) sfmedir__v1__sample_objects_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__object_sample__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__object_sample__field_descriptors[7] =
 {
   {
     "object_id",
@@ -1450,6 +1450,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__object_sample__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "record_digest",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSample, record_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__object_sample__field_indices_by_name[] = {
   3,   /* field[3] = content */
@@ -1458,11 +1470,12 @@ static const unsigned sfmedir__v1__object_sample__field_indices_by_name[] = {
   0,   /* field[0] = object_id */
   4,   /* field[4] = problem */
   1,   /* field[1] = record */
+  6,   /* field[6] = record_digest */
 };
 static const ProtobufCIntRange sfmedir__v1__object_sample__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__object_sample__descriptor =
 {
@@ -1472,7 +1485,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__object_sample__descriptor =
   "Sfmedir__V1__ObjectSample",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ObjectSample),
-  6,
+  7,
   sfmedir__v1__object_sample__field_descriptors,
   sfmedir__v1__object_sample__field_indices_by_name,
   1,  sfmedir__v1__object_sample__number_ranges,

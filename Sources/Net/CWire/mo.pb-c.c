@@ -540,7 +540,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dicom_attributes__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dicom_attributes__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__object_summary__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__object_summary__field_descriptors[6] =
 {
   {
     "common",
@@ -590,17 +590,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__object_summary__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "record_digest",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSummary, record_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "picture_count",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ObjectSummary, picture_count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__object_summary__field_indices_by_name[] = {
   0,   /* field[0] = common */
   3,   /* field[3] = file_id */
   1,   /* field[1] = instance_numbers */
+  5,   /* field[5] = picture_count */
   2,   /* field[2] = places */
+  4,   /* field[4] = record_digest */
 };
 static const ProtobufCIntRange sfmedir__v1__object_summary__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__object_summary__descriptor =
 {
@@ -610,7 +636,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__object_summary__descriptor =
   "Sfmedir__V1__ObjectSummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ObjectSummary),
-  4,
+  6,
   sfmedir__v1__object_summary__field_descriptors,
   sfmedir__v1__object_summary__field_indices_by_name,
   1,  sfmedir__v1__object_summary__number_ranges,

@@ -59,6 +59,19 @@ extension ObjectRecord {
     return sha256(ObjectRecord(pictures: codes).encoded())
   }
 
+  /// 16 bytes that cover what masters can read of an upload, except its pictures
+  /// (docs/formats/object.md). The record must name all its files.
+  public var uploadDigest: [UInt8] {
+    var readable = ObjectRecord(lastMac: lastMac, partBytes: partBytes)
+    readable.files = files.map {
+      ObjectFile(fileID: $0.fileID, instanceToken: $0.instanceToken, salt: $0.salt)
+    }
+    readable.tokens = tokens.filter { !$0.isEmpty }
+    readable.rejected = Set(rejected).filter { !$0.isEmpty }
+      .sorted { $0.lexicographicallyPrecedes($1) }
+    return Array(sha256(readable.encoded()).prefix(16))
+  }
+
   /// The models that made codes and embeddings. An owner codes all pictures of an object alike.
   public var coding: Coding {
     guard let picture = pictures.first, let code = picture.code else { return Coding() }

@@ -10,8 +10,12 @@ actor ObjectOpener {
   /// What has arrived of one object.
   private struct Opening {
     let id: [UInt8]
+    let isReplacement: Bool
     var view: CaseView?
     var lastFile: OpenedFile?
+    /// Of a replacement: the bytes of the last file until it is complete, and the complete files.
+    var content: [UInt8] = []
+    var wholeFiles = 0
     var failure: (any Error)?
   }
 
@@ -22,6 +26,7 @@ actor ObjectOpener {
   /// Bounds the work on contents during a large upload. Descriptions are opened beyond it.
   private static let burstBytes = 16 << 20
   private static let bytesPerSecond = 256 << 10
+  private static let maximumFileBytes = 512 << 20
 
   private let site: String
   private let keys: KeySource
@@ -33,7 +38,7 @@ actor ObjectOpener {
   private var waiting: Set<ObjectID> = []
   /// Objects that have met an outage. They must not delay the others.
   private var postponed: Set<ObjectID> = []
-  /// New objects that have replaced others. All their files are opened while the old ones exist.
+  /// New objects that have replaced others. All their bytes are opened while the old ones exist.
   private var replacements: Set<ObjectID> = []
   private var budgetBytes = ObjectOpener.burstBytes
   private var budgetSeconds: UInt64 = 0
@@ -62,7 +67,8 @@ actor ObjectOpener {
 
   func note(_ changes: [ObjectChange], isListing: Bool, replacements new: [ObjectID]) {
     let limit = isListing ? Self.maximumListed : Self.maximumWaiting
-    for change in changes where change.record?.site == site {
+    // An object without a record may be hidden by a forged removal.
+    for change in changes where change.record?.site ?? site == site {
       guard waiting.count + postponed.count < limit else { return }
       guard let id = ObjectID(change.objectID) else { continue }
       if waiting.insert(id).inserted { queue.append(id) }
@@ -98,22 +104,23 @@ actor ObjectOpener {
   private func open(_ ids: [ObjectID]) async throws -> (any Error)? {
     postponed.formUnion(ids)
     refillBudget()
+    let whole = ids.filter(replacements.contains).map(\.bytes)
     let call = try await master.open(
       MasterCloudMethods.sampleObjects,
       CallOptions(
-        timeout: ids.contains(where: replacements.contains) ? .seconds(1800) : .seconds(120)))
+        timeout: .seconds(whole.isEmpty ? 120 : 1800)))
     try await call.sendLast(
       SampleObjectsRequest(
         objectIDs: ids.map(\.bytes), thoroughBytes: ids.isEmpty ? 1 : UInt64(max(0, budgetBytes)),
-        wholeIDs: ids.filter(replacements.contains).map(\.bytes)))
+        wholeIDs: whole))
     var done = Set(ids)
     var outage: (any Error)?
     var next = try await call.receiveMessage()
     while let first = next {
-      var opening = Opening(id: first.objectID)
+      var opening = Opening(id: first.objectID, isReplacement: whole.contains(first.objectID))
       while let part = next, part.objectID == opening.id {
         if budgetBytes > 0 { budgetBytes -= part.encodedByteCount }
-        if opening.failure == nil { opening = await add(part, to: opening) }
+        if opening.failure == nil { await add(part, to: &opening) }
         next = try await call.receiveMessage()
       }
       guard let error = conclude(opening) else { continue }
@@ -132,8 +139,7 @@ actor ObjectOpener {
     budgetSeconds = now
   }
 
-  private func add(_ part: ObjectSample, to opening: Opening) async -> Opening {
-    var opening = opening
+  private func add(_ part: ObjectSample, to opening: inout Opening) async {
     do {
       guard part.problem.isEmpty else {
         throw RPCError(
@@ -143,14 +149,28 @@ actor ObjectOpener {
       guard let view = opening.view, view.id.bytes == opening.id, view.record.site == site else {
         throw PipelineError.foreignRecord("it is not that of the sampled object")
       }
+      if opening.isReplacement, !part.content.isEmpty {
+        return try await addToWholeFile(part.content, of: &opening)
+      }
       let earlier = opening.lastFile
+      let ring = keys.ring
       opening.lastFile = try await compute(sizeBytes: part.encodedByteCount) {
-        if part.record != nil { try view.verify() }
+        if part.record != nil { try view.verify(recordDigest: part.recordDigest, keys: ring) }
         if !part.content.isEmpty { try earlier?.verify(beginning: part.content) }
         return try part.files.map { try Self.open($0, of: view) }.last ?? earlier
       }
     } catch { opening.failure = error }
-    return opening
+  }
+
+  private func addToWholeFile(_ content: [UInt8], of opening: inout Opening) async throws {
+    guard let file = opening.lastFile, file.sealedBytes <= Self.maximumFileBytes,
+      !file.isLarge(for: Self.maximumFileBytes)
+    else { throw PipelineError.malformedRecord("it has a file that no owner writes anew") }
+    opening.content += content
+    guard opening.content.count >= file.sealedBytes else { return }
+    let sealed = exchange(&opening.content, with: [])
+    _ = try await compute { try file.decrypt(sealed) }
+    opening.wholeFiles += 1
   }
 
   private static func open(_ file: ObjectFile, of view: CaseView) throws -> OpenedFile {
@@ -162,13 +182,17 @@ actor ObjectOpener {
 
   /// Notes damage for the alarm, and returns any other error.
   private func conclude(_ opening: Opening) -> (any Error)? {
-    if opening.failure == nil, opening.lastFile != nil { return nil }
+    let files = opening.view?.visibleFiles
+    let isComplete =
+      opening.isReplacement ? opening.wholeFiles == files : opening.lastFile != nil || files == 0
+    if opening.failure == nil, isComplete { return nil }
     let error = opening.failure ?? PipelineError.malformedRecord("it came without a file")
     guard RPCError(answering: error).code == .dataLoss else { return error }
     let series = opening.view.map { " of series \($0.lineage.series)" } ?? ""
+    let named = opening.view?.record.files.map(\.fileID) ?? []
     damage.note(
       error, of: "object \(Array(opening.id.prefix(16)).hex)\(series)",
-      files: opening.view?.record.files.map(\.fileID) ?? [])
+      files: [Array(opening.id.prefix(16))] + named.filter { !$0.isEmpty })
     return nil
   }
 }

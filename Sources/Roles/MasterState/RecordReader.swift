@@ -114,6 +114,17 @@ package struct RecordReader: StateTable {
     return record
   }
 
+  /// The first part of the sample of an object of the caller's site, also if it is removed.
+  package func sample(of id: [UInt8]) throws -> ObjectSample? {
+    guard let entry = try objectTable.entry(id), entry.site == audience.site else { return nil }
+    let stored = try objectTable.wholeRecord(of: entry)
+    var record = try record(of: entry, pictures: .whole) { _ in false }
+    record.sharedSummary = stored.sharedSummary
+    record.rows = try record.rows.compactMap { try rowTable(of: entry.site).present($0.name) }
+    let digest = stored.files.allSatisfy(\.isKept) ? stored.uploadDigest : []
+    return ObjectSample(objectID: id, record: record, recordDigest: digest)
+  }
+
   /// The record without files and pictures.
   ///
   /// - Parameter object: saves a read if the caller has it.

@@ -56,8 +56,7 @@ struct StateSchema {
       erased INTEGER NOT NULL, removed_after INTEGER NOT NULL DEFAULT 0,
       PRIMARY KEY (object, number)
     ) WITHOUT ROWID;
-    CREATE INDEX files_by_id ON files (substr(file_id, 1, 6));
-    CREATE INDEX files_by_instance ON files (substr(instance, 1, 6));
+    \(fileIndexes.map(\.statement).joined())
     CREATE INDEX gone_files ON files (object, erased) WHERE salt = x'';
     CREATE INDEX files_by_removal ON files (removed_after) WHERE removed_at > 0 AND salt != x'';
     -- All kept versions, as SealedRow. replaced_at is 0 for the present one.
@@ -244,5 +243,10 @@ extension Database {
       INSERT INTO meta VALUES (?, ?)
       ON CONFLICT (key) DO UPDATE SET value = value + excluded.value
       """, [.text(key), .integer(value)])
+  }
+
+  /// The two indexes that are large, and in a random order.
+  static let fileIndexes = [("files_by_id", "file_id"), ("files_by_instance", "instance")].map {
+    (name: $0, statement: "CREATE INDEX IF NOT EXISTS \($0) ON files (substr(\($1), 1, 6));")
   }
 }

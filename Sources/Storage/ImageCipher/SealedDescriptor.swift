@@ -29,13 +29,16 @@ public final class SealedDescriptor {
     fileprivate let part: Part
     fileprivate private(set) var additional: [UInt8]
 
-    /// - Parameter model: the code space of a descriptor, or else the encoder's id in hexadecimal.
-    public init(_ part: Part, file: UInt32, frame: UInt32, model: String) {
+    /// - Parameters:
+    ///   - model: the code space of a descriptor, or else the encoder's id in hexadecimal.
+    ///   - fields: further numbers that the seal authenticates.
+    public init(_ part: Part, file: UInt32, frame: UInt32, model: String, fields: [UInt64] = []) {
       self.part = part
       additional = [part.rawValue]
-      additional.reserveCapacity(9 + model.utf8.count)
+      additional.reserveCapacity(9 + 8 * fields.count + model.utf8.count)
       additional.append(bigEndian: file)
       additional.append(bigEndian: frame)
+      for field in fields { additional.append(bigEndian: field) }
       additional += model.utf8
     }
   }

@@ -63,7 +63,7 @@ import Testing
       UPDATE t SET n = n + 1
       """)
     #expect(try directory.files(containing: secret) == [])
-    try database.checkIntegrity()
+    #expect(try database.first("PRAGMA quick_check(1)", []) { $0.text(0) } == "ok")
     var intact: Int64 = 0
     try database.query("SELECT count(*) FROM t WHERE hex(replace(v, 'public', '')) = ''") {
       (row) throws(DatabaseError) in intact = row.integer(0)

@@ -90,7 +90,9 @@ struct RemoveCommand: ClusterCommand {
       }
       var options = receipt
       if requests.count > 1 { options.receipt = receipt.receipt.map { "\($0).\(order.number)" } }
-      if try await options.show(order.number, calls, output) != .success { status = .someFailed }
+      if try await options.show(order.number, isNew: true, calls, output) != .success {
+        status = .someFailed
+      }
     }
     return status
   }

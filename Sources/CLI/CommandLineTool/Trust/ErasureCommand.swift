@@ -64,7 +64,11 @@ struct ReceiptOptions: ParsableArguments, Sendable {
   }
 
   /// Shows the receipt, or how far the erasure is.
-  func show(_ number: UInt64, _ calls: TrustCalls, _ output: Output) async throws -> ExitStatus {
+  ///
+  /// - Parameter isNew: waits at least until the files are hidden, and the journal has that.
+  func show(_ number: UInt64, isNew: Bool = false, _ calls: TrustCalls, _ output: Output)
+    async throws -> ExitStatus
+  {
     let later = "'sfmedir admin erasure receipt \(number) --wait' fetches the receipt"
     var erasure = Erasure()
     try await calls.wait(
@@ -81,8 +85,8 @@ struct ReceiptOptions: ParsableArguments, Sendable {
       }
       erasure = first
       let awaited = first.awaited.isEmpty ? "the receipt" : first.awaited.joined(separator: ", ")
-      return first.validReceipt != nil || !waits
-        ? nil : "\(first.state): waiting for \(awaited)"
+      let isPending = waits ? first.validReceipt == nil : isNew && first.stage == .hiding
+      return isPending ? "\(first.state): waiting for \(awaited)" : nil
     }
     output.emit(erasure.line)
     guard let signed = erasure.validReceipt else {

@@ -52,8 +52,6 @@ public struct ObjectSealer: Sendable {
     var record = ObjectRecord(
       objectID: ObjectID(marking: entropy.bytes(ObjectID.byteCount)).bytes, site: site,
       pictures: try pictures.map { try cipher.picture(at: $0, as: $1, by: model, keys: keys) },
-      sealedSummary: PartCipher(summaryUnder: key).seal(
-        ObjectSummary(files.map(\.metadata), first: files[0].id)),
       sharedSummary: PartCipher(summaryUnder: objectKeys.shared)
         .seal(ObjectSummary(files.map(\.description.shared), first: files[0].id)),
       fileCount: UInt32(files.count), tokens: files[0].tokens, rejected: files[0].refusedInstances)
@@ -62,7 +60,7 @@ public struct ObjectSealer: Sendable {
     for (number, prepared) in zip(UInt32(0)..., files) {
       let file = ObjectFile(
         number: number, fileID: prepared.id.bytes, instanceToken: prepared.instanceToken,
-        salt: prepared.salt ?? entropy.bytes(ObjectLimits.saltBytes))
+        salt: prepared.salt)
       record.files.append(file)
       descriptions.append(describe(prepared, as: file, key, objectKeys.shared).encoded())
       guard spooled == nil else { continue }
@@ -75,6 +73,10 @@ public struct ObjectSealer: Sendable {
     if let spooled { record.partBytes.append(UInt64(spooled.file.sealedBytes)) }
     record.sealedBytes = record.partBytes.reduce(0, +)
     record.lastMac = spooled?.lastMAC ?? Array(contents[contents.count - 1].suffix(QMS1.macBytes))
+    var summary = ObjectSummary(files.map(\.metadata), first: files[0].id)
+    summary.recordDigest = record.uploadDigest
+    summary.pictureCount = UInt32(pictures.count)
+    record.sealedSummary = PartCipher(summaryUnder: key).seal(summary)
     // The middle frame speaks for a sole file. The ends of a series are often empty.
     let middle = pictures.last { $0.0.frame <= files[0].metadata.frames / 2 }?.1
     return SealedObject(

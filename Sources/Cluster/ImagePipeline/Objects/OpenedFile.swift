@@ -16,7 +16,7 @@ public final class OpenedFile: Sendable {
   private let storedHeader: [UInt8]
   private let keys: ObjectKeys
   private let number: UInt32
-  let salt: [UInt8]
+  private let salt: [UInt8]
 
   public static let maximumHeaderBytes = 32 << 20
 
@@ -54,6 +54,9 @@ public final class OpenedFile: Sendable {
   private var cipher: StripeCipher {
     StripeCipher(key: keys.contentKey(number: number, salt: salt), fileBytes: contentBytes)
   }
+
+  /// Whether its salt proves its digest. Only such a file may be written anew.
+  public var isBoundToSalt: Bool { identity?.saltSeed.isEmpty == false && identity?.salt == salt }
 
   /// Whether the shadows hold anything but the file that the metadata describe.
   private var needsWork: Bool { description.needsRemainder || description.shared.attachedBytes > 0 }

@@ -26,11 +26,10 @@ public struct PreparedFile: Sendable {
   private(set) var description: PlainDescription
   /// The frames that searches may find.
   let pictures: [(frame: UInt32, description: PictureDescription?)]
-  /// A file keeps its salt when it is written anew.
-  private(set) var salt: [UInt8]?
 
   public var metadata: FileMetadata { description.metadata }
   public var identity: FileIdentity { description.identity ?? FileIdentity(metadata: metadata) }
+  var salt: [UInt8] { spooled?.salt ?? identity.salt }
   public var memoryBytes: Int { bytes.count + description.remainder.count }
 
   /// The metadata with the labels of the upload.
@@ -86,7 +85,7 @@ public struct PreparedFile: Sendable {
     labels = file.labels
     spooled = file.spooled
     pictures = reading.pictures.filter { $0.exclusion == nil }.map { ($0.frame, $0.description) }
-    salt = file.spooled?.salt
+
     if format == .dicom { try describeDicom(file, reading, naming) }
     describePictures(reading)
     if !rejectedInstances.isEmpty {
@@ -104,10 +103,12 @@ public struct PreparedFile: Sendable {
         try share(form, named: "\(id).\(format == .dicom ? "dcm" : format.rawValue)")
       } catch { keepAtSite("\(error)") }
     }
-    guard description.identity == nil else { return }
-    // The name of a picture often has the id of its patient.
-    description.identity = identity
-    description.shared.fileName = "\(id).\(format.rawValue)"
+    if description.identity == nil {
+      // The name of a picture often has the id of its patient.
+      description.identity = identity
+      description.shared.fileName = "\(id).\(format.rawValue)"
+    }
+    if !isLarge { description.identity?.saltSeed = Runtime.entropy.bytes(ObjectLimits.saltBytes) }
   }
 
   /// A stored file of one frame, for another object. This is CPU-bound too.
@@ -121,7 +122,7 @@ public struct PreparedFile: Sendable {
     id = stored.id
     labels = []
     spooled = nil
-    salt = stored.salt
+
     bytes = try stored.storedContent(sealed)
     description = stored.description
     pictures = stored.metadata.noCase.isEmpty ? [(0, nil)] : []
@@ -272,5 +273,13 @@ extension DataSet {
       let numbers = text.split { $0 == "\\" || $0 == " " }
       return numbers.map { Double($0)?.description ?? String($0) }.joined(separator: " ")
     }
+  }
+}
+
+extension FileIdentity {
+  /// Masters let no rewrite change a file's salt. So it binds an owner to the original's digest.
+  var salt: [UInt8] {
+    let mac = hmacSHA256(key: saltSeed, parts: [metadata?.fileDigest ?? []])
+    return Array(mac.prefix(ObjectLimits.saltBytes))
   }
 }

@@ -42,7 +42,7 @@ public struct ObjectCoder: Sendable {
       }
       let new = try cipher.picture(at: picture.index, as: description, by: model, keys: keys)
       picture.code = new.code
-      picture.sealedDescriptor = new.sealedDescriptor
+      cipher.add(descriptor: description.descriptor.bytes, to: &picture)
       // Without an encoder the object returns to the backlog of embeddings.
       if hasDamagedEmbedding { picture = new }
     }
@@ -83,7 +83,7 @@ public struct ObjectCoder: Sendable {
     let cipher = view.pictureCipher()
     return RecodedObject(view.record) { picture in
       picture.encoder = encoder.id
-      picture.sealedEmbedding = []
+      cipher.change(&picture) { $0.sealedEmbedding = [] }
       picture.sealedRegions = []
       guard let parts = found[picture.index] else { return }
       cipher.add(embedding: parts.embedding, regions: parts.regions, to: &picture)
@@ -91,10 +91,13 @@ public struct ObjectCoder: Sendable {
   }
 
   /// Masks the codes under the current version of K_IDX. The record must have its regions.
-  public static func remasked(_ record: ObjectRecord, keys: KeyRing) throws -> RecodedObject {
+  public static func remasked(_ record: ObjectRecord, _ cipher: PictureCipher, keys: KeyRing) throws
+    -> RecodedObject
+  {
     try RecodedObject(record) { picture in
-      picture.code = try picture.code.map {
-        try CodeMasker(codeSpace: $0.codeSpace, keys: keys).renewed($0)
+      guard let code = picture.code else { return }
+      try cipher.change(&picture) {
+        $0.code = try CodeMasker(codeSpace: code.codeSpace, keys: keys).renewed(code)
       }
     }
   }

@@ -24,8 +24,9 @@ public struct PictureCipher {
 
   /// Returns nil if the descriptor does not open.
   public func descriptor(of picture: SearchablePicture) -> Descriptor? {
-    let place = place(.descriptor, picture.index, picture.code?.codeSpace ?? "")
-    return cipher.open(picture.sealedDescriptor, at: place).flatMap { Descriptor(bytes: $0) }
+    cipher.open(picture.sealedDescriptor, at: descriptorPlace(picture)).flatMap {
+      Descriptor(bytes: $0)
+    }
   }
 
   /// Returns nil unless the picture has a valid embedding of this encoder.
@@ -55,17 +56,39 @@ public struct PictureCipher {
 
   /// The picture must have its code.
   package func add(descriptor: [UInt8], to picture: inout SearchablePicture) {
-    let place = place(.descriptor, picture.index, picture.code?.codeSpace ?? "")
-    picture.sealedDescriptor = cipher.seal(descriptor, at: place, entropy: Runtime.entropy)
+    picture.sealedDescriptor = cipher.seal(
+      descriptor, at: descriptorPlace(picture), entropy: Runtime.entropy)
+  }
+
+  /// Changes what the descriptor's seal authenticates. A broken seal stays broken.
+  func change(_ picture: inout SearchablePicture, _ body: (inout SearchablePicture) throws -> Void)
+    rethrows
+  {
+    let descriptor = cipher.open(picture.sealedDescriptor, at: descriptorPlace(picture))
+    try body(&picture)
+    if let descriptor { add(descriptor: descriptor, to: &picture) }
   }
 
   /// Makes the picture a key slice for its encoder.
   package func add(embedding: [UInt8], regions: [UInt8], to picture: inout SearchablePicture) {
     let encoder = String(picture.encoder, radix: 16)
-    picture.sealedEmbedding = cipher.seal(
-      embedding, at: place(.embedding, picture.index, encoder), entropy: Runtime.entropy)
+    change(&picture) {
+      $0.sealedEmbedding = cipher.seal(
+        embedding, at: place(.embedding, $0.index, encoder), entropy: Runtime.entropy)
+    }
     picture.sealedRegions = cipher.seal(
       regions, at: place(.regions, picture.index, encoder), entropy: Runtime.entropy)
+  }
+
+  /// The seal also covers what a master could otherwise change or drop without notice.
+  private func descriptorPlace(_ picture: SearchablePicture) -> SealedDescriptor.Place {
+    let code = picture.code ?? MaskedCode()
+    return SealedDescriptor.Place(
+      .descriptor, file: picture.file, frame: picture.frame, model: code.codeSpace,
+      fields: [
+        UInt64(code.indexKeyVersion), UInt64(code.bits), code.code, code.model,
+        picture.sealedEmbedding.isEmpty ? 0 : 1,
+      ])
   }
 
   private func place(_ part: SealedDescriptor.Part, _ index: PictureIndex, _ model: String)

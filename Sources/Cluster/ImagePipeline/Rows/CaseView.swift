@@ -88,10 +88,17 @@ public final class CaseView: Sendable {
   /// Opens and seals the descriptors, embeddings and regions of the object.
   public func pictureCipher() -> PictureCipher { PictureCipher(joined.keys) }
 
-  /// Opens what reading a file does not need: all rows, the summary for other sites, and the
-  /// pictures with their regions.
-  public func verify() throws(PipelineError) {
+  /// Verifies what reading a file does not need: all rows, the parts for other sites, the tokens,
+  /// and the pictures with their regions. The record must be the first part of an `ObjectSample`.
+  public func verify(recordDigest: [UInt8], keys ring: KeyRing) throws(PipelineError) {
     if let flaw { throw flaw }
+    guard recordDigest == summary.recordDigest || recordDigest.isEmpty && !hidden.isEmpty else {
+      throw .malformedRecord("its ids, tokens or lengths are not those of its upload")
+    }
+    guard record.pictures.count >= summary.pictureCount || !hidden.isEmpty else {
+      throw .malformedRecord("it has lost a picture")
+    }
+    try joined.verifySharedParts(of: record, RowCipher(site: record.site, keys: ring))
     _ = try Self.summary(of: record, ObjectKeys(shared: joined.keys.shared))
     let cipher = pictureCipher()
     for picture in visiblePictures {
@@ -164,7 +171,11 @@ public final class CaseView: Sendable {
   /// Opens a file that has come with its description.
   public func open(_ file: ObjectFile) throws(PipelineError) -> OpenedFile {
     guard let id = FileID(file.fileID) else { throw .malformedRecord("its file has no id") }
-    return try OpenedFile(file, id: id, keys: joined.keys, labels: labels(of: id))
+    let opened = try OpenedFile(file, id: id, keys: joined.keys, labels: labels(of: id))
+    guard record.fileDelays.isEmpty || joined.keys.own == nil || opened.isBoundToSalt else {
+      throw .malformedRecord("file \(file.number) was exchanged when its object was written anew")
+    }
+    return opened
   }
 
   /// The entry of a file for a list, with ``metadata(of:)``.

@@ -62,6 +62,30 @@ struct JoinedRows: Sendable {
     if flaw != nil { labels = [:] }
   }
 
+  /// At the own site: follows the keys of other sites, and compares what they open.
+  func verifySharedParts(of record: ObjectRecord, _ cipher: RowCipher) throws(PipelineError) {
+    let rows = Dictionary(record.rows.map { ($0.name, $0) }) { $1 }
+    guard let objectRow = rows[RowName(.object, record.objectID)],
+      let series = rows[RowName(.series, lineage.series.bytes)]
+    else { preconditionFailure("these rows were joined from another record") }
+    let seriesKey = try cipher.seriesKey(in: objectRow)
+    if !object.collection.isEmpty {
+      let share = try cipher.openShare(objectRow)
+      guard share.object == keys.shared, share.series == seriesKey else {
+        throw .malformedRecord("it gives other sites false keys")
+      }
+    }
+    let studyKey = try cipher.openShared(series, under: seriesKey).keys[0]
+    for row in record.rows where [.study, .labels].contains(row.kind) {
+      if row.id == lineage.patient.bytes, row.shared.isEmpty { continue }
+      let key = row.id == lineage.study.bytes ? studyKey : seriesKey
+      let stated = try cipher.openShared(row, under: key).message.labels
+      guard stated == plain[row.name]?.content.sharedLabels else {
+        throw .malformedRecord("the row '\(row.name)' gives other sites false labels")
+      }
+    }
+  }
+
   private mutating func joinOwn(_ rows: [SealedRow], _ cipher: RowCipher) {
     for sealed in rows {
       do throws(PipelineError) {

@@ -73,14 +73,12 @@ public struct RowCipher: Sendable {
   /// An upper bound for the size of a row in a commit.
   public static func maximumBytes(of row: PlainRow) -> Int {
     let diagnoses = row.content.labels.count { $0.key == Label.diagnosis }
-    return paddedBytes(of: row) + row.facts.encodedByteCount + 48 * diagnoses + 340
+    return paddedBytes(of: row) + row.facts.encodedByteCount + 48 * diagnoses + 372
   }
 
   /// Opens a row of this daemon's own site.
   public func open(_ row: SealedRow) throws(PipelineError) -> PlainRow {
-    let key = try key(of: CollectionName(site: site), for: row.sealed)
-    let text: PaddedText<RowContent> = try open(
-      row.sealed, of: row, under: key, hasKeyVersion: true, keyCount: row.kind == .object ? 1 : 0)
+    let text = try openOwn(row)
     var plain = PlainRow(row.name)
     plain.version = row.version
     plain.command = row.command
@@ -88,6 +86,17 @@ public struct RowCipher: Sendable {
     plain.content = text.message
     plain.objectKey = text.keys.first
     return plain
+  }
+
+  /// The label key in the row of an own object. A user's daemon cannot derive it.
+  func seriesKey(in row: SealedRow) throws(PipelineError) -> SecretBytes {
+    try openOwn(row).keys[1]
+  }
+
+  private func openOwn(_ row: SealedRow) throws(PipelineError) -> PaddedText<RowContent> {
+    try open(
+      row.sealed, of: row, under: key(of: CollectionName(site: site), for: row.sealed),
+      hasKeyVersion: true, keyCount: row.kind == .object ? 2 : 0)
   }
 
   /// Opens the row of another site's object.
@@ -115,7 +124,8 @@ public struct RowCipher: Sendable {
       facts: plain.facts)
     let additional = additional(of: row)
     let own = try current(CollectionName(site: site))
-    row.sealed = PaddedText(plain.content, keys: plain.objectKey.map { [$0] } ?? []).sealed(
+    let keys = plain.objectKey.map { [$0, naming?.labelKey(of: plain.facts.parent)] } ?? []
+    row.sealed = PaddedText(plain.content, keys: keys.compactMap { $0 }).sealed(
       to: Self.paddedBytes(of: plain), under: own.key, version: own.version, additional)
     if [.consent, .list, .setting].contains(row.kind) { return row }
     guard let naming else { throw .keyMissing(.identity(of: site), version: 0) }
@@ -143,10 +153,7 @@ public struct RowCipher: Sendable {
       return PaddedText(SharedContent(), keys: keys).sealed(to: 0, under: key, additional)
     }
     let diagnoses = row.content.labels.values(of: Label.diagnosis).count
-    var labels = row.content.namesPatient ? [] : row.content.labels.codes
-    // Otherwise other sites would take the diagnosis of a wider level for this one.
-    if labels.isEmpty, diagnoses > 0 { labels = [Label(key: Label.diagnosis)] }
-    return PaddedText(SharedContent(labels: labels))
+    return PaddedText(SharedContent(labels: row.content.sharedLabels))
       .sealed(to: 96 + 48 * max(2, diagnoses), under: key, additional)
   }
 
@@ -200,5 +207,15 @@ public struct RowCipher: Sendable {
       throw .keyMissing(.image(collection), version: version)
     }
     return key
+  }
+}
+
+extension RowContent {
+  /// What other sites learn of the labels.
+  var sharedLabels: [Label] {
+    let codes = namesPatient ? [] : labels.codes
+    // Otherwise other sites would take the diagnosis of a wider level for this one.
+    let isConcealed = codes.isEmpty && !labels.values(of: Label.diagnosis).isEmpty
+    return isConcealed ? [Label(key: Label.diagnosis)] : codes
   }
 }

@@ -446,7 +446,7 @@ struct  Sfmedir__V1__ObjectSample
   ProtobufCMessage base;
   ProtobufCBinaryData object_id;
   /*
-   * Only in the first part: the record with its regions and both summaries.
+   * Only in the first part: the record with its regions, both summaries, and both seals of its rows.
    */
   Sfmedir__V1__ObjectRecord *record;
   /*
@@ -463,10 +463,15 @@ struct  Sfmedir__V1__ObjectSample
    */
   char *problem;
   protobuf_c_boolean is_damaged;
+  /*
+   * With `record`: what the summary's `record_digest` is by the masters' state. Empty if a file is
+   * gone.
+   */
+  ProtobufCBinaryData record_digest;
 };
 #define SFMEDIR__V1__OBJECT_SAMPLE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_sample__descriptor) \
-    , {0,NULL}, NULL, 0,NULL, {0,NULL}, (char *)protobuf_c_empty_string, 0 }
+    , {0,NULL}, NULL, 0,NULL, {0,NULL}, (char *)protobuf_c_empty_string, 0, {0,NULL} }
 
 
 /*

@@ -122,10 +122,16 @@ struct  Sfmedir__V1__ObjectSummary
    * Only for a sole file, which is listed without its description.
    */
   ProtobufCBinaryData file_id;
+  /*
+   * Only for the own site: the digest of what masters can read of the upload
+   * (docs/formats/object.md), and the number of its pictures.
+   */
+  ProtobufCBinaryData record_digest;
+  uint32_t picture_count;
 };
 #define SFMEDIR__V1__OBJECT_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__object_summary__descriptor) \
-    , NULL, 0,NULL, NULL, {0,NULL} }
+    , NULL, 0,NULL, NULL, {0,NULL}, {0,NULL}, 0 }
 
 
 /*

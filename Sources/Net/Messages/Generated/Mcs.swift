@@ -399,11 +399,12 @@ public struct ObjectSample: WireMessage, Equatable {
   public var content: [UInt8] = []
   public var problem: String = ""
   public var isDamaged: Bool = false
+  public var recordDigest: [UInt8] = []
 
   public init() {}
   public init(
     objectID: [UInt8] = [], record: ObjectRecord? = nil, files: [ObjectFile] = [],
-    content: [UInt8] = [], problem: String = "", isDamaged: Bool = false
+    content: [UInt8] = [], problem: String = "", isDamaged: Bool = false, recordDigest: [UInt8] = []
   ) {
     self.objectID = objectID
     self.record = record
@@ -411,6 +412,7 @@ public struct ObjectSample: WireMessage, Equatable {
     self.content = content
     self.problem = problem
     self.isDamaged = isDamaged
+    self.recordDigest = recordDigest
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectSample>) { sfmedir__v1__object_sample__init(c) }
@@ -421,6 +423,7 @@ public struct ObjectSample: WireMessage, Equatable {
     try a.copy(&content, &c.content)
     try a.copy(&problem, &c.problem)
     try a.copy(&isDamaged, &c.is_damaged)
+    try a.copy(&recordDigest, &c.record_digest)
   }
 }
 

@@ -92,16 +92,20 @@ public struct ObjectSummary: WireMessage, Equatable {
   public var instanceNumbers: [UInt32] = []
   public var places: SlicePlaces?
   public var fileID: [UInt8] = []
+  public var recordDigest: [UInt8] = []
+  public var pictureCount: UInt32 = 0
 
   public init() {}
   public init(
     common: FileMetadata? = nil, instanceNumbers: [UInt32] = [], places: SlicePlaces? = nil,
-    fileID: [UInt8] = []
+    fileID: [UInt8] = [], recordDigest: [UInt8] = [], pictureCount: UInt32 = 0
   ) {
     self.common = common
     self.instanceNumbers = instanceNumbers
     self.places = places
     self.fileID = fileID
+    self.recordDigest = recordDigest
+    self.pictureCount = pictureCount
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ObjectSummary>) { sfmedir__v1__object_summary__init(c) }
@@ -110,6 +114,8 @@ public struct ObjectSummary: WireMessage, Equatable {
     try a.copy(&instanceNumbers, &c.instance_numbers, &c.n_instance_numbers)
     try a.copy(&places, &c.places)
     try a.copy(&fileID, &c.file_id)
+    try a.copy(&recordDigest, &c.record_digest)
+    try a.copy(&pictureCount, &c.picture_count)
   }
 }
 

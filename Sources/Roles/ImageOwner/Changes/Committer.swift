@@ -81,7 +81,8 @@ struct Committer: Sendable {
       // K_IDX may have got a new version since the object was sealed.
       let keys = owner.keys.ring
       if record.pictures.first?.code?.indexKeyVersion != keys.current(.index)?.version {
-        record.pictures = try ObjectCoder.remasked(record, keys: keys).pictures
+        let cipher = PictureCipher(ObjectKeys(own: object.key))
+        record.pictures = try ObjectCoder.remasked(record, cipher, keys: keys).pictures
       }
       let header = PutObjectHeader(
         record: record, commit: commit, overridesErasure: !context.isFromGateway)

@@ -94,6 +94,9 @@ struct ObjectRewrite {
       for file in files {
         do {
           let opened = try view.open(file)
+          guard opened.isBoundToSalt else {
+            throw RPCError(.invalidArgument, "file \(opened.id) was stored as a large file")
+          }
           let source = MasterReads(leader: master).source(of: file.fileID, in: view.id) { context }
           let sealed =
             try await file.sealedBytes <= FetchBatch.contentBytes

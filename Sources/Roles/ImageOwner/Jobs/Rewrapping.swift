@@ -74,7 +74,11 @@ struct Rewrapping: Sendable {
       if !records.isEmpty, owner.keys.ring.closed.isEmpty { try await owner.keys.refresh() }
       var objects: [RecodedObject] = []
       for record in records {
-        do { objects.append(try ObjectCoder.remasked(record, keys: owner.keys.ring)) } catch {
+        do {
+          let keys = await owner.keys.ring(opening: record.rows, at: record.site)
+          let cipher = try PictureCipher(keysOf: record, ring: keys)
+          objects.append(try ObjectCoder.remasked(record, cipher, keys: keys))
+        } catch {
           failure = error
         }
       }

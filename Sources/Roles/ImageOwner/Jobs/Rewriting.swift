@@ -31,8 +31,12 @@ struct Rewriting: Sendable {
     workers.start(
       Worker("rewrite", every: pause, after: pause, wakeOn: owner.erasures, priority: .utility)
     ) {
-      // A master that is away is no news from here.
-      (try? await pass()) == true ? .busy : .idle
+      do {
+        return try await pass() ? .busy : .idle
+      } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {
+        // A master that is away is no news from here.
+        return .idle
+      }
     }
   }
 

@@ -64,13 +64,18 @@ extension KeyStoreContents {
       state.purge?.logIndex = leader.appliedIndex
     }
     repeatErasures(missingAt: leader)
-    guard let new = leader.erasure, new.awaitedObjects.isEmpty,
-      new.awaitedSlaves.allSatisfy({ member(named: $0) == nil }),
+    guard let new = leader.erasure,
       let place = state.erasures.firstIndex(where: {
         $0.order?.number == new.number && $0.stage == new.stage && $0.awaitsLeader
       })
     else { return }
     var erasure = state.erasures[place]
+    if erasure.stage == .waiting, erasure.outcome?.generation != new.generation {
+      state.erasures[place].stage = .deleting
+      return
+    }
+    guard new.awaitedObjects.isEmpty, new.awaitedSlaves.allSatisfy({ member(named: $0) == nil })
+    else { return }
     if erasure.stage == .hiding {
       erasure.outcome = ErasureOutcome(
         number: new.number, erasedFiles: new.erasedFiles,
@@ -79,6 +84,7 @@ extension KeyStoreContents {
         movedStudies: new.movedStudies.prefix(100).filter { StudyID($0) != nil })
     }
     erasure.outcome?.unknownShadows = new.unknownShadows
+    erasure.outcome?.generation = new.generation
     erasure.outcome?.deletions = new.deletions.prefix(1000).filter {
       member(named: $0.slave) != nil
     }

@@ -56,17 +56,19 @@ struct SampleCalls: Sendable {
     _ id: [UInt8], _ depth: Depth, _ context: CallContext,
     send: (ObjectSample) async throws -> Void
   ) async throws {
-    let found = try await queries.read(context) { reader -> (ObjectRecord, [RequestedFile])? in
-      guard let record = try reader.record(id, pictures: .whole),
-        record.site == context.identity.site
-      else { return nil }
-      return (record, try reader.requestedFiles(of: id, where: \.isVisible))
+    let found = try await queries.read(context) { reader in
+      try reader.sample(of: id).map { ($0, try reader.requestedFiles(of: id, where: \.isVisible)) }
     }
-    guard var (record, files) = found, !files.isEmpty else { return }
+    guard case (var first, var files)? = found else { return }
+    // With both seals, the labels of all files may not fit a message.
+    while first.encodedByteCount > FetchBatch.recordBytes, let rows = first.record?.rows,
+      let place = rows.indices.filter({ FileID.isMarked(rows[$0].id) && rows[$0].kind == .labels })
+        .randomElement(using: &Runtime.random)
+    { first.record?.rows.remove(at: place) }
+    try await send(first)
+    if files.isEmpty { return }
     let chosen = files.remove(at: Int.random(in: files.indices, using: &Runtime.random))
     let object = chosen.object
-    record.sharedSummary = object.record.sharedSummary
-    try await send(ObjectSample(objectID: id, record: record))
     do {
       while depth == .thorough, !files.isEmpty {
         var page = files.first(fitting: CallLimits.replyBytes)
@@ -75,7 +77,7 @@ struct SampleCalls: Sendable {
         try await send(ObjectSample(objectID: id, files: page.map(\.file)))
       }
       for file in [chosen] + (depth == .allFiles ? files : []) {
-        try await sample(file, withContent: depth != .oneDescription, context, send: send)
+        try await sample(file, depth, context, send: send)
       }
     } catch let error as RPCError where ![.cancelled, .deadlineExceeded].contains(error.code) {
       let isUnchanged = try await queries.state.object(id) == object
@@ -85,22 +87,27 @@ struct SampleCalls: Sendable {
   }
 
   private func sample(
-    _ requested: RequestedFile, withContent: Bool, _ context: CallContext,
+    _ requested: RequestedFile, _ depth: Depth, _ context: CallContext,
     send: (ObjectSample) async throws -> Void
   ) async throws {
     let object = requested.object
     var file = requested.file
+    let withContent = depth != .oneDescription
     let isWhole = withContent && file.sealedBytes <= Self.contentBytes
-    var fetched = try await fetches.fetch(
+    let fetched = try await fetches.fetch(
       [requested], withContents: isWhole, mayBeOld: false, within: context)[0]
     file.sealed = fetched.description
     try await send(ObjectSample(objectID: object.record.objectID, files: [file]))
+    let id = object.record.objectID
+    if isWhole { return try await send(ObjectSample(objectID: id, content: fetched.content)) }
     guard withContent else { return }
-    if !isWhole {
-      let start = object.contentOffset(ofFile: file.number)
-      let range = start..<start + Int(Self.contentBytes)
-      try await fetches.fetch(object, range: range, within: context) { fetched.content += $0 }
+    let start = object.contentOffset(ofFile: file.number)
+    let end = start + Int(depth == .allFiles ? file.sealedBytes : Self.contentBytes)
+    for offset in stride(from: start, to: end, by: Int(Self.contentBytes)) {
+      var part = ObjectSample(objectID: id)
+      let range = offset..<min(end, offset + Int(Self.contentBytes))
+      try await fetches.fetch(object, range: range, within: context) { part.content += $0 }
+      try await send(part)
     }
-    try await send(ObjectSample(objectID: object.record.objectID, content: fetched.content))
   }
 }

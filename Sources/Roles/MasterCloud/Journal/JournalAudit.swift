@@ -139,12 +139,13 @@ final class JournalAudit: Sendable {
       let dropped =
         name.generation < position.generation ? position.seenByRestore : position.forgottenThrough
       return name.generation > position.generation || name.sequence > dropped
+        || position.missedByRestore.contains(name.sequence)
     }
     if count == 0 { return }
     await raise(
       "false journal",
-      "\(node) has \(count) blocks that these masters have not written; after a restore, its"
-        + " sources were too old; otherwise see the runbook voter-stolen")
+      "\(node) has \(count) blocks that these masters do not know; after a restore, its"
+        + " sources were too old or damaged; otherwise see the runbook voter-stolen")
   }
 
   /// Returns whether the slave has all these blocks now.
@@ -218,7 +219,6 @@ final class JournalAudit: Sendable {
       }
     }
     let first = try await keepFirstRoots(on: slave, listed, upTo: root, from: roots)
-    guard isLeading else { return }
     func later(than root: SealedBlock) -> [[UInt8]] {
       listed.filter { BlockName($0).map { $0.isRoot && $0.sequence > root.name.sequence } == true }
         .inOrder
@@ -229,8 +229,9 @@ final class JournalAudit: Sendable {
       await raise(
         "false journal",
         "\(slave.node) has a later root than the key control entity; see the runbook restore")
-      try await slave.delete(foreign)
+      if isLeading { try await slave.delete(foreign) }
     }
+    guard isLeading else { return }
 
     var replaced: [[UInt8]] = []
     for key in listed.filter({ BlockName($0)?.isRoot == true }).inOrder {
@@ -285,6 +286,7 @@ final class JournalAudit: Sendable {
       return true
     }
     guard isDue else { return }
+    // The alarm is open even if the audit journal fails.
     try? await trail?.record(
       AuditEvent(action: action, detail: detail, isAlarm: true, isLoss: isLoss))
   }

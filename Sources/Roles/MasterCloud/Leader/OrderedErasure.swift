@@ -67,6 +67,7 @@ struct OrderedErasure: Sendable {
       }
     }
     outcome.stage = erasure.stage
+    outcome.generation = try await state.read { try $0.blockTable.position().generation }
     outcome.unknownShadows = slaves.reduce(0) { $0.addingClamped($1.unknownShadows) }
     let days = slaves.map {
       audit.slaves.status(of: $0.node)?.undoDays ?? UInt32(upkeep.configuration.undoDays)

@@ -22,6 +22,7 @@ final class EntryScreen: Sendable {
   private let clock: any Clock
   private let applied: @Sendable () async throws -> RunningTime
   private let running = Locked(RunningTimeLimit())
+  private let dateAlarmMinute = Locked<UInt64?>(nil)
   private let refusal = Locked<(text: String, atMilliseconds: UInt64)?>(nil)
 
   init(
@@ -89,6 +90,27 @@ final class EntryScreen: Sendable {
     return until <= limit - min(limit, UInt64(undoDays) * 24 * Self.hour)
   }
 
+  /// All times of the state come from the dates of commands. A wrong one destroys nothing, so the
+  /// entry is accepted.
+  private func checkDate(of command: LogCommand, at index: Index, from sender: Identity)
+    async throws
+  {
+    let date = command.proposedAtMilliseconds
+    let now = clock.wallMilliseconds()
+    guard command.command != nil, max(date, now) - min(date, now) > Self.hour else { return }
+    if date < now {
+      // This master may have been away, but even old entries are in the order of their dates.
+      let last = try await applied()
+      guard index > last.index, date + Self.hour < last.dateMilliseconds else { return }
+    }
+    let minute = clock.monotonicNanoseconds() / 60_000_000_000
+    guard dateAlarmMinute.withLock({ exchange(&$0, with: minute) }) != minute else { return }
+    let detail =
+      "\(sender.node) sent entry \(index) with a date in the \(date < now ? "past" : "future");"
+      + " compare the masters' clocks, and if they agree see the runbook voter-stolen"
+    try? await audit?.record(AuditEvent(action: "wrong date", detail: detail, isAlarm: true))
+  }
+
   private func fault(of entry: Entry, at index: Index, from sender: Identity) async throws
     -> String?
   {
@@ -104,6 +126,7 @@ final class EntryScreen: Sendable {
     else { return nil }
     // An estimate must precede a false date, which would loosen the first one.
     if running.withLock({ $0.isUnknown }) { _ = try await runningLimit() }
+    try await checkDate(of: command, at: index, from: sender)
     if case .tick(let tick) = command.command {
       return try await tick.runningMilliseconds <= runningLimit()
         ? nil : "advances the running time faster than this master's clock"

@@ -64,7 +64,7 @@ extension ConsensusNode {
       throw notPurged("\(name) is being transferred")
     }
     // An operator may need these folders to undo a recovery, so only an operator deletes them.
-    return ["raft.new", "raft.old", "recovery.old"].filter(names.contains).map {
+    return ["raft.new", "raft.old", "recovery.old", ".restore"].filter(names.contains).map {
       "the folder \($0) may contain deleted records; delete it if it is not needed"
     }
   }

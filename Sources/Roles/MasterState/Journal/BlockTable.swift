@@ -40,6 +40,8 @@ package struct BlockTable: StateTable {
     package let forgottenThrough: UInt64
     /// The highest number that the last restore has seen on the slaves.
     package let seenByRestore: UInt64
+    /// Blocks that it has needed, and could not read.
+    package let missedByRestore: [UInt64]
   }
 
   /// The empty name counts as sequence number 0.
@@ -53,11 +55,13 @@ package struct BlockTable: StateTable {
     let unsent = try database.first("SELECT sequence FROM outbox ORDER BY 1 LIMIT 1", []) {
       UInt64($0.integer(0))
     }
+    let gaps = try database.consensus("gaps")
     return try Position(
       generation: UInt32(clamping: database.meta("generation")), last: last,
       sentThrough: unsent.map { $0 - 1 } ?? last,
       forgottenThrough: UInt64(database.meta("forgotten_through")),
-      seenByRestore: UInt64(database.meta("seen_by_restore")))
+      seenByRestore: UInt64(database.meta("seen_by_restore")),
+      missedByRestore: (0..<gaps.count / 8).compactMap { UInt64(bigEndian: gaps, at: 8 * $0) })
   }
 
   package func lastUnsent() throws -> UInt64? {

@@ -87,7 +87,8 @@ struct FactSource: StateTable {
     case .object:
       guard let entry = try objectTable.entry(key.id) else { break }
       fact.position = UInt64(entry.number)
-      fact.value = .object(ObjectFact(record: try record(of: entry), seriesID: entry.series))
+      fact.value = .object(
+        ObjectFact(record: try objectTable.wholeRecord(of: entry), seriesID: entry.series))
     case .sharing:
       guard let sharing = try placementTable.sharing(of: key.id) else { break }
       let places = sharing.places.map {
@@ -146,16 +147,6 @@ struct FactSource: StateTable {
     fact.position = UInt64(found.number)
     fact.value = .row(
       RowFact(row: try SealedRow(decoding: found.body), writtenAtMilliseconds: UInt64(found.time)))
-  }
-
-  private func record(of entry: ObjectEntry) throws -> ObjectRecord {
-    var record = try objectTable.record(of: entry)
-    record.files = try fileTable.files(of: entry)
-    record.tokens = entry.tokens
-    record.rejected = try database.all(
-      "SELECT instance FROM rejections WHERE object = ? ORDER BY instance", [.integer(entry.number)]
-    ) { $0.blob(0) }
-    return record
   }
 
   private func slave(_ node: String) throws -> SlaveFact? {

@@ -11,6 +11,7 @@ import SQLite
 /// and an unusable one is left out.
 package struct StateBuilder: StateTable {
   package let machine: StateMachine
+  private let path: String
   package var database: Database { machine.database }
 
   /// What a new generation must know about the journal that it continues.
@@ -19,6 +20,8 @@ package struct StateBuilder: StateTable {
     package var generation: UInt32
     package var highestSequence: UInt64
     package var copies: UInt32
+    /// The sequence numbers of the blocks that could not be read.
+    package var gaps: [UInt64] = []
 
     package init(last: BlockName, generation: UInt32, highestSequence: UInt64, copies: UInt32) {
       self.last = last
@@ -34,7 +37,12 @@ package struct StateBuilder: StateTable {
 
   package init(path: String) throws {
     machine = try StateMachine(path: path)
+    self.path = path
     try database.execute("PRAGMA wal_autocheckpoint = 16000")
+    // Inserting at random places would write two pages for each file.
+    for index in StateSchema.fileIndexes where try builtFacts() == 0 && appliedIndex() == 0 {
+      try database.execute("DROP INDEX IF EXISTS \(index.name)")
+    }
   }
 
   package func builtFacts() throws -> Int { Int(try database.meta("built_facts")) }
@@ -84,11 +92,14 @@ package struct StateBuilder: StateTable {
     _ staged: StagedFacts, as origin: Origin, keeping later: [Fact], keys: KeyRing
   ) throws {
     guard try appliedIndex() == 0 else { return }
+    try indexFiles()
     try database.begin()
     try takeBlocks(of: staged)
     try database.setMeta("generation", Int64(origin.generation))
     try database.setMeta("seen_by_restore", Int64(origin.highestSequence))
     try database.setMeta("block_key", Int64(keys.current(.threshold)?.version ?? 0))
+    try database.setConsensus(
+      "gaps", origin.gaps.prefix(1000).reduce(into: []) { $0.append(bigEndian: $1) })
     try database.setConsensus("last_block", origin.last.bytes)
     let time = try staged.outline(of: origin.last)?.atMilliseconds ?? 0
     let command = LogCommand(proposedAtMilliseconds: time, copies: origin.copies)
@@ -110,6 +121,28 @@ package struct StateBuilder: StateTable {
     try database.setMeta("applied_index", 1)
     try database.setMeta("applied_term", 1)
     try machine.checkpoint()
+  }
+
+  /// The machine's own connection would sort in memory.
+  private func indexFiles() throws {
+    let sorter = try Database(path: path)
+    defer { sorter.close() }
+    try sorter.execute("PRAGMA temp_store = FILE")
+    for index in StateSchema.fileIndexes {
+      try sorter.execute("PRAGMA wal_checkpoint(TRUNCATE); \(index.statement)")
+    }
+  }
+
+  /// The last block that has removed a slave or declared one lost; 0 if there is none.
+  package func lastRetirement() throws -> UInt64 {
+    let roster = try slaveTable.roster()
+    let lost = roster.decisions.filter { $0.value.condition == .lost }.keys
+    return try (Array(roster.removed) + lost).compactMap { node in
+      try database.first(
+        "SELECT block FROM facts WHERE key = ?",
+        [.blob(FactKey(kind: .slave, scope: node).encoded())]
+      ) { UInt64($0.integer(0)) }
+    }.max() ?? 0
   }
 
   private func takeBlocks(of staged: StagedFacts) throws {

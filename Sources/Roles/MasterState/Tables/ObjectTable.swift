@@ -67,6 +67,17 @@ package struct ObjectTable: StateTable {
       ?? ObjectRecord()
   }
 
+  /// The record with all files and tokens, but without pictures and rows.
+  func wholeRecord(of entry: ObjectEntry) throws -> ObjectRecord {
+    var record = try record(of: entry)
+    record.files = try fileTable.files(of: entry)
+    record.tokens = entry.tokens
+    record.rejected = try database.all(
+      "SELECT instance FROM rejections WHERE object = ? ORDER BY instance", [.integer(entry.number)]
+    ) { $0.blob(0) }
+    return record
+  }
+
   /// What is needed to read the shadows of an object.
   package func object(_ id: [UInt8]) throws -> StoredObject? {
     try entry(id).flatMap(object(of:))

@@ -12,8 +12,11 @@ package struct RunningTime: Sendable, Equatable {
   package let milliseconds: UInt64
   /// The date of the last command, in milliseconds since 1970; 0 before the first one.
   package let dateMilliseconds: UInt64
+  /// The last entry of the log that the state has applied.
+  package let index: UInt64
 
-  package init(milliseconds: UInt64, dateMilliseconds: UInt64) {
+  package init(milliseconds: UInt64, dateMilliseconds: UInt64, index: UInt64 = 0) {
+    self.index = index
     self.milliseconds = milliseconds
     self.dateMilliseconds = dateMilliseconds
   }
@@ -29,7 +32,8 @@ extension StateTable {
   package func runningTime() throws(DatabaseError) -> RunningTime {
     RunningTime(
       milliseconds: UInt64(try database.meta("running_time")),
-      dateMilliseconds: UInt64(try database.meta("clock")))
+      dateMilliseconds: UInt64(try database.meta("clock")),
+      index: UInt64(try database.meta("applied_index")))
   }
 
   func advanceRunningTime(_ tick: Tick) throws(DatabaseError) {
