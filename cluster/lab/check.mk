@@ -70,7 +70,7 @@ dicom: python ## test DICOM's rules, and DICOMweb with real clients; DATA= SERIE
 	@$(PYTEST) cluster/lab/dicom
 
 archive: python ## test undo, alarms, leaving and all doors; ARGUMENTS=--vendors=DIR STEPS=short
-	@cluster/install-dependencies.sh $(DICOM_PACKAGES)
+	@cluster/install-dependencies.sh $(DICOM_PACKAGES) $(if $(filter short,$(STEPS)),,nftables)
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/archive
 
@@ -128,7 +128,8 @@ safety: ## attack and misoperate real daemons, and print the figures; SEED=1 SEQ
 	@cluster/install-dependencies.sh
 	@$(PROGRAMS)
 	swift build --build-tests $(BUILD_OPTIONS)
-	$(SAFETY_TEST) 'ClusterTests.(StolenKey|SiteIsolation|DamagedArchive)|anErasedPatientAnd'
+	$(SAFETY_TEST) 'ClusterTests.(StolenKey|SpoiledField|SiteIsolation|DamagedArchive)'
+	$(SAFETY_TEST) 'anErasedPatientAnd|aStolenNodeKey'
 	first=$(or $(SEED),$$(date +%s)); end=$$((first + $(or $(SEQUENCES),200))); \
 	echo "random sequences with the seeds $$first to $$((end - 1))"; \
 	for seed in $$(seq $$first 20 $$((end - 1))); do \

@@ -996,7 +996,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_metadata__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__file_identity__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_identity__field_descriptors[5] =
 {
   {
     "metadata",
@@ -1046,17 +1046,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_identity__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "salt_seed",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileIdentity, salt_seed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__file_identity__field_indices_by_name[] = {
   1,   /* field[1] = content_digest */
   3,   /* field[3] = lossy */
   0,   /* field[0] = metadata */
+  4,   /* field[4] = salt_seed */
   2,   /* field[2] = subject_digest */
 };
 static const ProtobufCIntRange sfmedir__v1__file_identity__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor =
 {
@@ -1066,7 +1079,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor =
   "Sfmedir__V1__FileIdentity",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FileIdentity),
-  4,
+  5,
   sfmedir__v1__file_identity__field_descriptors,
   sfmedir__v1__file_identity__field_indices_by_name,
   1,  sfmedir__v1__file_identity__number_ranges,

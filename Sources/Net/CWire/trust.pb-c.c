@@ -1524,7 +1524,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_deletion__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slave_deletion__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[11] =
 {
   {
     "number",
@@ -1646,12 +1646,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "generation",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOutcome, generation),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   4,   /* field[4] = awaited_objects */
   3,   /* field[3] = awaited_slaves */
   8,   /* field[8] = deletions */
   1,   /* field[1] = erased_files */
+  10,   /* field[10] = generation */
   9,   /* field[9] = moved_studies */
   0,   /* field[0] = number */
   6,   /* field[6] = stage */
@@ -1662,7 +1675,7 @@ static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__erasure_outcome__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
 {
@@ -1672,7 +1685,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
   "Sfmedir__V1__ErasureOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOutcome),
-  10,
+  11,
   sfmedir__v1__erasure_outcome__field_descriptors,
   sfmedir__v1__erasure_outcome__field_indices_by_name,
   1,  sfmedir__v1__erasure_outcome__number_ranges,

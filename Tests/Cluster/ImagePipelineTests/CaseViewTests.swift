@@ -1,9 +1,10 @@
 import Base
-import ImagePipeline
 import ImageTestSupport
 import Messages
 import TestScheduling
 import Testing
+
+@testable import ImagePipeline
 
 /// The join of an object with its rows, at its own site and at another one.
 @Suite(.calls) struct CaseViewTests {
@@ -34,6 +35,19 @@ import Testing
     let view = try object.view()
     #expect(view.labels(of: object.fileIDs[0]).map(\.level) == SubjectLevel.all)
     #expect(view.storedLabels(of: object.fileIDs[0]).count == 11)
+  }
+
+  /// An owner has all keys, so only the salt shows that it has described another file.
+  @Test mutating func aFileThatWasWrittenAnewMustKeepItsDigest() throws {
+    object.record.fileDelays = [0, 0]
+    let view = try object.view()
+    var file = view.record.files[0]
+    var identity = try #require(view.open(file).identity)
+    identity.metadata?.fileDigest.spoil()
+    let cipher = PartCipher(describing: file, under: try #require(object.rows[0].objectKey))
+    file.sealed?.sealedIdentity = cipher.seal(identity)
+    let refusal = #expect(throws: PipelineError.self) { try view.open(file) }
+    #expect(refusal?.description.contains("was exchanged") == true)
   }
 
   @Test mutating func aDiagnosisDoesNotInheritTheEvidenceOfAnother() throws {

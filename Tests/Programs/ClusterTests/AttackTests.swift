@@ -117,6 +117,7 @@ import Testing
         "member", "add", "mo-1", "--role", "mo", "--out",
         cluster.directory.path("dev/join/mo-1.join"))
       try await cluster.restart("mo-1")
+      try await cluster.passThirteenDays()
       #expect(try await cluster.admin.status("ls") == 1)
       try await cluster.admin.lines("undo", "--since", "1h", "--yes")
       let after = try await cluster.upload(cluster.phantoms(2, seed: 2))

@@ -13,11 +13,13 @@ import Testing
       let archive = try await StoppedArchive(cluster)
       try await archive.wrongKeysAreRefused()
       try await archive.oneSlaveRestoresNoFileAndNamesEachPatient()
+      try await archive.anEmptySlaveFailsOnlyTheCheck()
       try await archive.anOldSlaveLosesAgainstTheOthers()
       try await archive.rottenShadowsAreNamedByPatientAndSeries()
       try await archive.aGapIsReportedAndCostsOnlyItsOwnFiles()
       try await archive.eachOfAHundredChangedBytesIsFound()
       try await archive.killedRestoresContinue()
+      try await archive.aBlockThatTheRestoreHasMissedRaisesAnAlarm()
     }
   }
 }
@@ -122,6 +124,23 @@ private struct StoppedArchive {
       outcome.problems.compactMap { $0["patient"]?.text }.sorted() == ["ID-1", "ID-2", "ID-3"])
     #expect(outcome.problems.first?["problem"]?.text?.contains("1 of 3 slaves") == true)
     #expect(try restoredFiles() == 0)
+  }
+
+  func anEmptySlaveFailsOnlyTheCheck() async throws {
+    let sources = [cluster.directory.path("1"), slaves[1], slaves[2]]
+    #expect(try await restore(from: sources).status == 0 && isComplete())
+    #expect(try await cluster.readArchive("check", from: sources).status == 1)
+  }
+
+  func aBlockThatTheRestoreHasMissedRaisesAnAlarm() async throws {
+    try await cluster.down()
+    try await damaging(ofSecondPatient(in: slaves.map { $0 + "/journal" })) {
+      let master = cluster.directory.path("dev/config/mcs-1.toml")
+      #expect(
+        try await cluster.readArchive("restore", ["--force", "--master", master]).status == 1)
+    }
+    try await cluster.up()
+    try await cluster.eventually { try await cluster.alarms().contains("mcs-1: false journal") }
   }
 
   func anOldSlaveLosesAgainstTheOthers() async throws {

@@ -1,5 +1,6 @@
 import Base
 import ClusterClient
+import Consensus
 import Enrollment
 import Foundation
 import Keys
@@ -8,6 +9,7 @@ import LearningPolicy
 import Logging
 import Messages
 import RPC
+import Raft
 import TestScheduling
 import TestSupport
 import Testing
@@ -244,6 +246,24 @@ final class Thief: Sendable {
     }
   }
 
+  /// With a voter's key: claims to lead, and sends commands as committed. Returns whether the
+  /// master answers at all.
+  func append(_ commands: [LogCommand], at master: String) async throws -> Bool {
+    guard let view = try? await call(ConsensusMethods.consensusStatus, Empty(), at: master)
+    else { return false }
+    let entries = commands.map { Entry(term: view.term + 1, payload: .command($0.encoded())) }
+    let append = RaftAppend(
+      previousTerm: view.term, previousIndex: view.lastIndex, entries: EntryCodec.encode(entries),
+      commit: view.lastIndex + UInt64(entries.count))
+    let call = try await channel(to: master).open(ConsensusMethods.exchange, Self.options)
+    try await call.sendLast(
+      RaftMessages(
+        from: identity.node, to: master,
+        messages: [RaftMessage(term: view.term + 1, body: .append(append))]))
+    _ = try? await call.receiveOnly()
+    return true
+  }
+
   /// All keys that the key control entity gives to the member.
   func keys() async throws -> KeyRing {
     try await KeyDelivery.fetch(
@@ -264,20 +284,23 @@ final class Thief: Sendable {
           records[records.count - 1].files += record.files
           continue
         }
-        if identity.role == .imageOwner { record.pictures = try await pictures(of: record) }
+        if identity.role == .imageOwner {
+          record.pictures = try await lookUp(record.objectID)?.pictures ?? []
+        }
         records.append(record)
       }
       if !page.more { return records }
     }
   }
 
-  private func pictures(of record: ObjectRecord) async throws -> [SearchablePicture] {
+  /// With an owner's key: the record of an object, with its pictures.
+  func lookUp(_ id: [UInt8]) async throws -> ObjectRecord? {
     try await atLeader { master in
       let call = try await channel(to: master).open(MasterCloudMethods.lookup, Self.options)
-      try await call.sendLast(LookupRequest(names: [record.objectID], withPictures: true))
+      try await call.sendLast(LookupRequest(names: [id], withPictures: true))
       var records: [ObjectRecord] = []
       while let reply = try await call.receiveMessage() { records += reply.records }
-      return records.first?.pictures ?? []
+      return records.first
     }
   }
 

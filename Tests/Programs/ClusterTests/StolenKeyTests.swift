@@ -1,13 +1,12 @@
 import Base
-import Consensus
 import Enrollment
 import Foundation
 import ImageTestSupport
 import Keys
 import Messages
 import RPC
-import Raft
 import SQLite
+import SegmentStore
 import TestScheduling
 import TestSupport
 import Testing
@@ -51,6 +50,7 @@ enum SafetyCheck {
       let methods = try await calls
 
       if victim == .slave {
+        try await cluster.passThirteenDays()
         try await cluster.require(try Runbook("voter-stolen").commands("A slave"))
       } else {
         try await restore(
@@ -72,6 +72,7 @@ enum SafetyCheck {
     let runbook = try Runbook("voter-stolen")
     try await cluster.require(
       try runbook.commands("Revoke the key").map { $0.replacing("mcs-1", with: stolen) })
+    try await cluster.passThirteenDays()
     try await cluster.halt(TestCluster.voters)
     try await cluster.lose([stolen])
     try await cluster.require("voter-stolen", "Restore the masters", before: time, master: master)
@@ -118,6 +119,7 @@ enum SafetyCheck {
       let master = try Thief(of: cluster.state("mcs-1"), in: cluster)
       try await forgeJournal(as: master, on: cluster.nodes("scs"))
 
+      try await cluster.passThirteenDays()
       try await cluster.halt(cluster.nodes())
       try await cluster.lose(["kce-1"])
       try await cluster.require("key-stolen", "The machine of the KCE", before: before)
@@ -197,6 +199,26 @@ enum SafetyCheck {
   @Test(.enabled(if: SafetyCheck.isFull, "run 'make check WHAT=safety'"))
   func twentySlavesJoinAtOnce() async throws {
     try await TestCluster.run(slaves: 20) { try await $0.lines(of: ["status"]) }
+  }
+}
+
+extension TestCluster {
+  /// In the full check, somebody acknowledges the alarms, and the slaves run for 13 more days.
+  func passThirteenDays() async throws {
+    guard SafetyCheck.isFull else { return }
+    _ = try await follow(["sfmedir admin acknowledge --timeout 5"])
+    for slave in try nodes("scs") {
+      try await halt([slave])
+      var note: [UInt8] = []
+      note.append(bigEndian: Runtime.clock.wallMilliseconds() / 1000 + 13 * 86_400)
+      let folder = state(slave) + "/segments/journal"
+      let store = try await blocking {
+        try SegmentStore.open(directory: folder, disk: Runtime.disk).0
+      }
+      try await store.save(note: note)
+      await store.close()
+      try await restart(slave)
+    }
   }
 }
 
@@ -320,20 +342,10 @@ private struct Attack: Sendable {
         ],
     ]
     for list in commands {
-      guard let view = try? await thief.call(ConsensusMethods.consensusStatus, Empty(), at: master)
-      else { return }
-      let entries = list.map {
-        Entry(term: view.term + 1, payload: .command(LogCommand(command: $0).encoded()))
+      let dated = list.map {
+        LogCommand(command: $0, proposedAtMilliseconds: Runtime.clock.wallMilliseconds())
       }
-      let append = RaftAppend(
-        previousTerm: view.term, previousIndex: view.lastIndex, entries: EntryCodec.encode(entries),
-        commit: view.lastIndex + UInt64(entries.count))
-      let call = try await thief.channel(to: master).open(ConsensusMethods.exchange, Thief.options)
-      try await call.sendLast(
-        RaftMessages(
-          from: node, to: master,
-          messages: [RaftMessage(term: view.term + 1, body: .append(append))]))
-      _ = try? await call.receiveOnly()
+      guard try await thief.append(dated, at: master) else { return }
     }
     if thief.identity.role == .master { try? await sendEmptyState(to: master) }
   }

@@ -51,47 +51,24 @@ import Testing
   }
 
   @Test func eachSpoiledFieldOfAnUploadIsRefusedOrRaisesAnAlarm() async throws {
-    let spoilers: [String: (inout TestObject) -> Void] = [
-      "id": { $0.record.objectID.spoil() },
-      "summary": { $0.record.sealedSummary.spoil() },
-      "shared summary": { $0.record.sharedSummary.spoil() },
-      "last MAC": { $0.record.lastMac.spoil() },
-      "count": { $0.record.fileCount = 1 },
-      "parts": { $0.record.partBytes.swapAt(1, 2) },
-      "file id": { $0.record.files[0].fileID.spoil() },
-      "number": { $0.record.files[0].number = 1 },
-      "salt": { $0.record.files[0].salt.spoil() },
-      "descriptor": { $0.record.pictures[0].sealedDescriptor.spoil() },
-      "frame": { $0.record.pictures[0].frame += 1 },
-      "description": { $0.bytes[40] ^= 1 },
-      "remainder": { $0.bytes[Int($0.record.partBytes[0]) - 1] ^= 1 },
-      "contents": { object in
-        for part in 2...3 { object.bytes[Int(object.record.partBytes[..<part].reduce(60, +))] ^= 1 }
-      },
-    ]
+    var spoilers = Spoilers.uploads
+    for (field, spoil) in Spoilers.pictures { spoilers[field] = { spoil(&$0.record.pictures[0]) } }
     for (number, (field, spoil)) in spoilers.enumerated() {
       var object = try await series(number + 1)
       spoil(&object)
       do { try await fixture.site.put(object) } catch { continue }
       #expect(try await raisesAlarm(), "\(field)")
     }
-    #expect(fixture.network.audit.alarms.count >= 8)
+    #expect(fixture.network.audit.alarms.count >= 18)
   }
 
   @Test func eachSpoiledFieldOfARowIsRefusedOrRaisesAnAlarm() async throws {
     let object = try await stored()
     try await fixture.site.withhold("ID-1", false)
-    let spoilers: [String: (inout SealedRow) -> Void] = [
-      "seal": { $0.sealed.spoil() }, "version": { $0.version += 1 },
-      "command": { $0.command.spoil() }, "parent": { $0.facts?.parent.spoil() },
-      "consents": { $0.facts?.consents.append(object.record.objectID) },
-      "withheld": { $0.facts?.withheld = true }, "collection": { $0.facts?.collection = "x" },
-      "removed": { $0.facts?.removed = [0] }, "deleted": { $0.facts?.deleted = true },
-    ]
     let names = try await fixture.site.view(of: object.fileIDs[0]).rows.keys
     #expect(names.count == 5)
     for name in names {
-      for (field, spoil) in spoilers {
+      for (field, spoil) in Spoilers.rows {
         var sound = try await fixture.site.row(name)
         do { try await fixture.site.change(name, .rewrap, { _ in }, forge: spoil) } catch {
           continue
@@ -105,6 +82,15 @@ import Testing
       }
     }
     #expect(fixture.network.audit.alarms.count >= 10)
+  }
+
+  @Test(arguments: [false, true]) func onlyAForgedRemovalOfAllFilesRaisesAnAlarm(isForged: Bool)
+    async throws
+  {
+    try await fixture.site.change(
+      RowName(.object, stored().record.objectID), .remove,
+      { if !isForged { $0.facts.removed = [0, 1] } }, forge: { $0.facts?.removed = [0, 1] })
+    #expect(try await raisesAlarm() == isForged)
   }
 
   @Test func anOwnerThatExchangesTheKeyOfASeriesRaisesAnAlarm() async throws {
@@ -145,6 +131,7 @@ import Testing
       { $0.record?.pictures[0].sealedEmbedding.spoil() },
       { $0.record?.pictures[0].sealedRegions.spoil() },
       { $0.record?.pictures[0].encoder ^= 1 },
+      { $0.record?.pictures[0].sealedEmbedding = [] },
       { $0.record?.site = "north" },
       { $0.content = $0.content.dropLast() },
       { $0.files = [] },
@@ -165,6 +152,20 @@ import Testing
     }
     try await fixture.user.opener.openSample()
     #expect(try await raisesAlarm())
+  }
+
+  @Test func allBytesOfAnObjectThatWasWrittenAnewAreRead() async throws {
+    let frames = (0..<6).map { _ in (0..<65_536).map { _ in UInt16.random(in: 0...0xffff) } }
+    let object = try await fixture.site.store([TestFiles.ct(frames: frames, side: 256, number: 1)])
+    let id = try #require(ObjectID(object.record.objectID))
+    for isSpoiled in [false, true] {
+      fixture.master.alter(MasterCloudMethods.sampleObjects) {
+        if isSpoiled, !$0.content.isEmpty, $0.content.count < 576 << 10 { $0.content.spoil() }
+      }
+      await fixture.user.opener.note(
+        [ObjectChange(objectID: id.bytes)], isListing: false, replacements: [id])
+      #expect(try await raisesAlarm() == isSpoiled)
+    }
   }
 
   @Test func anOutageRaisesNoAlarmAndTheObjectIsOpenedAfterIt() async throws {
@@ -197,8 +198,4 @@ import Testing
     try await fixture.user.openValueRows()
     #expect(try await raisesAlarm())
   }
-}
-
-extension [UInt8] {
-  fileprivate mutating func spoil() { append((popLast() ?? 0) ^ 1) }
 }

@@ -87,6 +87,16 @@ import Testing
     }
   }
 
+  @Test func slavesMustDeleteAgainAfterARestoreOfTheMasters() throws {
+    _ = try order(1)
+    _ = try receipt(purgedBy: ["mcs", "mu", "mo-1"])
+    report()
+    for expected in [ErasureStage.deleting, .waiting, .destroying] {
+      report { $0.generation = 1 }
+      #expect(stage == expected)
+    }
+  }
+
   @Test func aSilentSlaveHoldsUpNoLaterOrder() throws {
     let orders = try [1, 2].map(order)
     var reports = NodeReports()

@@ -98,6 +98,14 @@ import Testing
     #expect(try await !takesTick(hours: 1013))
   }
 
+  @Test(arguments: [(-30, true), (-20, false), (0, false), (2, true)])
+  func aDateInTheFutureOrOutOfOrderRaisesAnAlarm(hours: Int, isWrong: Bool) async throws {
+    clock.advance(seconds: 24 * 3600)
+    let dated = entry(.tick(Tick()), at: UInt64(Int(clock.wallMilliseconds()) + hours * 3_600_000))
+    for _ in 0..<2 { #expect(try await takes(dated, from: .master)) }
+    #expect(trail.events.map(\.action) == (isWrong ? ["wrong date"] : []))
+  }
+
   @Test func aMasterAuditsEachErasureAndTheObjectsThatASnapshotLacks() async throws {
     let folder = try TemporaryDirectory("audited")
     let state = try ClusterState(path: folder.path("state.sqlite"), audit: trail)

@@ -18,7 +18,7 @@ extension Channel {
     return replies
   }
 
-  func put(_ header: PutObjectHeader, _ bytes: [UInt8], _ options: CallOptions) async throws
+  public func put(_ header: PutObjectHeader, _ bytes: [UInt8], _ options: CallOptions) async throws
     -> PutObjectReply
   {
     let call = try await open(MasterCloudMethods.putObject, options)

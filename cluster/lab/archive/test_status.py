@@ -1,34 +1,57 @@
-"""Each daemon dies or falls silent in turn, and `status` names it."""
+"""Each daemon dies, falls silent or is cut off in turn, and `status` names it."""
 
+import contextlib
 import os
 import signal
+import tomllib
 
 import pytest
 
 from cluster.lab.archive.test_disks import NODES
 from cluster.lab.dicom.sites import Sites
+from cluster.lab.harness import run
+
+
+@contextlib.contextmanager
+def dead(cluster, node):
+    cluster.dev("kill", node)
+    yield
+    cluster.dev("restart", node)
+
+
+@contextlib.contextmanager
+def frozen(cluster, node):
+    os.kill(cluster.pid(node), signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(cluster.pid(node), signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def cut_off(cluster, node):
+    """Drops the packets to its port. The daemon still reports that it is well."""
+    listen = tomllib.loads((cluster.folder / f"config/{node}.toml").read_text())["listen"]
+    table = f"table inet sfmedir{os.getpid()}"
+    rule = f"type filter hook input priority 0; tcp dport {listen.rpartition(':')[2]} drop;"
+    if run("nft", f"{table} {{ chain cut {{ {rule} }}; }}", check=False).returncode:
+        pytest.skip("needs root and nftables")
+    try:
+        yield
+    finally:
+        run("nft", f"delete {table}")
 
 
 @pytest.mark.timeout(1800)
-def test_the_status_names_each_dead_or_silent_daemon(lab):
+@pytest.mark.parametrize("fault", [dead, frozen, cut_off])
+def test_the_status_names_each_daemon_that_fails(lab, fault):
     cluster = Sites(lab, "--masters", 2, "--slaves", 5, "--pacs", "--training").cluster
-
-    def assert_named(node):
-        code, lines, _ = cluster.attempt("status", "--timeout", 3)
+    for node in NODES + ["participant-1"]:
+        cluster.wait_until_working()
+        with fault(cluster, node):
+            code, lines, _ = cluster.attempt("status", "--timeout", 3)
         # The name of the key control entity is known only from its answer.
         failing = [line["node"] or f"{line['role']}-1" for line in lines
                    if line.get("state") == "unreachable"]
         assert code == 1 and node in failing, f"{node} is not among {failing}"
-
-    for node in NODES + ["participant-1"]:
-        cluster.wait_until_working()
-        pid = cluster.pid(node)
-        os.kill(pid, signal.SIGSTOP)
-        try:
-            assert_named(node)
-        finally:
-            os.kill(pid, signal.SIGCONT)
-        cluster.dev("kill", node)
-        assert_named(node)
-        cluster.dev("restart", node)
     cluster.wait_until_working()

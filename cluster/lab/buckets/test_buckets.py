@@ -1,10 +1,12 @@
 """Slaves with buckets against real S3 servers: `make check WHAT=buckets`."""
 
+import contextlib
 import itertools
 import os
 import re
 import shutil
 import signal
+import sqlite3
 import statistics
 import struct
 import time
@@ -13,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from cluster.lab.buckets.servers import Proxy, Server, metadata_service
-from cluster.lab.erasures import NO_DELAY, erase_fully
+from cluster.lab.erasures import NO_DELAY, erase_fully, finish_erasures, pass_days
 from cluster.lab.harness import noise_png, wait_for
 
 AT_ONCE = {"upload_after_seconds": 1, "keep_local_seconds": 0}
@@ -270,6 +272,43 @@ def test_an_erasure_leaves_no_byte_in_any_version(lab, kind):
     erase_fully(cluster, image)
     assert_erased(server, pieces)
     assert_all(lab, cluster, stored)
+
+
+@pytest.mark.parametrize("kind", ["seaweedfs", "minio"])
+def test_erased_bytes_can_be_restored_on_day_13_and_are_gone_on_day_15(lab, kind):
+    server = Server(lab, kind)
+    cluster = lab.cluster(*NO_SPARE, scs=server.settings(**AT_ONCE))
+    stored = dict([add_picture(lab, cluster)])
+    image, pieces = add_and_watch(lab, cluster, server)
+    with contextlib.closing(sqlite3.connect(cluster.folder / "state/mcs-1/state.sqlite")) as state:
+        pieces += state.execute(f"SELECT salt FROM files WHERE file_id = x'{image}'").fetchone()
+    before = int(1000 * time.time())
+
+    def restore(*options):
+        lines = cluster.sfmedir(
+            "restore", *cluster.folder.glob("config/scs-?.toml"), "--key", cluster.sheet,
+            "--files", lab.folder(), *options, check=False)
+        return lines[-1] if lines else {}
+
+    def is_waiting():
+        return cluster.command("admin", "erasure", "list")[0]["state"] == "waiting"
+
+    cluster.command("rm", "--erase", image)
+    wait_for("the deletion", is_waiting)
+    cluster.command("admin", "acknowledge")
+    pass_days(cluster, 13)
+    # Slaves look at their trash every 30 s.
+    wait_for("an erasure that still waits", is_waiting, lasting=35, pause=5)
+    assert (restore()["files"], restore("--before", before)["files"]) == (1, 2)
+    pass_days(cluster, 2)
+    finish_erasures(cluster)
+    assert_all(lab, cluster, stored)
+    cluster.dev("down")
+    earlier = restore("--before", before)
+    assert earlier.get("files", 0) + earlier.get("lost_files", 0) < 2, "the journal has the file"
+    assert_erased(server, pieces)
+    for path in filter(Path.is_file, cluster.folder.rglob("*")):
+        assert not any(piece in path.read_bytes() for piece in pieces), f"{path} has erased bytes"
 
 
 @pytest.mark.parametrize("kind", ["seaweedfs", "minio"])

@@ -25,7 +25,8 @@ class Provider:
         self.url = f"http://localhost:{self.port}"
         self.issuer = f"{self.url}/api/oidc"
         self._write_files(folder)
-        lab.start("glewlwyd", "-c", folder / "glewlwyd.conf", ready=lambda: listens(self.port))
+        self.process = lab.start(
+            "glewlwyd", "-c", folder / "glewlwyd.conf", ready=lambda: listens(self.port))
         with httpx.Client(base_url=f"http://127.0.0.1:{self.port}/api/", trust_env=False,
                           timeout=60) as admin:
             self._register(admin, page_url)

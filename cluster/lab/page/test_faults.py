@@ -12,7 +12,10 @@ from playwright.sync_api import expect
 from cluster.lab.harness import (
     COMMAND_SECONDS,
     in_background,
+    kill,
     peak_mebibytes,
+    timed,
+    wait_for,
 )
 from cluster.lab.page.hospital import drop, press, search_with, write_ct
 
@@ -115,3 +118,15 @@ def test_a_large_file_needs_little_memory_in_the_web_server(hospital):
           f"from {before:.1f} to {peak():.1f} MiB")
     assert peak() <= 64
     cluster.command("rm", stored.id[0])
+
+
+def test_the_status_names_a_dead_login_provider(new_hospital):
+    hospital = new_hospital()
+    provider, cluster = hospital.provider, hospital.cluster
+    cluster.wait_until_working()
+    kill(provider.process)
+    seconds, (_, lines, _) = timed(
+        wait_for, "a failing status", lambda: cluster.attempt("status"),
+        until=lambda done: done[0], pause=1)
+    assert any(line.get("node") == "web-1" and "provider" in str(line) for line in lines), lines
+    print(f"  the status names the provider after {seconds:.0f} s")

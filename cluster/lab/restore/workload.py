@@ -7,7 +7,7 @@ import random
 import threading
 
 from cluster.lab.dicom.objects import encoded, tiny_series
-from cluster.lab.harness import COMMAND_SECONDS, in_background, wait_for
+from cluster.lab.harness import COMMAND_SECONDS, in_background
 
 VICTIMS = ["mcs-1", "mcs-2", "witness-1", "mo-1", "mu-1", "kce-1", "scs-1", "scs-2"]
 # The exit codes of a command that has met a dead daemon.
@@ -46,6 +46,9 @@ class Workload:
         killer = in_background(self._kill_until, is_done)
         try:
             for step in range(steps):
+                # It ends early only with a failure.
+                if killer.done():
+                    break
                 visible = [one for one in self._files if self._facts["file", one] == {True}]
                 action = self._random.choice(actions) if visible else self._upload
                 action(self._random.choice(visible or [None]), f"v{step}")
@@ -53,7 +56,6 @@ class Workload:
             is_done.set()
             killer.result(COMMAND_SECONDS)
         self._cluster.up()
-        wait_for("the masters to take all erasures", self._has_hidden_erased_files, pause=1)
         # The caller destroys the cluster right after this acknowledgement.
         self._upload()
 
@@ -64,10 +66,6 @@ class Workload:
                 self._cluster.dev("kill", node)
                 self.counts["kills"] += 1
             self._cluster.up()
-
-    def _has_hidden_erased_files(self):
-        code, lines, _ = self._cluster.attempt("admin", "erasure", "list")
-        return code == 0 and all(line.get("state") != "hiding" for line in lines)
 
     def _call(self, name, *words):
         """Returns whether the command has succeeded, and its lines."""

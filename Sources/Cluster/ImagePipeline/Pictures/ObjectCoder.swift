@@ -54,9 +54,10 @@ public struct ObjectCoder: Sendable {
   {
     let found = try await read(file, ReadJob(.listed, frames: [0], model: model)).picture
     guard let description = found.description else { throw Unreadable.crashed }
-    var picture = try view.pictureCipher().picture(
+    let cipher = view.pictureCipher()
+    var picture = try cipher.picture(
       at: PictureIndex(file: file, frame: 0), as: description, by: model, keys: keys)
-    picture.encoder = view.record.coding.encoder
+    cipher.change(&picture) { $0.encoder = view.record.coding.encoder }
     return RecodedObject(
       objectID: view.id.bytes, previousDigest: view.record.revision, pictures: [picture], adds: true
     )
@@ -82,9 +83,11 @@ public struct ObjectCoder: Sendable {
     }
     let cipher = view.pictureCipher()
     return RecodedObject(view.record) { picture in
-      picture.encoder = encoder.id
-      cipher.change(&picture) { $0.sealedEmbedding = [] }
-      picture.sealedRegions = []
+      cipher.change(&picture) {
+        $0.encoder = encoder.id
+        $0.sealedEmbedding = []
+        $0.sealedRegions = []
+      }
       guard let parts = found[picture.index] else { return }
       cipher.add(embedding: parts.embedding, regions: parts.regions, to: &picture)
     }

@@ -86,7 +86,7 @@ public struct PictureCipher {
     return SealedDescriptor.Place(
       .descriptor, file: picture.file, frame: picture.frame, model: code.codeSpace,
       fields: [
-        UInt64(code.indexKeyVersion), UInt64(code.bits), code.code, code.model,
+        UInt64(code.indexKeyVersion), UInt64(code.bits), code.code, code.model, picture.encoder,
         picture.sealedEmbedding.isEmpty ? 0 : 1,
       ])
   }

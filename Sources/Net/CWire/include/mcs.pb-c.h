@@ -428,7 +428,7 @@ struct  Sfmedir__V1__SampleObjectsRequest
    */
   uint64_t thorough_bytes;
   /*
-   * Those of the objects that come with the beginning of each file.
+   * Those of the objects that come with all bytes of each file.
    */
   size_t n_whole_ids;
   ProtobufCBinaryData *whole_ids;
@@ -455,7 +455,7 @@ struct  Sfmedir__V1__ObjectSample
   size_t n_files;
   Sfmedir__V1__ObjectFile **files;
   /*
-   * The first 576 KiB of the encrypted content of the last file before this part.
+   * The next 576 KiB of the encrypted content of the last file before this part.
    */
   ProtobufCBinaryData content;
   /*

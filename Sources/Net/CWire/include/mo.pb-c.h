@@ -251,10 +251,14 @@ struct  Sfmedir__V1__FileIdentity
    */
   ProtobufCBinaryData subject_digest;
   protobuf_c_boolean lossy;
+  /*
+   * With the file's digest it gives the salt (docs/formats/object.md). A large file has none.
+   */
+  ProtobufCBinaryData salt_seed;
 };
 #define SFMEDIR__V1__FILE_IDENTITY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_identity__descriptor) \
-    , NULL, {0,NULL}, {0,NULL}, 0 }
+    , NULL, {0,NULL}, {0,NULL}, 0, {0,NULL} }
 
 
 /*

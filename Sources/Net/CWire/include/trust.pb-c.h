@@ -492,10 +492,14 @@ struct  Sfmedir__V1__ErasureOutcome
    */
   size_t n_moved_studies;
   ProtobufCBinaryData *moved_studies;
+  /*
+   * That of the journal. A restore of the masters may take deletions back.
+   */
+  uint32_t generation;
 };
 #define SFMEDIR__V1__ERASURE_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_outcome__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, SFMEDIR__V1__ERASURE_STAGE__ERASURE_STAGE_HIDING, 0, 0,NULL, 0,NULL, 0 }
 
 
 struct  Sfmedir__V1__Receipt

@@ -224,16 +224,18 @@ public struct FileIdentity: WireMessage, Equatable {
   public var contentDigest: [UInt8] = []
   public var subjectDigest: [UInt8] = []
   public var lossy: Bool = false
+  public var saltSeed: [UInt8] = []
 
   public init() {}
   public init(
     metadata: FileMetadata? = nil, contentDigest: [UInt8] = [], subjectDigest: [UInt8] = [],
-    lossy: Bool = false
+    lossy: Bool = false, saltSeed: [UInt8] = []
   ) {
     self.metadata = metadata
     self.contentDigest = contentDigest
     self.subjectDigest = subjectDigest
     self.lossy = lossy
+    self.saltSeed = saltSeed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileIdentity>) { sfmedir__v1__file_identity__init(c) }
@@ -242,6 +244,7 @@ public struct FileIdentity: WireMessage, Equatable {
     try a.copy(&contentDigest, &c.content_digest)
     try a.copy(&subjectDigest, &c.subject_digest)
     try a.copy(&lossy, &c.lossy)
+    try a.copy(&saltSeed, &c.salt_seed)
   }
 }
 

@@ -18,7 +18,8 @@ STEPS = {
     step.__name__: step
     for step in (
         storage.minio, queries.queries, storage.sizes, storage.singly, storage.rebuild,
-        storage.repair, large.large, precision.precision, hospital.hospital, kills.kills)
+        storage.earlier, storage.repair, large.large, precision.precision, hospital.hospital,
+        hospital.journal, kills.kills)
 }
 
 
@@ -56,13 +57,15 @@ def arguments():
     parser.add_argument("--dir", default=".", help="a folder on the disk to use")
     options = parser.parse_args()
     options.programs = os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release"
-    options.steps = options.steps or list(STEPS)
+    options.steps = options.steps or [one for one in STEPS if options.before or one != "earlier"]
     if unknown := set(options.steps) - set(STEPS):
         parser.error(f"there is no step {min(unknown)}")
     if not os.path.isdir(options.series):
         parser.error("SERIES must be a folder with the slices of one series")
     if {"queries", "precision"} & set(options.steps) and not options.data:
         parser.error("the steps queries and precision need DATA, the folder with tmri and flair")
+    if "earlier" in options.steps and not options.before:
+        parser.error("the step earlier needs --before")
     if "precision" in options.steps and not options.encoder:
         parser.error("the step precision needs --encoder; see 'sfmedir admin model fetch'")
     if "minio" in options.steps and not shutil.which("minio"):

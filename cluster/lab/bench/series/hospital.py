@@ -1,4 +1,4 @@
-"""The step that measures a master and a user's daemon with the records of a whole hospital."""
+"""The steps that measure a master and a user's daemon with the records of a whole hospital."""
 
 import contextlib
 import shutil
@@ -87,7 +87,9 @@ def _day(run, cluster, sources):
     run.report("journal_gb", "GB of journal on each slave", _written_since(cluster, 0) / 1e9)
 
 
-def hospital(run):
+@contextlib.contextmanager
+def _filled(run):
+    """Yields a stopped cluster with all series, and the files of the real one."""
     sources = slices.real(run.options.series)
     # A nearly empty slice at the end would go into a second object.
     paths = slices.write(sources[len(sources) // 2 :][:1], run.scratch / "series", SLICES)
@@ -100,6 +102,11 @@ def hospital(run):
         cluster.dev("down")
         size = state_bytes(cluster)
         run.report("state_gb", f"GB of a master with {run.options.hospital:,} series", size / 1e9)
+        yield cluster, paths
+
+
+def hospital(run):
+    with _filled(run) as (cluster, paths):
         (cluster.folder / "state/mu-1/pictures.index").unlink(missing_ok=True)
         _start(run, cluster, "listing_seconds", "from the master")
         cluster.dev("down")
@@ -117,6 +124,12 @@ def hospital(run):
         for node, name in (("mcs-1", "master"), ("mu-1", "user")):
             mib = machine.resident_kib(cluster.pid(node)) / 1024
             run.report(f"{name}_mib", f"MiB of the {name}", mib)
+
+
+def journal(run):
+    with _filled(run) as (cluster, paths):
+        cluster.up()
+        cluster.dev("kill", "mu-1")
         _day(run, cluster, paths)
         restored = rebuild_master(cluster, seconds=LONG_SECONDS)
         run.report("restore_seconds", "seconds to restore the master", restored["seconds"],

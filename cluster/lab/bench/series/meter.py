@@ -37,9 +37,9 @@ def _family(pid):
 class Meter:
     """`pids` maps names to processes. Names that differ only after a last hyphen are one role."""
 
-    def __init__(self, pids):
+    def __init__(self, pids, idle_seconds=IDLE_SECONDS):
         self._pids, self._idle = pids, {}
-        self._idle = self.by_role(lambda: time.sleep(IDLE_SECONDS), IDLE_SECONDS)
+        self._idle = self.by_role(lambda: time.sleep(idle_seconds), idle_seconds)
 
     def _totals(self):
         totals = {}

@@ -4,6 +4,7 @@ import contextlib
 import shutil
 import sqlite3
 import sys
+import time
 
 from cluster.lab.bench.series import slices
 from cluster.lab.bench.series.meter import Meter, compare, nodes
@@ -11,6 +12,8 @@ from cluster.lab.bench.series.object_store import ObjectStore
 from cluster.lab.harness import Failure, json_lines, processes, timed, wait_for
 
 SLICES = 300
+# The site opens a new object within this time.
+OPENING_SECONDS = 11
 # A process of its own, because the kernel keeps only the largest peak of all children.
 PRINT_PEAK_KIB = """import resource, subprocess, sys
 subprocess.run(sys.argv[1:], check=True)
@@ -46,6 +49,39 @@ def minio(run):
     run.report("store_vs_minio", "store a series, to MinIO", ratio, 0.6, detail)
     ratio, detail = compare(*costs[2:])
     run.report("fetch_vs_minio", "fetch it for the first time, to MinIO", ratio, 0.5, detail)
+
+
+def earlier(run):
+    """A fixed threshold keeps chance out of both ratios."""
+    sources, out = slices.real(run.options.series), run.scratch / "fetched"
+    options = ("--threshold", 3, "--shadows", 5, "--encoder", run.options.encoder or "none")
+
+    def store(cluster, paths):
+        cluster.command("upload", "--wait", *paths)
+        time.sleep(OPENING_SECONDS)
+
+    with run.cluster(*options) as now, run.cluster(*options, before=True) as before:
+        warm = slices.write(sources, run.scratch / "warm", 20)
+        for cluster in (now, before):
+            store(cluster, warm)
+            _fetch(cluster, warm, out)
+        meters = {cluster: Meter(nodes(cluster), OPENING_SECONDS) for cluster in (now, before)}
+        stores, fetches = {now: [], before: []}, {now: [], before: []}
+        for number in range(run.options.rounds):
+            paths = slices.write(sources, run.scratch / "series", len(sources))
+            for cluster in (now, before) if number % 2 else (before, now):
+                measure = meters[cluster].by_role
+                stores[cluster].append(measure(lambda: store(cluster, paths), len(paths)))
+                fetches[cluster].append(measure(lambda: _fetch(cluster, paths, out), len(paths)))
+            shutil.rmtree(run.scratch / "series")
+        ours, theirs = (
+            sum(path.stat().st_size for path in cluster.folder.glob("state/scs-*/**/*.segment"))
+            for cluster in (now, before))
+    for name, costs in (("store", stores), ("fetch", fetches)):
+        ratio, detail = compare(costs[now], costs[before])
+        run.report(f"{name}_vs_before", f"{name} a series, to before", ratio, 1.1, detail)
+    run.report("bytes_vs_before", "bytes of all segments, to before", ours / theirs, 1.02,
+               f"{ours:,} : {theirs:,}")
 
 
 def _slaves(cluster, key):
