@@ -193,6 +193,11 @@ struct StateSchema {
     ) WITHOUT ROWID;
     CREATE INDEX requests_by_index ON requests (applied_index);
     """
+
+  /// The two indexes that are large, and in a random order.
+  static let fileIndexes = [("files_by_id", "file_id"), ("files_by_instance", "instance")].map {
+    (name: $0, statement: "CREATE INDEX IF NOT EXISTS \($0) ON files (substr(\($1), 1, 6));")
+  }
 }
 
 extension DatabaseValue {
@@ -243,10 +248,5 @@ extension Database {
       INSERT INTO meta VALUES (?, ?)
       ON CONFLICT (key) DO UPDATE SET value = value + excluded.value
       """, [.text(key), .integer(value)])
-  }
-
-  /// The two indexes that are large, and in a random order.
-  static let fileIndexes = [("files_by_id", "file_id"), ("files_by_instance", "instance")].map {
-    (name: $0, statement: "CREATE INDEX IF NOT EXISTS \($0) ON files (substr(\($1), 1, 6));")
   }
 }

@@ -62,8 +62,10 @@ struct SampleCalls: Sendable {
     guard case (var first, var files)? = found else { return }
     // With both seals, the labels of all files may not fit a message.
     while first.encodedByteCount > CallLimits.replyBytes, let rows = first.record?.rows,
-      let place = rows.indices.filter({ FileID.isMarked(rows[$0].id) && rows[$0].kind == .labels })
-        .randomElement(using: &Runtime.random)
+      let place = rows.indices.filter({
+        Subject(rows[$0].id)?.level == .file && rows[$0].kind == .labels
+      })
+      .randomElement(using: &Runtime.random)
     { first.record?.rows.remove(at: place) }
     try await send(first)
     if files.isEmpty { return }
