@@ -136,8 +136,8 @@ private struct StoppedArchive {
     try await cluster.down()
     try await damaging(ofSecondPatient(in: slaves.map { $0 + "/journal" })) {
       let master = cluster.directory.path("dev/config/mcs-1.toml")
-      #expect(
-        try await cluster.readArchive("restore", ["--force", "--master", master]).status == 1)
+      let outcome = try await cluster.readArchive("restore", ["--force", "--master", master])
+      #expect(outcome.status == 1, outcome.comment)
     }
     try await cluster.up()
     try await cluster.eventually { try await cluster.alarms().contains("mcs-1: false journal") }

@@ -40,11 +40,8 @@ struct SpoiledFieldTests {
   }
 
   private func objectsInAlarms(_ cluster: TestCluster) async throws -> Set<String> {
-    var ids: Set<String> = []
-    for line in try await cluster.run(["audit", "--alarms", "--timeout", "3"]).lines {
-      if case .array(let named) = line["image_ids"] { ids.formUnion(named.compactMap(\.text)) }
-    }
-    return ids.filter { $0.hasPrefix("b") }
+    let lines = try await cluster.run(["audit", "--alarms", "--timeout", "3"]).lines
+    return Set(lines.flatMap { $0["image_ids"]?.texts ?? [] }.filter { $0.hasPrefix("b") })
   }
 }
 
