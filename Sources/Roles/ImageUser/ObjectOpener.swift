@@ -23,7 +23,7 @@ actor ObjectOpener {
   private static let maximumWaiting = 500_000
   /// A listing names all objects, so it fills the queue only up to here.
   private static let maximumListed = 2000
-  /// Bounds the work on contents during a large upload. Descriptions are opened beyond it.
+  /// Bounds the work during a large change. Beyond it only one file of each object is opened.
   private static let burstBytes = 16 << 20
   private static let bytesPerSecond = 256 << 10
   private static let maximumFileBytes = 512 << 20

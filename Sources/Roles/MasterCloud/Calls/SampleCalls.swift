@@ -17,6 +17,8 @@ struct SampleCalls: Sendable {
 
   /// The audit entry has room for so many ids.
   private static let maximumObjects = 32
+  /// The content of such a young object may never have been opened, so no budget applies to it.
+  private static let newMilliseconds: UInt64 = 600_000
   /// Has the table and the first stripe of an encrypted file.
   private static let contentBytes: UInt64 = 576 << 10
 
@@ -94,7 +96,8 @@ struct SampleCalls: Sendable {
   ) async throws {
     let object = requested.object
     var file = requested.file
-    let withContent = depth != .oneDescription
+    let newUntil = object.record.storedAtMilliseconds.addingClamped(Self.newMilliseconds)
+    let withContent = depth != .oneDescription || Runtime.clock.wallMilliseconds() < newUntil
     let isWhole = withContent && file.sealedBytes <= Self.contentBytes
     let fetched = try await fetches.fetch(
       [requested], withContents: isWhole, mayBeOld: false, within: context)[0]

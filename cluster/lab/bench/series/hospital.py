@@ -53,13 +53,17 @@ def _written_since(cluster, sequence):
     return ask(cluster, f"total(size) FROM blocks WHERE sequence > {sequence}")
 
 
+def _change(cluster, statement):
+    with contextlib.closing(sqlite3.connect(cluster.folder / "state/mcs-1/state.sqlite")) as state:
+        state.execute(statement)
+        state.commit()
+
+
 def _checkpoint(cluster):
     """Makes a checkpoint due, waits until the slaves have it, and returns its bytes."""
     cluster.dev("down")
     last = ask(cluster, "max(sequence) FROM blocks")
-    with contextlib.closing(sqlite3.connect(cluster.folder / "state/mcs-1/state.sqlite")) as state:
-        state.execute("REPLACE INTO meta VALUES ('unchecked_blocks', 1000000)")
-        state.commit()
+    _change(cluster, "REPLACE INTO meta VALUES ('unchecked_blocks', 1000000)")
     cluster.up()
     cluster.dev("kill", "mu-1")
     is_done = (f"count(*) FROM meta WHERE key = 'forgotten_through' AND value >= {last}"
@@ -75,9 +79,6 @@ def _day(run, cluster, sources):
     old = ask(cluster, "group_concat(lower(hex(series))) FROM"
               f" (SELECT series FROM objects ORDER BY object_id LIMIT {count})")
     for series in old.split(","):
-        # The master distrusts the slaves, because they lack the synthetic shadows.
-        for slave in cluster.folder.glob("state/scs-*"):
-            cluster.command("admin", "node", "activate", slave.name)
         cluster.command("upload", *slices.write(sources, run.scratch / "new", SLICES))
         shutil.rmtree(run.scratch / "new")
         cluster.command("label", series, "reviewed=yes")
@@ -98,6 +99,9 @@ def _filled(run):
         cluster.sfmedir(
             "bench", "fill", "--dir", cluster.folder, "--series", run.options.hospital,
             program="sfmedir-lab", seconds=LONG_SECONDS)
+        # The master would distrust real slaves, because they lack the synthetic shadows.
+        _change(cluster, "UPDATE placements SET slave = replace(slave, 'scs', 'off')"
+                " WHERE object_id != (SELECT object_id FROM objects WHERE number = 1)")
         _checkpoint(cluster)
         cluster.dev("down")
         size = state_bytes(cluster)
