@@ -73,11 +73,15 @@ package enum ProcessTable {
     return String(text.prefix { !$0.isWhitespace })
   }
 
-  /// Nil if the process does not exist or is a zombie.
+  /// Nil if the process does not exist, or all its threads have ended.
   package static func identity(of pid: pid_t) -> ProcessIdentity? {
     guard let line = try? text("/proc/\(pid)/stat"), let (state, ticks) = parse(stat: line),
-      state != "Z", state != "X"
+      state != "X"
     else { return nil }
+    // The main thread may end first. The others still hold the files, locks and ports.
+    if state == "Z", (try? Runtime.disk.names(in: "/proc/\(pid)/task").count) ?? 0 <= 1 {
+      return nil
+    }
     return ProcessIdentity(pid: pid, startTicks: ticks, bootID: bootID())
   }
 

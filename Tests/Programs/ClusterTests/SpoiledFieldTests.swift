@@ -26,6 +26,10 @@ struct SpoiledFieldTests {
       var named: Set<String> = []
       try await cluster.eventually {
         named = try await objectsInAlarms(cluster)
+        // A master may find the shadows again before the site misses them.
+        if try await cluster.alarms().contains(where: { $0.hasSuffix("shadows missing") }) {
+          named.formUnion(taken.filter { $0.value == "placements" }.keys.map(\.hex))
+        }
         unnoticed = taken.filter { !named.contains($0.key.hex) }
         return unnoticed.isEmpty || began.duration(to: .now) > .seconds(60)
       }
