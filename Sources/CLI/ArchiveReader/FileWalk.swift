@@ -46,6 +46,9 @@ struct FileWalk {
     slaves = try state.slaveTable.roster().slaves.keys.sorted()
     total = try state.counts().files
     try archive.listShadows()
+    if total > 0, !archive.index.hasShadows {
+      findings.report("the sources have no shadows; files need each slave's whole folder")
+    }
   }
 
   func forEachPatient(of site: String, _ body: ([UInt8]) async throws -> Void) async throws {
@@ -160,8 +163,10 @@ struct FileWalk {
     if let damaged = outcome.shadows?.damaged.withLock({ $0.sorted() }), !damaged.isEmpty {
       faults.append("damaged in " + damaged.joined(separator: ", "))
     }
-    if isCheck, archive.hasAllSlaves, let absent = outcome.shadows?.absent, !absent.isEmpty {
-      faults.append("missing on " + absent.joined(separator: ", "))
+    if lost > 0 || isCheck && archive.hasAllSlaves, let absent = outcome.shadows?.absent,
+      !absent.isEmpty
+    {
+      faults.append("no source has the shadows of " + absent.sorted().joined(separator: ", "))
     }
     if faults.isEmpty { return }
     findings.lostFiles += lost

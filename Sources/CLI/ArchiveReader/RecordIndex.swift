@@ -38,6 +38,7 @@ final class RecordIndex {
   /// The highest sequence number of each journal, by the identity of its store. A folder and its
   /// bucket count once.
   private(set) var journals: [[UInt8]: UInt64] = [:]
+  private(set) var hasShadows = false
   private(set) var emptySources: [String] = []
   private let database: Database
   private let findings: Findings
@@ -121,6 +122,7 @@ final class RecordIndex {
     case nil: return
     }
     let isBlock = BlockName(name) != nil
+    if !isBlock { hasShadows = true }
     if let block = BlockName(name) {
       let identity = stores[store].identity
       journals[identity] = max(journals[identity] ?? 0, block.isRoot ? 0 : block.sequence)

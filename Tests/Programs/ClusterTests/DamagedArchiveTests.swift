@@ -130,6 +130,9 @@ private struct StoppedArchive {
     let sources = [cluster.directory.path("1"), slaves[1], slaves[2]]
     #expect(try await restore(from: sources).status == 0 && isComplete())
     #expect(try await cluster.readArchive("check", from: sources).status == 1)
+    let worse = try await cluster.readArchive(
+      "restore", ["--files", cluster.directory.path("out")], from: [slaves[0]])
+    #expect(try isComplete() && worse.status == 74, worse.comment)
   }
 
   func aBlockThatTheRestoreHasMissedRaisesAnAlarm() async throws {

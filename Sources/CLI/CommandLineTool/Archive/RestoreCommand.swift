@@ -3,6 +3,7 @@ import ArgumentParser
 import Base
 import ClusterClient
 import Glibc
+import ImagePipeline
 import KeyControl
 import Keys
 import MasterCloud
@@ -48,7 +49,7 @@ struct RestoreCommand: ToolCommand {
       "With --kce, after its theft: make a new authority, new keys and this new sheet.",
       valueName: "file"))
   var rekey: String?
-  @Flag(help: "Replace an existing key store or state.") var force = false
+  @Flag(help: "Replace an existing key store, state or export.") var force = false
   @OptionGroup var outputOptions: OutputOptions
 
   var waitsForEvents: Bool { true }
@@ -85,10 +86,12 @@ struct RestoreCommand: ToolCommand {
     let keyControl = try kce.map { try KeyControlConfiguration(path: $0) }
     let voter = try master.map { try MasterRecovery(MasterSettings(path: $0, isWitness: false)) }
     defer { if let voter { Self.giveToOwner(of: voter.directory) } }
-    try checkOutputs(keyControl, voter)
+
     let home = voter?.directory ?? files ?? keyControl?.common.stateDirectory ?? "."
+    let workFolder = "\(home)/\(Self.workName)"
+    try checkOutputs(keyControl, voter, continues: Runtime.disk.exists(workFolder))
     let archive = try Archive(
-      sources, key: key, before: time, workFolder: "\(home)/\(Self.workName)", findings: findings)
+      sources, key: key, before: time, workFolder: workFolder, findings: findings)
     var keyStore = archive.keyStore
     if let keyControl { try keyStore.check(keyControl) }
     if let voter, voter.cluster != keyStore.cluster {
@@ -119,10 +122,16 @@ struct RestoreCommand: ToolCommand {
     return try archive.finish(saying: results)
   }
 
-  private func checkOutputs(_ keyControl: KeyControlConfiguration?, _ voter: MasterRecovery?) throws
-  {
-    let present = [keyControl?.storePath, voter.map { $0.directory + "/state.sqlite" }].compactMap {
+  private func checkOutputs(
+    _ keyControl: KeyControlConfiguration?, _ voter: MasterRecovery?, continues: Bool
+  ) throws {
+    var present = [keyControl?.storePath, voter.map { $0.directory + "/state.sqlite" }].compactMap {
       $0
+    }
+    if let files, !continues {
+      // With fewer slaves, this run would replace complete tables by shorter ones.
+      let sites = (try? Runtime.disk.names(in: files)) ?? []
+      present += sites.map { "\(files)/\($0)/\(ExportManifest.fileName)" }
     }
     if !force, let path = present.first(where: Runtime.disk.exists) {
       throw CommandFailure(
@@ -152,17 +161,21 @@ struct RestoreCommand: ToolCommand {
     let state = try archive.buildState()
     defer { state.database.close() }
     let counts = try state.counts()
-    let line = SubjectCounts(
-      patients: counts.patients, studies: counts.studies, series: counts.series, files: counts.files
-    ).text
+    let line =
+      "the archive has "
+      + SubjectCounts(
+        patients: counts.patients, studies: counts.studies, series: counts.series,
+        files: counts.files
+      ).text
     guard let files else {
       archive.findings.files = Int(counts.files)
       return [line]
     }
     try await ArchiveExport.write(archive, state, to: files)
+    let folders = try state.sitesWithRows().map { "\(files)/\($0)" }.joined(separator: ", ")
     return [
       line,
-      "\(files): \(Units.count(archive.findings.files, "file")) with labels, objections and"
+      "\(folders.isEmpty ? files : folders): \(Units.count(archive.findings.files, "file")) with labels, objections and"
         + " lists, not encrypted",
     ]
   }

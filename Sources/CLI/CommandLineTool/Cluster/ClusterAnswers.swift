@@ -79,6 +79,9 @@ struct ClusterAnswers {
       margin == 0
       ? "files may be lost if another slave fails"
       : "at least \(Units.count(margin, "slave")) may fail"
+    if let journal = report.state?.journal, journal.completeCopies < journal.neededCopies {
+      text += "; the journal is verified on \(Units.count(journal.completeCopies, "slave"))"
+    }
     let backlog = slavesInUse.reduce(UInt64(0)) { $0.addingClamped($1.bucket?.backlogBytes ?? 0) }
     if backlog > 0 { text += "; \(Units.bytes(backlog)) are not yet in the buckets" }
     if report.alarms.contains(where: \.alarm.isLoss) { text += "; but an alarm about loss is open" }
@@ -89,7 +92,8 @@ struct ClusterAnswers {
     if slavesInUse.isEmpty { return "unknown" }
     let unread = slavesInUse.count { $0.lastFullScrubMilliseconds == 0 }
     return unread > 0
-      ? "not yet on \(Units.count(unread, "slave"))" : Units.time(milliseconds: readMilliseconds)
+      ? "not yet on \(Units.count(unread, "slave"))"
+      : "those stored before \(Units.time(milliseconds: readMilliseconds))"
   }
 
   var lines: [String] {

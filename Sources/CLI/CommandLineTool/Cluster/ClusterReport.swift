@@ -34,7 +34,8 @@ struct ClusterReport: Sendable {
   }
 
   private var awaitsAudits: Bool {
-    state?.slaves.contains { $0.reachable && $0.awaitsAudit } ?? false
+    if let journal = state?.journal, journal.completeCopies < journal.neededCopies { return true }
+    return state?.slaves.contains { $0.reachable && $0.awaitsAudit } ?? false
   }
 
   /// The open alarms.

@@ -32,6 +32,12 @@ enum ClusterSurvey {
         role: .slave, address: slave.address, node: slave.node, isUsed: slave.condition != .lost)
       return slave.reachable ? await daemon.inspectedIfPossible(cluster, timeout) : daemon
     }
+    // The leader forgives a slave's first missed answers, so it may know more by now.
+    if zip(report.state?.slaves ?? [], report.slaves).contains(where: {
+      $0.reachable && $1.channel == nil
+    }) {
+      report.state = await Self.state(cluster, timeout)
+    }
     report.register = await register
     let others = report.unlistedDaemons(for: cluster.person)
     report.addRegistered(

@@ -54,7 +54,8 @@ extension CommandFailure {
     var failure = CommandFailure(
       .notFound, "there is no patient, study, series or file '\(printable(name))'",
       advice: "'sfmedir ls --uids' shows ids and UIDs, and --removed the removed files"
-        + (name.count < 12 ? "; an id needs at least 12 digits" : ""),
+        + (name.count < 12 && name.allSatisfy(\.isHexDigit)
+          ? "; an id needs at least 12 digits" : ""),
       code: "NOT_FOUND")
     failure.reason = .notStored
     return failure
