@@ -45,6 +45,13 @@ import Testing
     #expect(answers.lines[0].hasSuffix("NO, too few slaves") && !report.isHealthy)
   }
 
+  @Test mutating func aJournalWithTooFewVerifiedCopiesIsNotHealthy() {
+    report.state?.journal?.neededCopies = 2
+    #expect(report.isHealthy)
+    report.state?.journal?.completeCopies = 1
+    #expect(!report.isHealthy && answers.lines[2].contains("verified on 1 slave"))
+  }
+
   @Test mutating func eachRegisteredDaemonHasARow() throws {
     try register(
       ProgressReply(nodes: [

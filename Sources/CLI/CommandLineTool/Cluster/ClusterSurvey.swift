@@ -32,10 +32,11 @@ enum ClusterSurvey {
         role: .slave, address: slave.address, node: slave.node, isUsed: slave.condition != .lost)
       return slave.reachable ? await daemon.inspectedIfPossible(cluster, timeout) : daemon
     }
-    // The leader forgives a slave's first missed answers, so it may know more by now.
-    if zip(report.state?.slaves ?? [], report.slaves).contains(where: {
-      $0.reachable && $1.channel == nil
-    }) {
+    // The leader forgives a slave two missed answers, and each of these calls makes it ask again.
+    let silent = report.slaves.filter { $0.channel == nil }.map(\.node)
+    for _ in 0..<2 {
+      let doubtful = report.state?.slaves.filter { $0.reachable && !$0.message.isEmpty } ?? []
+      guard doubtful.contains(where: { silent.contains($0.node) }) else { break }
       report.state = await Self.state(cluster, timeout)
     }
     report.register = await register
