@@ -1,5 +1,7 @@
 import Base
 import Foundation
+import Keys
+import Messages
 import SegmentStore
 import TestScheduling
 import TestSupport
@@ -15,6 +17,7 @@ import Testing
       try await archive.oneSlaveRestoresNoFileAndNamesEachPatient()
       try await archive.anEmptySlaveFailsOnlyTheCheck()
       try await archive.anOldSlaveLosesAgainstTheOthers()
+      try await archive.oneSlaveCannotBackdateABlock()
       try await archive.rottenShadowsAreNamedByPatientAndSeries()
       try await archive.aGapIsReportedAndCostsOnlyItsOwnFiles()
       try await archive.eachOfAHundredChangedBytesIsFound()
@@ -34,6 +37,7 @@ private struct StoppedArchive {
   let cluster: TestCluster
   private let slaves: [String]
   private let export: [String: String]
+  private let thresholdKey: SecretBytes
   private let secondSeries: String?
   /// The keys of the shadows and blocks that came with the second patient.
   private let secondKeys: Set<[UInt8]>
@@ -45,6 +49,8 @@ private struct StoppedArchive {
     func keys() throws -> Set<[UInt8]> {
       Set(try (slaves + slaves.map { $0 + "/journal" }).flatMap(Self.records).map(\.key))
     }
+    let master = try Thief(of: cluster.state("mcs-1"), in: cluster)
+    thresholdKey = try #require(await master.keys().key(.threshold, version: 1))
     try await cluster.uploadSeries(1)
     try cluster.copy("scs-1", to: "old")
     let first = try keys()
@@ -152,6 +158,22 @@ private struct StoppedArchive {
     let check = try await cluster.readArchive("check", from: sources)
     #expect(check.status == 1 && check.summary["lost_files"]?.number == 0, check.comment)
     #expect(check.problems.compactMap { $0["patient"]?.text }.sorted() == ["ID-2", "ID-3"])
+  }
+
+  func oneSlaveCannotBackdateABlock() async throws {
+    let text = JournalBlock(kind: .manifest).encoded()
+    let name = BlockName(generation: 0, sequence: 900, digest: BlockName.digest(of: text))
+    let block = BlockCipher.seal(text, as: name, key: thresholdKey, version: 1)
+    let liar = cluster.directory.path("old")
+    let store = try await blocking {
+      try SegmentStore.open(directory: liar + "/journal", disk: Runtime.disk).0
+    }
+    _ = try await store.append([(block.key, [0, 0, 0, 0, 0, 0, 0, 1] + block.bytes)])
+    await store.close()
+    let outcome = try await cluster.readArchive(
+      "restore", ["--files", cluster.directory.path("past"), "--before", "0s"],
+      from: [liar, slaves[1], slaves[2]])
+    #expect(outcome.summary["files"]?.number == 6, outcome.comment)
   }
 
   func rottenShadowsAreNamedByPatientAndSeries() async throws {

@@ -99,6 +99,7 @@ enum SafetyCheck {
       try await cluster.require(["sfmedir label 1 diagnosis=glioma", "sfmedir export before --all"])
       let before = Runtime.clock.wallMilliseconds()
       try await cluster.admin.lines("study", "withhold", "--patient", "ID-1")
+      let rivals = try await misnumberedObjections(in: cluster)
 
       try await expectAnAlarmForTheFirstRoot(cluster)
 
@@ -117,7 +118,7 @@ enum SafetyCheck {
       #expect(try await cluster.identical(ids) == 0)
       // The authority's key makes the certificate of any master.
       let master = try Thief(of: cluster.state("mcs-1"), in: cluster)
-      try await forgeJournal(as: master, on: cluster.nodes("scs"))
+      try await forgeJournal(as: master, on: cluster.nodes("scs"), with: rivals)
 
       try await cluster.passThirteenDays()
       try await cluster.halt(cluster.nodes())
@@ -142,6 +143,14 @@ enum SafetyCheck {
       #expect(await thief.tries(HealthMethods.check, .init(), at: "kce-1") != .ok)
       try await expectWholeArchive(cluster)
     }
+  }
+
+  /// Genuine rows under a higher number, which must not displace the valid facts.
+  private func misnumberedObjections(in cluster: TestCluster) async throws -> [Fact] {
+    let rows = try await Thief(of: cluster.state("mo-1"), in: cluster).records().flatMap(\.rows)
+    let row = try #require(rows.first { $0.kind == .consent })
+    let key = FactKey(kind: .row, scope: "main", rowKind: .consent, id: row.id, number: .max)
+    return [Fact(key: key, value: .row(RowFact(row: row)))]
   }
 
   /// Without that root, a thief could make all others garbage and wait.
@@ -223,7 +232,9 @@ extension TestCluster {
 }
 
 /// With a master's key: deletes the journal, and writes empty archives and garbage in its place.
-private func forgeJournal(as thief: Thief, on slaves: [String]) async throws {
+private func forgeJournal(as thief: Thief, on slaves: [String], with facts: [Fact] = [])
+  async throws
+{
   let key = try #require(await thief.keys().key(.threshold, version: 1))
   let names = try await thief.call(SlaveCloudMethods.listBlocks, .init(), at: slaves[0]).keys
     .compactMap { BlockName($0) }
@@ -231,7 +242,8 @@ private func forgeJournal(as thief: Thief, on slaves: [String]) async throws {
   let root = try #require(names.last { $0.isRoot })
   let highest = BlockName.sequenceLimit - 1
   // The block claims to be from long before the attack.
-  let text = JournalBlock(previous: last.bytes, kind: .manifest, atMilliseconds: 1).encoded()
+  let text = JournalBlock(previous: last.bytes, kind: .manifest, atMilliseconds: 1, facts: facts)
+    .encoded()
   var blocks = names.map { SealedBlock(name: $0, bytes: [1, 2, 3]) }
   for generation in [last.generation, last.generation + 1, root.generation, .max] {
     for sequence in [0, last.sequence, last.sequence + 1, root.sequence + 1, highest] {
