@@ -17,7 +17,13 @@ struct SpoiledFieldTests {
     async throws
   {
     try await TestCluster.run(slaves: 3) { cluster in
-      try await cluster.lines(of: ["upload", cluster.phantoms(1000), "--label", "diagnosis=C71"])
+      let folder = try await cluster.phantoms(1)
+      for number in 1..<1000 {
+        // Bytes after its end make a picture another file. New phantoms would take minutes.
+        try Data(TestImages.png() + "\(number)".utf8).write(
+          to: URL(filePath: "\(folder)/\(number).png"))
+      }
+      try await cluster.lines(of: ["upload", folder, "--label", "diagnosis=C71"])
       var forgery = try await Forgery(in: cluster)
       #expect(try await cluster.alarms() == [])
       let began = ContinuousClock.now

@@ -175,8 +175,8 @@ struct RestoreCommand: ToolCommand {
     let folders = try state.sitesWithRows().map { "\(files)/\($0)" }.joined(separator: ", ")
     return [
       line,
-      "\(folders.isEmpty ? files : folders): \(Units.count(archive.findings.files, "file")) with labels, objections and"
-        + " lists, not encrypted",
+      "\(folders.isEmpty ? files : folders): \(Units.count(archive.findings.files, "file"))"
+        + " with labels, objections and lists, not encrypted",
     ]
   }
 
