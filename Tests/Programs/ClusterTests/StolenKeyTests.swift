@@ -215,7 +215,14 @@ extension TestCluster {
   /// In the full check, somebody acknowledges the alarms, and the slaves run for 13 more days.
   func passThirteenDays() async throws {
     guard SafetyCheck.isFull else { return }
-    _ = try await follow(["sfmedir admin acknowledge --timeout 5"])
+    // An open alarm about loss would keep everything, also beyond the last day.
+    try await eventually {
+      try await follow([
+        "sfmedir admin acknowledge --timeout 5 || true",
+        "sfmedir status --timeout 5 >status.txt 2>&1 || true",
+        "grep -q scs-2 status.txt && ! grep -q 'nothing expires' status.txt",
+      ]).status == 0
+    }
     for slave in try nodes("scs") {
       try await halt([slave])
       var note: [UInt8] = []

@@ -175,7 +175,14 @@ extension ImageOwner {
   }
 
   private func recoded(_ record: ObjectRecord) async throws -> RecodedObject {
-    let coder = coder(of: try await CaseView(record, keys: keys))
+    let view = try await CaseView(record, keys: keys)
+    let cipher = view.pictureCipher()
+    // New codes would remove the evidence before the user's daemon sees it.
+    if view.visiblePictures.contains(where: { cipher.descriptor(of: $0) == nil }) {
+      damage.note(
+        PipelineError.sealBroken("a picture"), of: "object \(view.id)", files: [view.id.bytes])
+    }
+    let coder = coder(of: view)
     try await Runtime.clock.sleep(for: .seconds(1) / limits.recodePerSecond)
     return try await coder.recoded(by: models.model, keys: keys.ring)
   }
