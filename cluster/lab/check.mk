@@ -100,6 +100,16 @@ page: python ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENT
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/page
 
+# MLServer does not run with Debian 13's Python.
+search: python ## measure words, groups, examples, boxes and an inference server; DATA=data sets
+	@cluster/install-dependencies.sh chromium fonts-liberation
+	@cluster/lab/conda-environment.sh .build-servers/postgresql postgresql pgvector
+	@cluster/lab/conda-environment.sh .build-servers/python python=3.11
+	@PATH="$(CURDIR)/.build-servers/python/bin:$$PATH" cluster/python-environment.sh \
+	  .build-servers/mlserver cluster/lab/search/requirements.txt
+	@$(PROGRAMS)
+	@PATH="$(CURDIR)/.build-servers/postgresql/bin:$$PATH" $(PYTEST) cluster/lab/search
+
 reader: python ## measure uploads while bombs and crashing files arrive; FILES=more such files
 	@cluster/install-dependencies.sh dcmtk
 	@$(PROGRAMS)

@@ -26,6 +26,11 @@ LEVELS = ["patients", "studies", "series", "files"]
 CHANGES, CHANGE_BYTES = 1000, 500_000
 # The limits of one search: files that travel inside JSON, and results.
 BATCH_BYTES, BATCH_QUERIES, BATCH_RESULTS = 2 << 20, 32, 2000
+WARNINGS = {
+    "incomplete": "searches have not compared all cases",
+    "encoder_failed": "searches are less accurate, because the encoder has failed",
+    "example_ignored": "searches have ignored an example that is not available",
+}
 
 
 def connect(url: str | None = None, token: str | None = None, *, authority: str | None = None):
@@ -53,6 +58,7 @@ class Archive:
 
     Filters are text, modality, plane, body_part, sex, age, since, until, label, site, collection,
     patient, uid and within (ids). A list accepts any of its values, and `label` may be a dict.
+    `text="left effusion, no pneumothorax"` finds what reports affirm; `clauses` quotes them.
 
     Each method takes the id of a patient, a study, a series or a file. If it needs one picture, it
     takes the central one. `attrs["command_id"]` of a change is the argument for `sfmedir undo`.
@@ -92,7 +98,13 @@ class Archive:
         Options are the filters, and region=(x, y, width, height), frame, other_patients,
         every_series, any_kind, robust and head. A query that fails alone gives a warning, and is
         in `result.attrs["problems"]`. `attrs["remarks"]` has the server's remarks on each query.
+
+        `like` and `unlike` steer the search by examples: rows of a result, ids or files. Without
+        them, `group` has the plausible diagnoses. A region adds `matched_box` and `matched_label`.
         """
+        for name in ("like", "unlike"):
+            if options.get(name) is not None:
+                options[name] = self._examples(options[name]) or None
         if "region" in options:
             options["region"] = ",".join(str(int(number)) for number in options["region"])
         params = _query(options, k=k)
@@ -115,8 +127,9 @@ class Archive:
         if problems and len(problems) == len(named):
             raise Error(": ".join(next(iter(problems.items()))), 400)
         _warn("queries have failed", problems)
-        _warn("searches have not compared all cases", {
-            query: "see attrs['remarks']" for query in remarks if "incomplete" in remarks[query]})
+        for remark, text in WARNINGS.items():
+            _warn(text, {
+                query: "see attrs['remarks']" for query in remarks if remark in remarks[query]})
         table = case_table(rows, self.preview)
         table.attrs.update(problems=problems, remarks=remarks)
         return table
@@ -209,6 +222,15 @@ class Archive:
 
     def _json(self, method: str, path: str, **more: Any) -> Any:
         return self._http.request(method, path, **more).json()
+
+    def _examples(self, given: Any) -> list[str]:
+        if isinstance(given, pd.Series) and "file_id" in given:
+            given = given.to_frame().T
+        if isinstance(given, pd.DataFrame):
+            return [f"{row['file_id']}:{row.get('frame', 0)}" for row in given.to_dict("records")]
+        return [
+            one if _is_id(one) else self._json("POST", "queries", file=Path(one))["id"]
+            for one in _items(given)]
 
     def _search(self, batch: list[Any], params: dict[str, Any]) -> list[dict[str, Any]]:
         if _size(batch[0]) > BATCH_BYTES:

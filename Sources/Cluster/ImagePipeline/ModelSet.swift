@@ -9,7 +9,7 @@ import Similarity
 public struct ModelSet: Sendable {
   public let model: HashModel
   /// Without an encoder, searches compare only descriptors, and stored embeddings stay as they are.
-  public let encoder: EncoderModel?
+  public let encoder: PictureEncoder?
   /// Invariant: all are for the encoder, and no two have the same label key.
   public private(set) var pooledHeads: [Head] = []
 
@@ -17,7 +17,7 @@ public struct ModelSet: Sendable {
 
   public init(_ model: HashModel, encoder: EncoderModel? = nil) {
     self.model = model
-    self.encoder = encoder
+    self.encoder = encoder.map(PictureEncoder.init)
   }
 
   /// Reads the files. Blocks.
@@ -26,7 +26,7 @@ public struct ModelSet: Sendable {
   public init(modelPath: String, encoderPath: String?, headPaths: [String] = []) throws {
     model = try HashModel(path: modelPath)
     encoder = try encoderPath.flatMap {
-      try Runtime.disk.contains($0) ? EncoderModel(path: $0) : nil
+      try Runtime.disk.contains($0) ? PictureEncoder.reading($0) : nil
     }
     for path in headPaths { pooledHeads.append(try readHead(path)) }
   }
@@ -68,7 +68,7 @@ public struct ModelSet: Sendable {
   /// The line that `--check` prints.
   public var summary: String {
     "model \(model.version), codes of \(model.codeBits) bits, code space \(model.codeSpace), "
-      + (encoder.map { "encoder \($0.configuration.name)" } ?? "no encoder")
+      + (encoder.map { "encoder \($0.name)" } ?? "no encoder")
       + pooledHeads.map { ", pooled head \($0.key)" }.joined()
   }
 }

@@ -36,7 +36,7 @@ public struct NodeStatus: Sendable {
     return [
       "masters": "\(master.addresses)", "model": "\(model.version.prefix(12))",
       "code_bits": "\(model.codeBits)", "code_space": "\(model.codeSpace)",
-      "encoder": "\(models.encoder?.configuration.name ?? "none")",
+      "encoder": "\(models.encoder?.name ?? "none")",
       "image_key": "\(ring.highestVersion(.image))",
       "index_key": "\(ring.current(.index)?.version ?? 0)",
     ]
@@ -53,7 +53,9 @@ public struct NodeStatus: Sendable {
       certificateExpiresMilliseconds: certificateExpiresAtMilliseconds(),
       codeSpace: model.codeSpace)
     if let encoder = models.encoder {
-      (reply.encoderName, reply.encoderVersion) = (encoder.configuration.name, encoder.version)
+      reply.encoderName = encoder.name
+      reply.encoderVersion = encoder.version
+      reply.encoderProblem = encoder.problem?.description ?? ""
     }
     do throws(RPCError) {
       let status = try await master.unary(

@@ -180,7 +180,10 @@ struct SyntheticArchive {
       let words = (0..<100).map { _ in
         Self.words[Int(pow(Double(Self.words.count), Double.random(in: 0..<1, using: &random))) - 1]
       }
-      labels.append(Label(report: words.joined(separator: " ")))
+      let sentences = stride(from: 0, to: words.count, by: 10).map {
+        words[$0..<$0 + 10].joined(separator: " ")
+      }
+      labels.append(Label(report: sentences.joined(separator: ". ")))
     }
     return FileMetadata(
       fileName: "IM\(file).dcm", format: "dicom", width: 512, height: 512, frames: 1,

@@ -31,7 +31,8 @@ struct HeadCampaign {
     let validation = HeadValidation(
       queries: Int(UInt32(clamping: closing.clean?.queries ?? 0)),
       precision: closing.clean?.value ?? 0,
-      precisionWithout: closing.attacked?.value ?? 0)
+      precisionWithout: closing.attacked?.value ?? 0,
+      margin: max(0, Double(bitPattern: closing.loss)))
     guard validation.verdict == .head else {
       let figures = [validation.precision, validation.precisionWithout].map {
         Units.fixed($0, digits: 3)
@@ -44,7 +45,8 @@ struct HeadCampaign {
     }
     do {
       return try PooledHead.file(
-        sums, key: head.label, campaign: terms.name, encoder: head.encoder, validation)
+        sums, key: head.label, values: terms.classes.map(\.name), campaign: terms.name,
+        encoder: head.encoder, validation)
     } catch { throw CommandFailure(.badInput, "\(terms.name): \(error)") }
   }
 }

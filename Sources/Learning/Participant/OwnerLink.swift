@@ -66,6 +66,7 @@ extension HeadQuestion {
 }
 
 extension HeadAnswer {
+  /// The margin takes the place of the loss, so the round has the mean of the sites' margins.
   var statistics: [UInt32] {
     func sum(ofMean bits: UInt64) -> RoundStatistics.Precision {
       RoundStatistics.Precision(
@@ -73,7 +74,8 @@ extension HeadAnswer {
     }
     let counts = pictures.map { Int($0) }
     return RoundStatistics(
-      weight: counts.reduce(0, +), steps: 0, loss: 0, clean: sum(ofMean: precision),
+      weight: counts.reduce(0, +), steps: 0, loss: Double(bitPattern: margin),
+      clean: sum(ofMean: precision),
       attacked: sum(ofMean: precisionWithout), pictures: counts
     ).words
   }

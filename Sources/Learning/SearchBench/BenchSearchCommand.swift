@@ -3,6 +3,7 @@ import Base
 import DevCluster
 import HashTraining
 import ImageEncoder
+import Inference
 import ModelCommands
 import Processes
 import Similarity
@@ -28,9 +29,10 @@ package struct BenchSearchCommand: ToolCommand {
 
       JSON: a line {"type":"set"} for each set with name, pictures, queries, head (verdict, \
       precision, precision_without), and the figures that apply: chance, by_code, robust, \
-      no_labels, labels, other_set, self_first, changed, cropped, mirrored, region, \
+      no_labels, first_right, truth_absent, nine_wrong, diagnoses, next_ten, after_marks, \
+      other_set, self_first, changed, cropped, mirrored, marked_findings, place_and_size, region, \
       region_without_box, nothing_alike, unknown_noticed, unknown_auroc, alarms, \
-      alarms_with_labels, attack_robust_clean, attack_robust, attack_clean, attack_unguarded, \
+      attack_robust_clean, attack_robust, attack_clean, attack_unguarded, \
       attack_guarded, attack_no_labels, attack_alarms; then one line {"type":"search"} with \
       model, encoder, encode_ms, query_ms_1m, robust_ms_1m, open_seconds_1m, memory_mib_1m.
 
@@ -55,19 +57,27 @@ package struct BenchSearchCommand: ToolCommand {
   var attacks = 0
 
   @Option(
-    help: ArgumentHelp("Keep the embeddings here, unencrypted, for later runs.", valueName: "dir"))
+    help: ArgumentHelp("Keep embeddings and attacked pictures here, unencrypted.", valueName: "dir")
+  )
   var cache: String?
 
   private static let names: KeyValuePairs<SearchEvaluation.Figure, String> = [
     .chance: "P@10 by chance", .byCode: "P@10 with --by-code", .robust: "P@10 with --robust",
-    .noLabels: "P@10 without labels", .labels: "P@10 with the train part's labels",
+    .noLabels: "P@10 without labels",
+    .firstRight: "with labels: the first result is right",
+    .truthAbsent: "with labels: the true class is absent",
+    .wrongAgreement: "with labels: nine agree wrongly", .diagnoses: "with labels: classes shown",
+    .nextTen: "P@10 of the next ten", .afterMarks: "the same after marks on the first ten",
     .otherSet: "results from another set", .selfFirst: "stored picture comes first",
     .changed: "changed copy: in the top ten", .cropped: "copy cut to 80 %: in the top ten",
-    .mirrored: "mirrored copy: in the top ten", .region: "results with a finding, by its box",
+    .mirrored: "mirrored copy: in the top ten",
+    .marked: "P@10 of a box among marked findings",
+    .markedGeometry: "the same by place and size alone",
+    .region: "P@10 of a box among unmarked pictures",
     .regionWithoutBox: "the same by the whole picture", .nothingAlike: "'nothing like it', wrongly",
     .unknownNoticed: "'nothing like it', if its set is absent",
     .unknownAUROC: "AUROC of that remark",
-    .alarms: "false alarms of the guard", .alarmsWithLabels: "the same with labels",
+    .alarms: "false alarms of the guard",
     .attackRobustClean: "attack: P@10 with --robust before",
     .attackRobust: "attack: P@10 with --robust after",
     .attackClean: "attack: P@10 before", .attackUnguarded: "attack: P@10 after, without the guard",
@@ -91,16 +101,28 @@ package struct BenchSearchCommand: ToolCommand {
     return try await runLongJob { [encoderPath] in
       let path = try DefaultModel.find(
         option: model, executableDirectory: ChildProcess.programFolder)
-      let encoder = try encoderPath.flatMap { $0.isEmpty ? nil : try EncoderModel(path: $0) }
+      let encoder = try encoderPath.flatMap { $0.isEmpty ? nil : try Self.encoder(in: $0) }
       let networks = SearchNetworks(
         model: try HashModel(path: path), encoder: encoder, cache: cache)
       if !data.isEmpty { show(try evaluate(networks, output).sets, to: output) }
-      var report = SearchSpeed.report(encoder)
+      var report = SearchSpeed.report(encoder?.model)
       report.add("type", "search")
       report.add("model", .string(path))
-      report.add("encoder", .string(encoder?.configuration.name ?? ""))
+      report.add("encoder", .string(encoder?.name ?? ""))
       report.show("processor time on one core", to: output)
       return .success
+    }
+  }
+
+  private static func encoder(in path: String) throws -> SearchNetworks.Encoder {
+    let file = try Runtime.disk.read(path, maximumBytes: EncoderModel.maximumBytes)
+    guard ServedEncoder.recognizes(file) else { return .init(try EncoderModel(path: path)) }
+    let server = try ServedEncoder(file: file)
+    try server.verify(seconds: 60)
+    return .init(
+      name: server.name, version: server.version, side: server.side, spread: server.spread
+    ) {
+      try server.encode($0, seconds: 60)
     }
   }
 

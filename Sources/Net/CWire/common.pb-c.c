@@ -913,7 +913,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slave_bucket__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[6] =
+static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[8] =
 {
   { "PICTURE_REMARK_UNSPECIFIED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_UNSPECIFIED", 0 },
   { "PICTURE_REMARK_NOTHING_ALIKE", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NOTHING_ALIKE", 1 },
@@ -921,12 +921,16 @@ static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_numb
   { "PICTURE_REMARK_MAY_BE_MANIPULATED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_MAY_BE_MANIPULATED", 3 },
   { "PICTURE_REMARK_NO_ENCODER", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NO_ENCODER", 4 },
   { "PICTURE_REMARK_REGION_IGNORED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_REGION_IGNORED", 5 },
+  { "PICTURE_REMARK_ENCODER_FAILED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_ENCODER_FAILED", 6 },
+  { "PICTURE_REMARK_EXAMPLE_IGNORED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_EXAMPLE_IGNORED", 7 },
 };
 static const ProtobufCIntRange sfmedir__v1__picture_remark__value_ranges[] = {
-{0, 0},{0, 6}
+{0, 0},{0, 8}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__picture_remark__enum_values_by_name[6] =
+static const ProtobufCEnumValueIndex sfmedir__v1__picture_remark__enum_values_by_name[8] =
 {
+  { "PICTURE_REMARK_ENCODER_FAILED", 6 },
+  { "PICTURE_REMARK_EXAMPLE_IGNORED", 7 },
   { "PICTURE_REMARK_MAY_BE_MANIPULATED", 3 },
   { "PICTURE_REMARK_NEARLY_CONSTANT", 2 },
   { "PICTURE_REMARK_NOTHING_ALIKE", 1 },
@@ -941,9 +945,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__picture_remark__descriptor =
   "PictureRemark",
   "Sfmedir__V1__PictureRemark",
   "sfmedir.v1",
-  6,
+  8,
   sfmedir__v1__picture_remark__enum_values_by_number,
-  6,
+  8,
   sfmedir__v1__picture_remark__enum_values_by_name,
   1,
   sfmedir__v1__picture_remark__value_ranges,

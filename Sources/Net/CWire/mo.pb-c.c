@@ -3193,7 +3193,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__head_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[18] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[19] =
 {
   {
     "node",
@@ -3411,11 +3411,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "encoder_problem",
+    19,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, encoder_problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
   8,   /* field[8] = code_space */
   13,   /* field[13] = encoder_name */
+  18,   /* field[18] = encoder_problem */
   14,   /* field[14] = encoder_version */
   15,   /* field[15] = files_to_embed */
   17,   /* field[17] = files_to_recode */
@@ -3435,7 +3448,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
 static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 18 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -3445,7 +3458,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  18,
+  19,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
   1,  sfmedir__v1__node_status_reply__number_ranges,
@@ -3773,7 +3786,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__pooled_sums__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pooled_sums__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptors[8] =
 {
   {
     "pictures",
@@ -3859,8 +3872,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_answer__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "margin",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadAnswer, margin),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__head_answer__field_indices_by_name[] = {
+  7,   /* field[7] = margin */
   3,   /* field[3] = obstacle */
   0,   /* field[0] = pictures */
   5,   /* field[5] = precision */
@@ -3872,7 +3898,7 @@ static const unsigned sfmedir__v1__head_answer__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__head_answer__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
 {
@@ -3882,7 +3908,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_answer__descriptor =
   "Sfmedir__V1__HeadAnswer",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadAnswer),
-  7,
+  8,
   sfmedir__v1__head_answer__field_descriptors,
   sfmedir__v1__head_answer__field_indices_by_name,
   1,  sfmedir__v1__head_answer__number_ranges,

@@ -61,6 +61,12 @@ void   sfmedir__v1__preview__init
   static const Sfmedir__V1__Preview init_value = SFMEDIR__V1__PREVIEW__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__query_example__init
+                     (Sfmedir__V1__QueryExample         *message)
+{
+  static const Sfmedir__V1__QueryExample init_value = SFMEDIR__V1__QUERY_EXAMPLE__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__query_images_header__init
                      (Sfmedir__V1__QueryImagesHeader         *message)
 {
@@ -606,7 +612,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__filter_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[8] =
 {
   {
     "central",
@@ -680,19 +686,45 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "clauses",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesEntry, n_clauses),
+    offsetof(Sfmedir__V1__SeriesEntry, clauses),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "searched_literally",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, searched_literally),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
   0,   /* field[0] = central */
+  6,   /* field[6] = clauses */
   5,   /* field[5] = collections */
   1,   /* field[1] = files */
   4,   /* field[4] = labels */
+  7,   /* field[7] = searched_literally */
   3,   /* field[3] = slices */
 };
 static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -702,7 +734,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  6,
+  8,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
   1,  sfmedir__v1__series_entry__number_ranges,
@@ -1017,7 +1049,58 @@ const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__preview__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[18] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_example__field_descriptors[2] =
+{
+  {
+    "id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryExample, id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_number",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryExample, frame_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__query_example__field_indices_by_name[] = {
+  1,   /* field[1] = frame_number */
+  0,   /* field[0] = id */
+};
+static const ProtobufCIntRange sfmedir__v1__query_example__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__query_example__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.QueryExample",
+  "QueryExample",
+  "Sfmedir__V1__QueryExample",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__QueryExample),
+  2,
+  sfmedir__v1__query_example__field_descriptors,
+  sfmedir__v1__query_example__field_indices_by_name,
+  1,  sfmedir__v1__query_example__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__query_example__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[20] =
 {
   {
     "count",
@@ -1235,6 +1318,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "like",
+    19,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__QueryImagesHeader, n_like),
+    offsetof(Sfmedir__V1__QueryImagesHeader, like),
+    &sfmedir__v1__query_example__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unlike",
+    20,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__QueryImagesHeader, n_unlike),
+    offsetof(Sfmedir__V1__QueryImagesHeader, unlike),
+    &sfmedir__v1__query_example__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] = {
   8,   /* field[8] = any_kind */
@@ -1246,12 +1353,14 @@ static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] 
   11,   /* field[11] = frame_number */
   15,   /* field[15] = head */
   9,   /* field[9] = id */
+  18,   /* field[18] = like */
   3,   /* field[3] = maximum_age_milliseconds */
   17,   /* field[17] = other_patients */
   16,   /* field[16] = query_id */
   5,   /* field[5] = region */
   13,   /* field[13] = robust */
   10,   /* field[10] = series_uid */
+  19,   /* field[19] = unlike */
   1,   /* field[1] = with_files */
   12,   /* field[12] = with_previews */
   14,   /* field[14] = without_head */
@@ -1259,7 +1368,7 @@ static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] 
 static const ProtobufCIntRange sfmedir__v1__query_images_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 18 }
+  { 0, 20 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
 {
@@ -1269,7 +1378,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   "Sfmedir__V1__QueryImagesHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryImagesHeader),
-  18,
+  20,
   sfmedir__v1__query_images_header__field_descriptors,
   sfmedir__v1__query_images_header__field_indices_by_name,
   1,  sfmedir__v1__query_images_header__number_ranges,
@@ -1534,7 +1643,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[19] =
 {
   {
     "rank",
@@ -1740,6 +1849,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "group",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, group),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "part",
+    19,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, part),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
   1,   /* field[1] = distance */
@@ -1747,8 +1880,10 @@ static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
   2,   /* field[2] = file_id */
   6,   /* field[6] = file_status */
   10,   /* field[10] = frame */
+  17,   /* field[17] = group */
   8,   /* field[8] = likeness */
   4,   /* field[4] = metadata */
+  18,   /* field[18] = part */
   16,   /* field[16] = patient_id */
   13,   /* field[13] = preview */
   7,   /* field[7] = problem */
@@ -1763,7 +1898,7 @@ static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__query_result__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 17 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
 {
@@ -1773,7 +1908,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   "Sfmedir__V1__QueryResult",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryResult),
-  17,
+  19,
   sfmedir__v1__query_result__field_descriptors,
   sfmedir__v1__query_result__field_indices_by_name,
   1,  sfmedir__v1__query_result__number_ranges,

@@ -94,12 +94,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "with_encoder_inputs",
+    "encoder_side",
     5,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ReaderRequest, with_encoder_inputs),
+    offsetof(Sfmedir__V1__ReaderRequest, encoder_side),
     NULL,
     NULL,
     0,             /* flags */
@@ -169,12 +169,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
   5,   /* field[5] = encoder */
+  4,   /* field[4] = encoder_side */
   8,   /* field[8] = encodes_as_shown */
   1,   /* field[1] = frames */
   7,   /* field[7] = is_excerpt */
   3,   /* field[3] = preview_side */
   9,   /* field[9] = unpack */
-  4,   /* field[4] = with_encoder_inputs */
   2,   /* field[2] = with_model */
   6,   /* field[6] = with_values */
 };

@@ -234,6 +234,7 @@ static const sfm_registered_message messages[] = {
   {"mu", &sfmedir__v1__listed_item__descriptor},
   {"mu", &sfmedir__v1__list_series_reply__descriptor},
   {"mu", &sfmedir__v1__preview__descriptor},
+  {"mu", &sfmedir__v1__query_example__descriptor},
   {"mu", &sfmedir__v1__query_images_header__descriptor},
   {"mu", &sfmedir__v1__query_summary__descriptor},
   {"mu", &sfmedir__v1__query_reply__descriptor},

@@ -152,9 +152,9 @@ private struct Answer {
     if let model, request.choice != .indexed || frame.exclusion.isEmpty {
       describe(decoded.standardised.measured, by: model, in: &frame)
     }
-    if request.withEncoderInputs {
+    if request.encoderSide > 0 {
       let compared = request.encodesAsShown ? decoded : decoded.standardised
-      encoderInputs += compared.encoderImage.fitted(side: EncoderConfiguration.side)
+      encoderInputs += compared.encoderImage.fitted(side: Int(request.encoderSide))
     }
     if request.previewSide > 0, reply.frames.isEmpty {
       let values = request.withValues ? decoded.values : nil

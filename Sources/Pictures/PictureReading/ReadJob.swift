@@ -13,14 +13,15 @@ public struct ReadJob: Sendable {
   /// - Parameters:
   ///   - frames: for the choices that list frames.
   ///   - previewSide: 0 asks for no preview.
+  ///   - encoderSide: 0 asks for no input of an encoder.
   public init(
     _ choice: FrameChoice, frames: [UInt32] = [], model: HashModel? = nil, previewSide: Int = 0,
-    withEncoderInputs: Bool = false, encodesAsShown: Bool = false, withValues: Bool = false
+    encoderSide: Int = 0, encodesAsShown: Bool = false, withValues: Bool = false
   ) {
     (self.model, encoder) = (model, nil)
     request = ReaderRequest(
       choice: choice, frames: Set(frames).sorted(), withModel: model != nil,
-      previewSide: UInt32(clamping: previewSide), withEncoderInputs: withEncoderInputs,
+      previewSide: UInt32(clamping: previewSide), encoderSide: UInt32(clamping: encoderSide),
       withValues: withValues, encodesAsShown: encodesAsShown)
   }
 
@@ -53,7 +54,7 @@ public struct ReadJob: Sendable {
     request.choice == .indexed ? PictureReader.maximumIndexed : max(1, request.frames.count)
   }
 
-  var encoderInputBytes: Int { request.withEncoderInputs ? EncoderConfiguration.inputBytes : 0 }
+  var encoderInputBytes: Int { 3 * Int(request.encoderSide) * Int(request.encoderSide) }
 
   var maximumBulkBytes: Int {
     if let sizes = encoder?.configuration { return 4 * sizes.tokenCount * sizes.width }

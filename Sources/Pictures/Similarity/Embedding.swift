@@ -49,9 +49,17 @@ public struct EncodedPicture: Sendable {
   /// The mean of the patch tokens.
   package let mean: [Float]
 
-  /// Nil unless the tokens have the sizes of a square picture, and are finite.
+  /// Whether its parts can be told apart.
+  public var hasPatches: Bool { grid > 1 }
+
   public init?(tokens: [Float], _ configuration: EncoderConfiguration) {
-    let width = configuration.width
+    self.init(tokens: tokens, width: configuration.width)
+  }
+
+  /// Nil unless the tokens have the sizes of a square picture, and are finite.
+  /// - Parameter hasClassToken: otherwise the embedding is the mean of the patches.
+  public init?(tokens given: [Float], width: Int, hasClassToken: Bool = true) {
+    let tokens = hasClassToken ? given : repeatElement(0, count: width) + given
     let grid = Int(Double(max(0, tokens.count / width - 1)).squareRoot())
     guard grid > 0, tokens.count == (1 + grid * grid) * width, tokens.allSatisfy({ abs($0) < 1e8 })
     else { return nil }
@@ -59,9 +67,8 @@ public struct EncodedPicture: Sendable {
     tokens.withUnsafeBufferPointer {
       sfmedir_mean_of_rows($0.baseAddress! + width, &mean, 1, grid * grid, width)
     }
-    vector = (Array(tokens[..<width]).normalized + mean.normalized).map {
-      $0 / Float(2).squareRoot()
-    }
+    let both = Array(tokens[..<width]).normalized + mean.normalized
+    vector = hasClassToken ? both.map { $0 / Float(2).squareRoot() } : mean.normalized
     let folded = vector.folded(to: Embedding.count)
     let largest = folded.reduce(1e-20) { max($0, abs($1)) }
     guard

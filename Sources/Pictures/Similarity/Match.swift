@@ -15,19 +15,22 @@ public struct Match: Sendable, Comparable {
   public internal(set) var distance: Float
   /// The scope has put it behind all others.
   var isPostponed = false
+  /// Only for a picture with an embedding.
+  var code: CodeQuota.Code?
+  /// It is much nearer than the other patients, as a changed copy of the query is.
+  public internal(set) var standsOut = false
 
   /// Keep the product above 0 if one factor is 0, so that the other one still counts.
   static var embeddingOffset: Float { 1e-5 }
   static var descriptorOffset: Float { 20 }
 
-  /// (e + h + 1e-5) sqrt(p + 20)
-  @inline(__always) package static func fused(_ embeddingAndHead: Float, _ descriptor: Float)
+  /// (e + 1e-5) sqrt(p + 20)
+  @inline(__always) package static func fused(_ embedding: Float, _ descriptor: Float)
     -> Float
   {
-    (embeddingAndHead + embeddingOffset) * (descriptor + descriptorOffset).squareRoot()
+    (embedding + embeddingOffset) * (descriptor + descriptorOffset).squareRoot()
   }
 
-  /// It describes the appearance, so a head does not change it.
   public var likeness: Likeness {
     Likeness(distance: descriptorDistance, embeddings: embeddingDistance)
   }

@@ -6,16 +6,12 @@ struct PictureSample {
     let descriptors: [Float]
     let embeddings: [Float]
     let fused: [Float]
-    /// Equals `fused` without a head.
-    let withHead: [Float]
   }
 
   private let patients: [UInt64]
   private let descriptors: [Descriptor]
   /// [picture][768], of length 1.
   private let rows: [Float]
-  /// The outputs of the head: [picture][class].
-  private var outputs: [Float] = []
 
   init(_ pictures: [(embedding: Embedding, descriptor: Descriptor, patient: UInt64)]) {
     (patients, descriptors) = (pictures.map(\.patient), pictures.map(\.descriptor))
@@ -29,29 +25,17 @@ struct PictureSample {
     }
   }
 
-  mutating func use(_ head: HeadWeights?) { outputs = head?.outputs(rows) ?? [] }
-
-  /// h for each picture: the squared distance of the head's outputs from the given ones.
-  func headDistances(from own: ArraySlice<Float>) -> [Float] {
-    patients.indices.map {
-      Matrix.squaredDistance(outputs[$0 * own.count..<($0 + 1) * own.count], own)
-    }
-  }
-
   func compare(_ queries: [Int], _ visit: (_ query: Int, Distances) -> Void) {
     let (size, count) = (Embedding.count, patients.count)
     let cosines = Matrix.products(
       queries.flatMap { rows[$0 * size..<($0 + 1) * size] }, rows, inner: size)
-    let classes = outputs.count / max(1, count)
     for (number, query) in queries.enumerated() {
       let p = descriptors.map { Float(descriptors[query].distance(to: $0)) }
       let e = cosines[number * count..<(number + 1) * count].map { max(0, 2 - 2 * $0) }
-      let h = headDistances(from: outputs[query * classes..<(query + 1) * classes])
       visit(
         query,
         Distances(
-          descriptors: p, embeddings: e, fused: zip(e, p).map(Match.fused),
-          withHead: p.indices.map { Match.fused(e[$0] + h[$0], p[$0]) }))
+          descriptors: p, embeddings: e, fused: zip(e, p).map(Match.fused)))
     }
   }
 

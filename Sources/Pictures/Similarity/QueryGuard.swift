@@ -17,7 +17,7 @@ enum QueryGuard {
 
   /// - Parameters:
   ///   - matches: the pictures of the sample, with their final distances from the query.
-  static func objects(to matches: [Match], in sample: PictureSample) -> Bool {
+  static func objects(to matches: [Match], in sample: PictureSample, isFused: Bool) -> Bool {
     let p = matches.map { Float($0.descriptorDistance) }
     let own = disagreement(matches.map(\.distance), p, sample, besides: nil)
     guard own > leastLimit else { return false }
@@ -28,7 +28,8 @@ enum QueryGuard {
     sample.compare(kind) { picture, distances in
       values.append(
         disagreement(
-          distances.withHead, distances.descriptors, sample, besides: matches[picture].patient))
+          isFused ? distances.fused : distances.embeddings, distances.descriptors, sample,
+          besides: matches[picture].patient))
     }
     let mean = values.reduce(0, +) / Float(values.count)
     let deviation = values.map { $0 - mean }.length / Float(values.count - 1).squareRoot()

@@ -12,6 +12,8 @@ struct Scan {
   private let set: DescriptorSet
   private let scope: SearchScope
   private let spread: Float
+  /// 1, or 0 if the encoder ranks alone.
+  private let descriptorWeight: Float
   /// p, or ``excluded``.
   private let descriptors: [UInt32]
   /// e, or infinity without an embedding. Empty without an encoder.
@@ -30,6 +32,7 @@ struct Scan {
     _ set: DescriptorSet, _ query: DescriptorQuery, _ encoded: Search.Encoded?, _ scope: SearchScope
   ) {
     (self.set, self.scope, spread) = (set, scope, encoded?.spread ?? 1)
+    descriptorWeight = encoded?.weighting == .embeddings ? 0 : 1
     let size = DescriptorSet.Chunk.entryCount
     descriptors = [UInt32](unsafeUninitializedCapacity: set.chunks.count * size) {
       distances, written in
@@ -81,8 +84,9 @@ struct Scan {
     let entry = set[position]
     guard let embedding = entry.embedding else { return nil }
     var match = match(position)
+    match.code = CodeQuota.Code(entry.descriptor)
     match.embeddingDistance = embeddings[position] / spread
-    match.distance = Match.fused(embeddings[position], match.distance)
+    match.distance = Match.fused(embeddings[position], descriptorWeight * match.distance)
     match.isPostponed = scope.postpones(
       entry.place, descriptors[position], embeddings: match.embeddingDistance)
     return (match, embedding, entry.descriptor)
@@ -156,7 +160,10 @@ struct Scan {
     case .descriptors: first { p[$0] }
     // The bits of a positive number rise with it.
     case .fused:
-      first { e[$0] < .infinity ? Match.fused(e[$0], Float(p[$0])).bitPattern >> 9 : Self.excluded }
+      first {
+        e[$0] < .infinity
+          ? Match.fused(e[$0], descriptorWeight * Float(p[$0])).bitPattern >> 9 : Self.excluded
+      }
     case .embeddedByDescriptors: first { e[$0] < .infinity ? p[$0] : Self.excluded }
     case .withoutEmbedding: first { e[$0] < .infinity ? Self.excluded : p[$0] }
     }

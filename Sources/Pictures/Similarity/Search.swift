@@ -1,13 +1,24 @@
-/// Ranks stored pictures by their descriptors, embeddings and a head (docs/design/search.md).
+/// Ranks stored pictures by their descriptors and embeddings (docs/design/search.md).
 public struct Search: Sendable {
+  /// Which network decides the ranking.
+  public enum Weighting: Sendable {
+    case both
+    /// Labels have shown that the hash network knows the classes.
+    case descriptors
+    /// The site has chosen its own encoder. The descriptors would dilute what that knows.
+    case embeddings
+  }
+
   /// The query's side of the encoder.
   public struct Encoded: Sendable {
     public let embedding: Embedding
     let spread: Float
-    let head: Head?
+    let weighting: Weighting
 
-    public init(_ embedding: Embedding, spread: Double, head: Head? = nil) {
-      (self.embedding, self.spread, self.head) = (embedding, Float(spread), head)
+    public init(_ embedding: Embedding, spread: Double, weighting: Weighting = .both) {
+      self.embedding = embedding
+      self.spread = Float(spread)
+      self.weighting = weighting
     }
   }
 
@@ -27,7 +38,7 @@ public struct Search: Sendable {
   private let query: DescriptorQuery
   private let scope: SearchScope
 
-  /// Head and guard see this many of the nearest pictures of each ranking.
+  /// The guard and the examples see this many of the nearest pictures of each ranking.
   private static let shortlist = 1024
   /// The guard needs this many patients in each shortlist.
   private static let shortlistUnits = 32
@@ -43,7 +54,7 @@ public struct Search: Sendable {
   /// Scans all pictures, so do not call it on an event loop.
   /// - Parameters:
   ///   - encoded: nil ranks by descriptors alone.
-  ///   - isGuarded: false is only for measuring the guard.
+  ///   - isGuarded: false is for a query that the guard has seen already.
   public func nearest(
     _ limit: Int, oneFor unit: ResultUnit, encoded: Encoded? = nil, isGuarded: Bool = true
   ) -> Result {
@@ -58,26 +69,24 @@ public struct Search: Sendable {
     }
     let entries = Set(lists).sorted().compactMap(scan.embeddedMatch)
     if entries.isEmpty { return robust() }
-    var sample = PictureSample(entries.map { ($0.embedding, $0.descriptor, $0.match.patient) })
+    let sample = PictureSample(entries.map { ($0.embedding, $0.descriptor, $0.match.patient) })
     var matches = entries.map(\.match)
-    if let head = encoded.head?.weights, encoded.head?.ranksByDescriptors == false {
-      sample.use(head)
-      let copyBelow = Self.copyLimit(matches.map(\.distance), in: sample)
-      let distances = sample.headDistances(from: head.outputs(encoded.embedding.unit)[...])
-      for (at, h) in distances.enumerated() where matches[at].distance >= copyBelow {
-        matches[at].distance +=
-          h * (Float(matches[at].descriptorDistance) + Match.descriptorOffset).squareRoot()
-      }
-    }
+    let copyBelow = Self.copyLimit(matches.map(\.distance), in: sample)
+    for at in matches.indices { matches[at].standsOut = matches[at].distance < copyBelow }
     let others = scan.nearest(.withoutEmbedding, limit, unit).map(scan.match)
     var result: Result
-    if isGuarded, QueryGuard.objects(to: matches, in: sample) {
+    if isGuarded,
+      QueryGuard.objects(to: matches, in: sample, isFused: encoded.weighting != .embeddings)
+    {
       result = robust()
       result.mayBeManipulated = true
     } else {
-      if encoded.head?.ranksByDescriptors == true { Self.rankByDescriptors(&matches, in: sample) }
+      if encoded.weighting == .descriptors { Self.rankByDescriptors(&matches, in: sample) }
+      let all = Self.merged(others, into: matches)
+      let first = isGuarded && encoded.weighting == .both ? CodeQuota.first(of: all, unit) : []
       result = Result(
-        matches: unit.first(limit, of: Self.merged(others, into: matches)), usesEmbeddings: true)
+        matches: unit.first(limit, of: first + all.filter { !first.contains($0) }),
+        usesEmbeddings: true)
     }
     let nearest = scan.nearestEmbedding
     result.nearestEmbedding = nearest
@@ -87,8 +96,37 @@ public struct Search: Sendable {
     return result
   }
 
-  /// A head may misjudge a changed copy of a stored picture. So it does not move pictures that
-  /// stand out from the second or the tenth patient (a ratio test; Lowe, 2004).
+  /// Orders the pictures near the query and near its liked examples by a ``Feedback``.
+  /// - Parameter encoded: nil compares descriptors. Otherwise all examples need an embedding.
+  public func refined(
+    by examples: [Feedback.Example], units: Int, of unit: ResultUnit, encoded: Encoded?
+  ) -> [Match] {
+    let scan = Scan(pictures, query, encoded, scope)
+    let order = encoded == nil ? Scan.Order.descriptors : .fused
+    var positions = Set(scan.nearest(order, units + examples.count, unit, pictures: Self.shortlist))
+    for example in Feedback.scanned(among: examples) {
+      let own = encoded.flatMap { query in
+        example.embedding.map {
+          Encoded($0, spread: Double(query.spread), weighting: query.weighting)
+        }
+      }
+      positions.formUnion(
+        Scan(pictures, DescriptorQuery(example.descriptor), own, scope)
+          .nearest(order, 1, .picture, pictures: Self.shortlist / 16))
+    }
+    let candidates = positions.sorted()
+    let first = Feedback.Example(
+      descriptor: query.descriptor, embedding: encoded?.embedding, isLiked: true)
+    let scores = Feedback(examples: [first] + examples).scores(of: candidates.map { pictures[$0] })
+    return zip(candidates, scores).map { position, score in
+      var match =
+        (encoded == nil ? nil : scan.embeddedMatch(position)?.match) ?? scan.match(position)
+      match.distance = -score
+      return match
+    }.sorted()
+  }
+
+  /// A changed copy stands out from the second or the tenth patient (a ratio test; Lowe, 2004).
   private static func copyLimit(_ distances: [Float], in sample: PictureSample) -> Float {
     let nearest = sample.nearest(10, by: distances).map { distances[$0] }
     return nearest.count < 10 ? 0 : min(nearest[2], max(0.85 * nearest[1], 0.65 * nearest[9]))

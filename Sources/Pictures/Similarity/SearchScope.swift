@@ -85,13 +85,17 @@ public struct SearchScope: Sendable {
 public enum ResultUnit: Sendable {
   case picture, series, patient
 
+  /// The patient or the series of a picture.
+  public func name(of picture: Match) -> UInt64 {
+    self == .patient ? picture.patient : UInt64(picture.series)
+  }
+
   /// The first picture of each unit, in the same order.
   public func first(_ limit: Int, of pictures: [Match]) -> [Match] {
     var seen: Set<UInt64> = []
     var first: [Match] = []
     for picture in pictures where first.count < limit {
-      let name = self == .patient ? picture.patient : UInt64(picture.series)
-      if self == .picture || seen.insert(name).inserted { first.append(picture) }
+      if self == .picture || seen.insert(name(of: picture)).inserted { first.append(picture) }
     }
     return first
   }

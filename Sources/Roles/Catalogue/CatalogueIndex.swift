@@ -6,6 +6,7 @@ import Messages
 import RPC
 import SQLite
 import Similarity
+import Words
 
 /// The descriptors and the catalogue of all files that a user can open. Changes from the masters
 /// fill both.
@@ -15,6 +16,7 @@ import Similarity
 package actor CatalogueIndex {
   /// The model of the queries, and the encoder whose embeddings the index keeps, or 0.
   private let coding: Coding
+  private let lists: WordLists
   /// Nil if the index is in memory.
   package nonisolated let tables: SharedTables?
   private let queue = BlockingQueue()
@@ -27,16 +29,17 @@ package actor CatalogueIndex {
     queue.asUnownedSerialExecutor()
   }
 
-  package init(coding: Coding, in database: IndexDatabase? = nil) {
+  package init(coding: Coding, lists: WordLists = .builtIn, in database: IndexDatabase? = nil) {
+    self.lists = lists
     self.coding = coding
-    tables = database.map { SharedTables($0, coding: coding) }
+    tables = database.map { SharedTables($0, coding: coding, lists: lists) }
   }
 
   private var catalogue: SQLCatalogue {
     get throws {
       if let opened { return opened }
       let catalogue = SQLCatalogue(
-        try tables.map(PostgreSQLEngine.init) ?? EmbeddedEngine())
+        try tables.map { PostgreSQLEngine($0, lists) } ?? EmbeddedEngine(lists))
       opened = catalogue
       return catalogue
     }
@@ -210,19 +213,27 @@ package actor CatalogueIndex {
         series: series, planes: condition.planes, doubted: condition.doubted.rawValue))
   }
 
-  /// A picture of the object, or nil if searches do not find it.
-  package func picture(of id: ObjectID) throws -> DescriptorSet.Entry? {
-    try engine.pictures(of: id).first
+  /// The pictures of an object that searches find.
+  package func pictures(of id: ObjectID) throws -> [DescriptorSet.Entry] {
+    try engine.pictures(of: id)
+  }
+
+  /// The first boxes in each of these series.
+  package func findings(inSeries numbers: [UInt32]) throws -> [[MarkedFinding]] {
+    try numbers.map(catalogue.findings)
   }
 
   package var labelStamps: [String: LabelLedger.Stamp] { progress.labels.stamps }
 
   /// The key slices that have a label of this key, from objects in the order of their random ids.
   /// Stops when there are enough for a head.
-  package func labelledPictures(of key: String) throws -> (LabelLedger.Stamp, [LabelledPicture])? {
+  package func labelledPictures(of key: String) throws -> (
+    stamp: LabelLedger.Stamp, pictures: [LabelledPicture], values: [String]
+  )? {
     guard let stamp = labelStamps[key] else { return nil }
     var pictures: [LabelledPicture] = []
     var numbers: [Int64: Int] = [:]
+    var values: [String] = []
     var last: [UInt8] = []
     while pictures.count < Head.maximumPictures {
       let page = try engine.all(
@@ -237,7 +248,10 @@ package actor CatalogueIndex {
             continue
           }
           let label = numbers[value] ?? numbers.count
-          numbers[value] = label
+          if numbers.updateValue(label, forKey: value) == nil {
+            let file = try catalogue.object(id)?.file(UInt32(entry.file))
+            values.append(file?.entry.metadata?.labels[key] ?? "")
+          }
           pictures.append(
             LabelledPicture(
               embedding: embedding, descriptor: entry.descriptor, patient: entry.patient,
@@ -247,7 +261,7 @@ package actor CatalogueIndex {
     }
     // The order decides the folds. Equal pictures must give equal heads, in any objects.
     let order = pictures.map { Checksum.crc32c($0.descriptor.bytes) }
-    return (stamp, zip(order, pictures).sorted { $0.0 < $1.0 }.map(\.1))
+    return (stamp, zip(order, pictures).sorted { $0.0 < $1.0 }.map(\.1), values)
   }
 
   /// The latest studies come first, and series without a date last.
@@ -279,8 +293,12 @@ package actor CatalogueIndex {
   /// Finds only the files that records name, and prefers those of the own site.
   package func files(_ ids: [FileID]) throws -> [CatalogueFile?] { try ids.map(catalogue.file) }
 
-  package func slices(of files: [CatalogueFile]) throws -> [CatalogueSlice?] {
-    try files.map(committed().slice)
+  /// - Parameter text: the searched words, whose clauses the entries quote.
+  package func slices(of files: [CatalogueFile], quoting text: String = "") throws
+    -> [CatalogueSlice?]
+  {
+    let query = text.isEmpty ? nil : try engine.words.query(text)
+    return try files.map { try committed().slice(of: $0, quoting: query) }
   }
 
   /// Whether the index has a withholding of this object or its study. If its own record is
@@ -303,10 +321,10 @@ package actor CatalogueIndex {
 }
 
 extension CatalogueIndex {
-  package init(for models: ModelSet, in database: IndexDatabase? = nil) {
+  package init(for models: ModelSet, lists: WordLists, in database: IndexDatabase? = nil) {
     let coding = Coding(
       codeSpace: models.model.codeSpace, model: models.model.id, encoder: models.encoder?.id ?? 0)
-    self.init(coding: coding, in: database)
+    self.init(coding: coding, lists: lists, in: database)
   }
 
 }

@@ -75,6 +75,18 @@ package struct CatalogueObject: Sendable {
     return entry
   }
 
+  var findings: [MarkedFinding] {
+    let metadata = common.metadata ?? FileMetadata()
+    return layout.named.flatMap { named in
+      (fileLabels[named.fileID] ?? []).filter { $0.isBox(on: metadata) }.compactMap { label in
+        let frame = label.frame(of: metadata)
+        return label.box.map {
+          MarkedFinding(file: file(named.number), label: label, box: $0, frame: frame)
+        }
+      }
+    }
+  }
+
   func labels(of file: [UInt8]) -> [Label] {
     (common.metadata?.labels ?? []).overridden(by: fileLabels[file] ?? [])
   }

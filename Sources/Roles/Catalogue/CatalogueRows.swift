@@ -28,6 +28,15 @@ package struct CatalogueFile: Sendable {
   }
 }
 
+/// A box that a person has drawn and labelled.
+package struct MarkedFinding: Sendable {
+  package let file: CatalogueFile
+  package let label: Label
+  package let box: PictureRegion
+  /// From 0.
+  package let frame: UInt32
+}
+
 /// The place of a file in its series.
 package struct CatalogueSlice: Sendable {
   package let seriesNumber: UInt32
@@ -49,6 +58,7 @@ struct ObjectRow {
 /// Collects from the objects of a series what filters and words can find.
 struct SeriesTerms {
   var facets: Set = [Facet(.consented)]
+  /// A line that describes the examination, and then the values of labels.
   private(set) var texts: [String]
   /// What a viewer's search with wildcards can name, in lower case.
   let names: String
@@ -68,11 +78,12 @@ struct SeriesTerms {
       [$0.patientName, $0.patientID, $0.accession, $0.studyDescription, $0.seriesDescription]
     }
     self.names = names?.joined(separator: "\n").lowercased() ?? ""
-    texts =
+    let title =
       metadata.dicom.map {
         [$0.modality, $0.plane, $0.bodyPart, $0.studyDescription, $0.seriesDescription]
       }
       ?? [metadata.fileName]
+    texts = [title.flatMap { $0.split(whereSeparator: \.isNewline) }.joined(separator: "; ") + ";"]
   }
 
   mutating func add(_ object: CatalogueObject) {
@@ -89,6 +100,7 @@ struct SeriesTerms {
     for file in object.layout.named {
       guard let own = object.fileLabels[file.fileID] else { continue }
       show(own)
+      if own.contains(where: { $0.box != nil }) { facets.insert(Facet(.finding)) }
       makeFindable(object.labels(of: file.fileID))
     }
     show(object.overridden)

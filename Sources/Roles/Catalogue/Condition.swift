@@ -4,13 +4,14 @@ import ImagePipeline
 import Messages
 import RPC
 import Similarity
+import Words
 
 /// A valid filter, in a form that does not depend on the engine of the catalogue.
 package struct Condition: Sendable {
   /// A series must have a facet of each group.
   private(set) var groups: [[Facet]] = []
-  /// Each must occur in the descriptions, labels or reports. None has a special meaning.
-  private(set) var words: [String] = []
+  /// For a ``WordQuery``. Invariant: it is empty, or has a word.
+  private(set) var text = ""
   /// In lower case. Each must be a part of the names of a series.
   private(set) var fragments: [String] = []
   /// Study dates as YYYYMMDD. Nil also admits series without a date.
@@ -22,7 +23,7 @@ package struct Condition: Sendable {
 
   static let lastDate: UInt32 = 99_999_999
   private static let maximumBytes = 4096
-  private static let maximumWords = 32
+  private static let maximumWords = 64
   private static let maximumAge: UInt32 = 149
 
   /// Throws INVALID_ARGUMENT with the reason `UnusableFilter`.
@@ -62,8 +63,8 @@ package struct Condition: Sendable {
       dates = max(1, filter.since)...last
     }
     fragments = filter.fragments.map { $0.lowercased() }
-    words = filter.text.split { $0.isWhitespace || $0 == "\0" }
-      .filter { $0.contains { $0.isLetter || $0.isNumber } }.map(String.init)
+    text = filter.text
+    let words = Word.all(in: text)
     try require(!words.isEmpty || filter.text.isEmpty, "the text has no letter and no digit")
     try require(words.count <= Self.maximumWords, "the text may have \(Self.maximumWords) words")
   }
@@ -81,6 +82,12 @@ package struct Condition: Sendable {
     return condition
   }
 
+  /// Admits only the series with this label.
+  package func narrowed(to label: Label) -> Condition { narrowed(toAny: [Facet(label)]) }
+
+  /// Admits only the series in which a person has drawn a box.
+  package var withFindings: Condition { narrowed(toAny: [Facet(.finding)]) }
+
   /// Admits only the series with one of these facets.
   func narrowed(toAny facets: [Facet]) -> Condition {
     var condition = self
@@ -88,7 +95,7 @@ package struct Condition: Sendable {
     return condition
   }
 
-  var admitsAll: Bool { groups.isEmpty && words.isEmpty && fragments.isEmpty && dates == nil }
+  var admitsAll: Bool { groups.isEmpty && text.isEmpty && fragments.isEmpty && dates == nil }
 
   /// 0 if the plane is unknown.
   static func number(ofPlane name: String) -> UInt8 {

@@ -9,7 +9,7 @@ import Similarity
 struct Facet: Hashable, Sendable {
   enum Kind: String, Sendable {
     case everything, nothing, modality, plane, bodyPart, sex, age, ageDecade, site, collection
-    case patient, name, labelKey, label, consented, searchable
+    case patient, name, labelKey, label, consented, searchable, finding
     /// A patient, a study or a series. Another site can claim any id, so the two kinds differ.
     case ownID, foreignID
   }

@@ -1,6 +1,7 @@
 import Base
 import SQLite
 import Similarity
+import Words
 
 /// Keeps the tables of an index: in this process, or in PostgreSQL (docs/design/catalogue.md).
 ///
@@ -11,10 +12,11 @@ protocol IndexEngine: AnyObject {
   /// It has a secret seed, so an owner cannot make two values collide.
   func hash(_ parts: [String]) -> Int64
 
+  var words: WordReader { get }
   /// Makes a series findable under its position.
-  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws
+  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws
   /// - Parameter terms: those that it was indexed with.
-  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws
+  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws
   /// A query for the column `place`: the positions of the matching series, in ascending order.
   func matching(_ condition: Condition, in positions: ClosedRange<Int64>) -> (
     sql: String, values: [DatabaseValue]
@@ -35,7 +37,8 @@ typealias CandidateSource = @Sendable (CandidateQuery) async throws -> Descripto
 
 struct CandidateQuery: Sendable {
   let descriptor: DescriptorQuery
-  let embedding: Embedding?
+  /// Those of the query and of its examples.
+  let embeddings: [Embedding]
   let scope: SearchScope
   /// The search wants this many different units.
   let count: Int
@@ -66,9 +69,8 @@ extension IndexEngine {
     try all(sql, values, read).first
   }
 
-  /// Ends with a digit, so that a stemmer leaves it alone.
   func token(_ facet: Facet) -> String {
-    String(UInt64(bitPattern: hash([facet.kind.rawValue, facet.value])), radix: 36) + "0"
+    String(UInt64(bitPattern: hash([facet.kind.rawValue, facet.value])), radix: 36)
   }
 }
 

@@ -10,11 +10,14 @@ package struct SearchedPictures: Sendable {
 
   /// Fetches what is needed to rank `count` units.
   package func search(
-    for query: DescriptorQuery, _ embedding: Embedding?, count: Int, of unit: ResultUnit
+    for query: DescriptorQuery, _ embedding: Embedding?, count: Int, of unit: ResultUnit,
+    examples: [Feedback.Example] = []
   ) async throws -> Search {
+    let all = [embedding] + Feedback.scanned(among: examples).map(\.embedding)
     let pictures = try await source(
       CandidateQuery(
-        descriptor: query, embedding: embedding, scope: scope, count: count, unit: unit))
+        descriptor: query, embeddings: embedding == nil ? [] : all.compactMap { $0 }, scope: scope,
+        count: count, unit: unit))
     return Search(pictures, for: query, in: scope)
   }
 }

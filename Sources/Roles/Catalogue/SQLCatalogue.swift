@@ -3,6 +3,7 @@ import Dicom
 import ImagePipeline
 import Messages
 import SQLite
+import Words
 
 /// What is known about the stored files, with a row for each series (docs/design/catalogue.md).
 ///
@@ -189,13 +190,20 @@ final class SQLCatalogue {
       .prefix(Self.maximumReports).map(String.init)
   }
 
-  private func terms(at position: Int64) throws -> (facets: String, words: String) {
+  private func terms(at position: Int64) throws -> (facets: String, words: Terms) {
     let texts = try engine.first(
       "SELECT facets, words, reports FROM series WHERE number = ?",
       [.integer(SeriesPosition.number(at: position))]
     ) { (facets: $0.text(0), words: $0.text(1), reports: $0.text(2)) }
-    guard let texts else { return ("", "") }
-    return (texts.facets, try ([texts.words] + reports(texts.reports)).joined(separator: "\n"))
+    guard let texts else { return ("", engine.words.terms(descriptions: [], reports: [])) }
+    return (
+      texts.facets,
+      engine.words.terms(descriptions: Self.lines(texts.words), reports: try reports(texts.reports))
+    )
+  }
+
+  private static func lines(_ text: String) -> [String] {
+    text.utf8.split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) }
   }
 
   private func rows(ofSeries number: Int64) throws -> [ObjectRow] {
@@ -276,9 +284,10 @@ final class SQLCatalogue {
     let positions = try engine.all("\(sql) LIMIT ?", values + [.integer(Int64(max(1, limit)))]) {
       $0.integer(0)
     }
+    let query = condition.text.isEmpty ? nil : engine.words.query(condition.text)
     return try positions.compactMap { position in
       let number = SeriesPosition.number(at: position)
-      guard let row = try entry(of: number) else { return nil }
+      guard let row = try entry(of: number, quoting: query) else { return nil }
       var entry = row.entry
       entry.central = try file(at: row.central)?.entry
       return SeriesRow(
@@ -310,6 +319,14 @@ final class SQLCatalogue {
     ) { $0.blob(0) }.compactMap { ObjectID($0) }
   }
 
+  func findings(inSeries number: UInt32) throws -> [MarkedFinding] {
+    let all = try engine.all(
+      "SELECT \(CatalogueObject.columns) FROM objects WHERE series = ? AND length(labels) > 0",
+      [.integer(Int64(number))]
+    ) { CatalogueObject($0)?.findings.prefix(Label.maximumCount) ?? [] }
+    return Array(all.joined().prefix(Label.maximumCount))
+  }
+
   func object(_ id: ObjectID) throws -> CatalogueObject? {
     try object("WHERE id = ?", .blob(id.bytes))
   }
@@ -322,7 +339,7 @@ final class SQLCatalogue {
     return object?.layout.named.first { $0.fileID == id.bytes }.flatMap { object?.file($0.number) }
   }
 
-  func slice(of file: CatalogueFile) throws -> CatalogueSlice? {
+  func slice(of file: CatalogueFile, quoting query: WordQuery?) throws -> CatalogueSlice? {
     let found = try engine.first(
       """
       SELECT objects.rowid, number, ordering FROM objects JOIN series ON number = objects.series
@@ -330,7 +347,7 @@ final class SQLCatalogue {
       """, [.blob(file.object.bytes)]
     ) { (row: $0.integer(0), series: $0.integer(1), order: SeriesOrder(bytes: $0.blob(2))) }
     guard let found, let before = found.order.slices(before: file.number, inRow: found.row),
-      let series = try entry(of: found.series)?.entry
+      let series = try entry(of: found.series, quoting: query)?.entry
     else { return nil }
     return CatalogueSlice(seriesNumber: UInt32(found.series), series: series, slicesBefore: before)
   }
@@ -361,23 +378,30 @@ final class SQLCatalogue {
     place.row == 0 ? nil : try object(inRow: place.row)?.file(UInt32(clamping: place.number))
   }
 
-  private func entry(of number: Int64) throws -> (
+  private func entry(of number: Int64, quoting query: WordQuery?) throws -> (
     entry: SeriesEntry, central: FilePlace, unnamed: FilePlace
   )? {
     let found = try engine.first(
       """
-      SELECT entry, reports, central, central_file, unnamed, unnamed_file FROM series
+      SELECT entry, reports, central, central_file, unnamed, unnamed_file, words FROM series
       WHERE number = ?
       """, [.integer(number)]
     ) {
       (
         entry: $0.blob(0), reports: $0.text(1), central: FilePlace($0.integer(2), $0.integer(3)),
-        unnamed: FilePlace($0.integer(4), $0.integer(5))
+        unnamed: FilePlace($0.integer(4), $0.integer(5)), words: $0.text(6)
       )
     }
     guard let found else { return nil }
     var entry = try SeriesEntry(decoding: found.entry)
-    let text = try reports(found.reports).joined(separator: "\n\n")
+    let reports = try reports(found.reports)
+    if let query, !reports.isEmpty {
+      let evidence = engine.words.evidence(
+        for: query, descriptions: Self.lines(found.words), reports: reports)
+      entry.clauses = evidence.clauses
+      entry.searchedLiterally = evidence.isLiteral
+    }
+    let text = reports.joined(separator: "\n\n")
     if !text.isEmpty { entry.labels.append(Label(key: Label.report, value: text, level: .study)) }
     return (entry, found.central, found.unnamed)
   }

@@ -41,7 +41,7 @@ public final class ImageOwner: Sendable {
   let newObjects = Wakeup()
   /// Signalled when officers may have erased files.
   let erasures = Wakeup()
-  let middles = MiddleSlices()
+  let furtherSlices = FurtherSlices()
   /// According to the masters' last count.
   let backlog = Locked(Backlog())
   /// How often this process has sent new pictures for each object.

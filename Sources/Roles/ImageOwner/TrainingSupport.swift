@@ -71,6 +71,7 @@ extension ImageOwner {
         HeadValidation(examples.pictures, of: pooled, containsThem: isCounted)
       }
       report.queries = UInt32(clamping: figures.queries)
+      report.margin = figures.margin.bitPattern
       report.precision = figures.precision.bitPattern
       report.precisionWithout = figures.precisionWithout.bitPattern
     }

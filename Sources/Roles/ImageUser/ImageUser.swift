@@ -8,6 +8,7 @@ import Messages
 import PictureReading
 import RPC
 import Similarity
+import Words
 
 /// The medical image user (MU): finds files similar to a query picture, and decrypts them.
 ///
@@ -57,7 +58,7 @@ public final class ImageUser: Sendable {
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil, queries: KeptQueries,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
-    database: IndexDatabase? = nil,
+    database: IndexDatabase? = nil, wordLists: WordLists = .builtIn,
     summaryLabels: Set<String> = [], pageURL: String? = nil,
     audit: (any AuditTrail)? = nil, logger: Logger
   ) {
@@ -95,7 +96,7 @@ public final class ImageUser: Sendable {
       models: models, keys: keys, master: master)
     listing = FileListing(masters: reads, keys: keys)
     index = IndexKeeper(
-      models: models, keys: keys, path: indexPath, database: database,
+      models: models, lists: wordLists, keys: keys, path: indexPath, database: database,
       sources: Self.sources(leader: master, any: anyMaster), alarms: alarms, opener: opener,
       logger: logger)
   }
@@ -110,6 +111,7 @@ public final class ImageUser: Sendable {
     }
     damage.start(on: workers)
     opener.start(on: workers)
+    models.encoder?.watch(on: workers)
     workers.start(Worker("lists", every: .seconds(45), after: .seconds(45), priority: .utility)) {
       try await self.openValueRows()
       return .idle

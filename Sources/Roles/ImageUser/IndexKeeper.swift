@@ -6,6 +6,7 @@ import Keys
 import Logging
 import Messages
 import RPC
+import Words
 
 /// Keeps the descriptors and the catalogue up to date, from the masters' stream of changes.
 actor IndexKeeper {
@@ -39,6 +40,7 @@ actor IndexKeeper {
     ) async throws -> Void
 
   private let models: ModelSet
+  let lists: WordLists
   private let keys: KeySource
   private let sources: [Source]
   private let file: ChangeFile?
@@ -76,14 +78,15 @@ actor IndexKeeper {
   ///   - database: it replaces the file.
   ///   - sources: the first one is the leader. The others are used if it does not answer.
   init(
-    models: ModelSet, keys: KeySource, path: String?, database: IndexDatabase?,
+    models: ModelSet, lists: WordLists, keys: KeySource, path: String?, database: IndexDatabase?,
     sources: [Source], alarms: RecordAlarms, opener: ObjectOpener, logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
     self.database = database
     self.alarms = alarms
     self.opener = opener
-    latest = Filling(index: CatalogueIndex(for: models, in: database))
+    self.lists = lists
+    latest = Filling(index: CatalogueIndex(for: models, lists: lists, in: database))
     do {
       // The file of an earlier configuration would outlive erasures.
       if database != nil, let path { try Runtime.disk.removeTree(path) }
@@ -398,7 +401,7 @@ actor IndexKeeper {
     }
     if message.startsAgain {
       if isComplete { previous = latest }
-      latest = Filling(index: CatalogueIndex(for: models))
+      latest = Filling(index: CatalogueIndex(for: models, lists: lists))
       (isComplete, completedAtMilliseconds) = (false, 0)
     }
     let (index, next) = (latest.index, message.position ?? ChangePosition())

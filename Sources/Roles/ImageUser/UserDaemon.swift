@@ -7,6 +7,7 @@ import Messages
 import Monitoring
 import PictureReading
 import RPC
+import Words
 
 extension NodeDaemon {
   /// Reads the configuration file of an image user.
@@ -17,10 +18,14 @@ extension NodeDaemon {
     let sealKey = try file.sealKey(defaultIn: settings.stateDirectory)
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
-    let headPaths = try file.has("pooled_heads") ? file.strings("pooled_heads") : []
-    guard headPaths.allSatisfy({ $0.hasPrefix("/") }) else {
-      throw file.invalid("pooled_heads", "each path must begin with /")
+    func paths(_ key: String, _ paths: [String]) throws -> [String] {
+      if paths.allSatisfy({ $0.hasPrefix("/") }) { return paths }
+      throw file.invalid(key, "each path must begin with /")
     }
+    let headPaths =
+      try file.has("pooled_heads") ? paths("pooled_heads", file.strings("pooled_heads")) : []
+    let listPaths =
+      try file.has("word_lists") ? paths("word_lists", file.strings("word_lists")) : []
     let limits = try ImageUserLimits(file)
     let summaryLabels = Set(try file.has("summary_labels") ? file.strings("summary_labels") : [])
     let pageURL = try file.optionalOrigin("page_url")
@@ -33,20 +38,21 @@ extension NodeDaemon {
         url: url, site: "\(settings.cluster)/\(Identity.site(of: settings.node))")
     }
     try file.finish()
-    @Sendable func load() throws -> (ModelSet, summary: String) {
+    @Sendable func load() throws -> ((ModelSet, WordLists), summary: String) {
       let models = try ModelSet(
         modelPath: modelPath, encoderPath: encoderPath, headPaths: headPaths)
       try ReaderPool.check()
-      return (models, models.summary)
+      return ((models, try WordLists.reading(listPaths)), models.summary)
     }
     @Sendable func check() throws -> String? { try database?.check() }
     return NodeDaemon(.imageUser, settings, loading: load, checking: check) {
-      node, router, models in
+      node, router, loaded in
+      let (models, wordLists) = loaded
       let (leader, anyMaster) = node.clients(of: masters)
       let keys = try await node.keys(sealedWith: sealKey)
       try await models.checkCodeSpace(with: keys)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)
-      await readers.prepare(1, with: models.model, encoder: models.encoder)
+      await readers.prepare(1, with: models.model, encoder: models.encoder?.embedded)
       let queries = try await blocking {
         try KeptQueries(stateDirectory: settings.stateDirectory, keys: keys)
       }
@@ -57,6 +63,7 @@ extension NodeDaemon {
         }, models: models, readers: readers, keys: keys, master: leader,
         anyMaster: anyMaster, queries: queries, limits: limits,
         indexPath: settings.stateDirectory + "/pictures.index", database: database,
+        wordLists: wordLists,
         summaryLabels: summaryLabels,
         pageURL: pageURL, audit: node.audit, logger: node.logger)
       user.register(on: &router)

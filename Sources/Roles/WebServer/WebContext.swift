@@ -44,7 +44,6 @@ final class WebContext: Sendable {
 struct Usage {
   /// By the name of the route, and the status.
   var requests: [String: [Int: UInt64]] = [:]
-  var answers: [String: UInt64] = [:]
 
   func collect(into page: inout MetricsPage) {
     for (route, counts) in requests.sorted(by: { $0.key < $1.key }) {
@@ -53,11 +52,6 @@ struct Usage {
           "sfmedir_web_requests_total", "Requests to the HTTP API.", count,
           [("route", route), ("status", "\(status)")])
       }
-    }
-    for answer in ["useful", "not_useful"] {
-      page.counter(
-        "sfmedir_web_feedback_total", "What readers have said about results.",
-        answers[answer] ?? 0, [("answer", answer)])
     }
   }
 }

@@ -32,7 +32,7 @@ import Testing
     #expect(lines[4].hasPrefix("recently stored files may be missing: no leader"))
     #expect(lines.count == 5 && !lines.joined().contains("\u{1b}"))
     #expect(
-      summary.remarks.map(QueryRemarks.key) == ["nothing_alike", "nearly_constant", "remark_99"])
+      summary.remarks.map(\.key) == ["nothing_alike", "nearly_constant", "remark_99"])
   }
 
   @Test func theHeadIsNamed() {

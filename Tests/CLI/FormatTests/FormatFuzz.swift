@@ -67,9 +67,13 @@ final class FormatFuzz {
       channels: 1, depths: [1, 1, 1, 1], dims: [1, 1, 2, 2], bits: 8)
     let values = [Float](repeating: 0.5, count: ParameterLayout(sizes).parameterCount)
     let network = try HashNetwork(configuration: sizes, parameters: values)
-    let facts = #"{"key":"k","campaign":"c","encoder":"e","pictures":9,"queries":3}"#
+    let facts =
+      #"{"key":"k","campaign":"c","encoder":"e","pictures":9,"queries":3,"values":["a","b"]}"#
     var head = SafetensorsWriter(metadata: ["head": facts])
-    let shapes = ["weights": [2, Embedding.count], "means": [2, Embedding.count], "figures": [3]]
+    let shapes = [
+      "weights": [2, Embedding.count], "means": [2, Embedding.count], "figures": [4],
+      "intercepts": [2],
+    ]
     for (name, shape) in shapes.sorted(by: { $0.key < $1.key }) {
       let values = (0..<shape.reduce(1, *)).map { Float($0 % 7) / 100 }
       head.add(Tensor(shape: shape, elements: values), named: name, precision: .half)

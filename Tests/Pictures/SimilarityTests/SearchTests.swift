@@ -108,6 +108,26 @@ extension DescriptorSet {
       guarded.mayBeManipulated && guarded.matches.allSatisfy { (14...26).contains($0.patient) })
   }
 
+  @Test(arguments: [(48, 10), (9, 0)] as [(Int8, Int)])
+  func theEncoderChoosesOnlyWithinCertainCodes(certainty: Int8, ofOwnCode: Int) {
+    var pictures = Pictures()
+    var set = pictures.line()
+    func descriptor(_ number: Int) -> Descriptor {
+      Descriptor(
+        appearance: (0..<48).map { _ in Int8.random(in: -4...4, using: &pictures.random) }[...],
+        content: Array(repeating: number % 2 == 0 ? certainty : -certainty, count: 16))
+    }
+    for number in 0..<100 {
+      set[number].descriptor = descriptor(number)
+      set[number].embedding = pictures.embedding(at: 0, kind: number % 2)
+    }
+    let forged = Search.Encoded(pictures.embedding(at: 0.2, kind: 1), spread: 1)
+    let found = Search(set, for: DescriptorQuery(descriptor(0))).nearest(
+      100, oneFor: .patient, encoded: forged, isGuarded: false)
+    let first = CodeQuota.first(of: found.matches, .patient).prefix(10)
+    #expect(abs(first.count { $0.patient % 2 == 0 } - ofOwnCode) <= first.count(where: \.standsOut))
+  }
+
   @Test func anotherKindHasNothingAlike() {
     var pictures = Pictures()
     let set = pictures.line()
@@ -124,26 +144,43 @@ extension DescriptorSet {
     let head = try Head(key: "diagnosis", examples, spread: 1)
     #expect(head.validation.verdict == .head && head.validation.precision > 0.95)
     #expect(head.validation.precisionWithout < 0.6)
-    var set = DescriptorSet()
-    for example in examples {
-      set.append(
-        .init(
-          object: RandomDescriptors.object(set.count), frame: 0, descriptor: example.descriptor,
-          patient: example.patient, embedding: example.embedding))
+    #expect(head.plausibleValues(for: pictures.embedding(at: 0.3, label: 4)) == ["4"])
+  }
+
+  @Test func valuesThatLookTheSameAreBothPlausible() throws {
+    var pictures = Pictures()
+    let examples = pictures.labelled(240, classes: 3).map {
+      LabelledPicture(
+        embedding: $0.embedding, descriptor: $0.descriptor, patient: $0.patient,
+        label: $0.patient % 6 == 0 ? 3 : $0.label)
     }
-    let query = Search.Encoded(pictures.embedding(at: 0.3, label: 4), spread: 1, head: head)
-    let matches = Search(set, for: DescriptorQuery(Pictures.descriptor(at: 0)))
-      .nearest(10, oneFor: .patient, encoded: query).matches
-    #expect(matches.map { $0.patient % 6 } == Array(repeating: 4, count: 10))
-    // A copy of a stored picture comes first, even if the head takes it for another class.
-    var values = examples[7].embedding.values
-    values.swapAt(1 + 1, 1 + 4)
-    set[7].descriptor = Pictures.descriptor(at: 0.1)
-    let copy = Search.Encoded(
-      try #require(Embedding(values: values)), spread: 1, head: head)
-    let found = Search(set, for: DescriptorQuery(Pictures.descriptor(at: 0.06)))
-      .nearest(10, oneFor: .patient, encoded: copy, isGuarded: false).matches
-    #expect(found.first?.patient == 7)
+    let head = try Head(key: "diagnosis", examples, spread: 1)
+    let twins = (0..<40).map { _ in Set(head.plausibleValues(for: pictures.embedding(at: 0))) }
+    #expect(twins.count { $0.isSuperset(of: ["0", "3"]) } >= 20)
+    #expect(head.plausibleValues(for: pictures.embedding(at: 0, label: 1)) == ["1"])
+  }
+
+  @Test func groupsShareThePlacesWithCopiesAndUnlabelledCases() {
+    // A letter is a value, and the digit a patient. "=" is a copy, and "!" stands out.
+    func places(_ count: Int, _ nearest: String, _ groups: String...) -> String {
+      func facts(_ text: Substring) -> Differential<Substring>.Facts {
+        let digits: String = text.filter(\.isNumber)
+        let value: String? = text.hasPrefix("?") ? nil : String(text.prefix(1))
+        return .init(
+          unit: UInt64(digits) ?? 0, value: value, isCopy: text.hasSuffix("="),
+          standsOut: text.hasSuffix("!"))
+      }
+      func cases(_ text: String) -> [Substring] { text.split(whereSeparator: \.isWhitespace) }
+      let plausible: [Differential<Substring>.Group] = groups.map {
+        (String($0.prefix(1)), cases($0))
+      }
+      let all = Differential(nearest: cases(nearest), facts: facts).places(count, among: plausible)
+      return all.prefix(count).map { "\($0.group.uppercased())\($0.item)" }.joined(separator: " ")
+    }
+    #expect(places(5, "a1 a2 a3 a4 a5", "b6 b7 b8", "a1 a2 a3") == "Bb6 Bb7 Bb8 Aa1 Aa2")
+    #expect(places(6, "c1= c2! c3 ?4 ?5", "a1 a6 a7", "b6 b8") == "c1= Aa6 Aa7 Bb8 c2! ?4")
+    #expect(places(3, "c1 a2 c3", "a2") == "Aa2 c1 c3")
+    #expect(places(4, "a1 ?2 b3 a4 b5") == "Aa1 Aa4 Bb3 ?2")
   }
 
   @Test func classesThatOnlyTheHashNetworkKnowsAreRankedByDescriptors() throws {
@@ -181,12 +218,14 @@ extension DescriptorSet {
     for number in [1, 3, 5, 7, 9] { set[number].embedding = pictures.embedding(at: 0, kind: 2) }
     set[5].embedding = forged
     let search = Search(set, for: DescriptorQuery(Pictures.descriptor(at: 0.1)))
-    func wrong(_ head: Head?) -> [UInt64] {
+    func wrong(_ weighting: Search.Weighting) -> [UInt64] {
       search.nearest(
-        10, oneFor: .patient, encoded: .init(forged, spread: 1, head: head), isGuarded: false
+        10, oneFor: .patient, encoded: .init(forged, spread: 1, weighting: weighting),
+        isGuarded: false
       ).matches.map(\.patient).filter { $0 % 2 == 1 }
     }
-    #expect(wrong(nil).count == 5 && wrong(head).count == 2 && wrong(head).first == 5)
+    #expect(
+      wrong(.both).count == 5 && wrong(.descriptors).count == 2 && wrong(.descriptors).first == 5)
   }
 
   /// A head can learn any labels by heart, and copies of a patient's picture would reward it.
@@ -257,12 +296,15 @@ extension DescriptorSet {
       mean = zip(mean, HeadSums(site, classes: 3).moments).map { $0 + Float(site.count) / 100 * $1 }
     }
     let sums = try #require(HeadSums(moments: mean, pictures: 100, classes: 3))
-    let validation = HeadValidation(queries: 9, precision: 0.75, precisionWithout: 0.5)
-    var file = try PooledHead.file(sums, key: "k", campaign: "c", encoder: "ab", validation)
+    let validation = HeadValidation(
+      queries: 9, precision: 0.75, precisionWithout: 0.5, margin: 0.25)
+    var file = try PooledHead.file(
+      sums, key: "k", values: ["a", "b", "c"], campaign: "c", encoder: "ab", validation)
     let head = try PooledHead(file: file).head
     let pooled = try #require(HeadSums(Array(sites.joined()), classes: 3).solve())
     #expect(zip(head.weights.values, pooled.values).map(-).length < 0.01 * pooled.values.length)
     #expect(head.validation == validation && head.pictures == 100)
+    #expect(head.plausibleValues(for: pictures.embedding(at: 0, label: 2)) == ["c"])
     file.replaceSubrange((file.count - 4)..., with: [0, 0, 0xC0, 0x7F])
     #expect(throws: PooledHead.Malformed.self) { try PooledHead(file: file) }
     // Rounding errors above the usual penalty would make the regression unsolvable.

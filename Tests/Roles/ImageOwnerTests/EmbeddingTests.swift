@@ -50,7 +50,7 @@ import Testing
   }
 
   @Test(arguments: [false, true])
-  func theMiddleOfASeriesInTwoObjectsIsSearchable(withEncoder: Bool) async throws {
+  func theMiddleOfASeriesAndAMarkedSliceAreSearchable(withEncoder: Bool) async throws {
     let encoder = withEncoder ? try TestEncoder.model() : nil
     let fixture = try OwnerFixture(models: ModelSet(TestImages.model(), encoder: encoder))
     let position = DicomTag(0x0020, 0x0032, .ds)
@@ -59,14 +59,20 @@ import Testing
       slice($0, [orientation: #"1\0\0\0\1\0"#, position: #"0\0\\#($0)"#]).file()
     }
     let middle = try await fixture.store(all: Array(files[...30]))[30].fileID
-    func picture() async throws -> SearchablePicture? {
+    func picture(_ id: [UInt8]) async throws -> SearchablePicture? {
       _ = try await fixture.owner.recode()
-      let record = try await fixture.view(middle).record
-      let file = try #require(record.files.first { $0.fileID == middle })
+      let record = try await fixture.view(id).record
+      let file = try #require(record.files.first { $0.fileID == id })
       return record.pictures.first { $0.file == file.number }
     }
-    #expect(try await picture() == nil)
-    try await fixture.store(all: Array(files[31...]))
-    #expect(try await picture()?.sealedEmbedding.isEmpty == !withEncoder)
+    #expect(try await picture(middle) == nil)
+    let last = try await fixture.store(all: Array(files[31...]))[29].fileID
+    #expect(try await picture(middle)?.sealedEmbedding.isEmpty == !withEncoder)
+    #expect(try await picture(last) == nil)
+    let label = Label(key: "finding", value: "nodule", box: PictureRegion(width: 8, height: 8))
+    _ = try await fixture.ask(
+      ImageOwnerMethods.setLabels,
+      .init(changes: [LabelChange(target: .init(name: .id(last)), labels: [label])]))
+    #expect(try await picture(last)?.sealedEmbedding.isEmpty == !withEncoder)
   }
 }

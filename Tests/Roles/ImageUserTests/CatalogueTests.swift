@@ -136,10 +136,34 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  @Test func wordsFindWhatOneClauseAffirms() async throws {
+    let fixture = try UserFixture()
+    let reports = [
+      "Effusion on the left. Pneumothorax on the right.", "Small left pneumothorax. No effusion.",
+      "Kein Pneumothorax.", "右肺上叶见磨玻璃结节",
+    ]
+    for (patient, text) in zip(1..., reports) {
+      try await fixture.store(
+        TestImages.png(patient), patient: "\(patient)", labels: ["report": text])
+    }
+    for (text, patients) in [
+      ("pneumothorax", "21"), ("left pneumothorax", "2"), ("pneumothorax, no effusion", "2"),
+      ("no left pneumothorax", "431"), ("\"pneumothorax\"", "321"), ("\"no effusion\"", "2"),
+      ("\"effusion no\"", ""), ("结节 or erguss", "41"), ("节结", ""), ("png effusion", "1"),
+    ] {
+      #expect(
+        try await fixture.patients(.init(text: text)).sorted(by: >).joined() == patients, "\(text)")
+    }
+    #expect(try await fixture.series(.init(text: "结节")).map(\.searchedLiterally) == [true])
+    let found = try await fixture.search(TestImages.png()) { $0.filter = .init(text: "right PTX") }
+    #expect(found.results.map(\.series?.clauses) == [["Pneumothorax on the right"]])
+    await fixture.stop()
+  }
+
   @Test func theSyntaxOfTheEngineIsPlainText() async throws {
     let fixture = try await hospital()
     for text in [
-      "nodule OR knee", "nod*", "facets:x", "NOT nodule", "x\" OR \"knee", "'; DROP TABLE x",
+      "nod*", "terms:x", "x", "nodule' | 'knee", "'; DROP TABLE x",
     ] {
       #expect(try await fixture.patients(.init(text: text)) == [], "\(text)")
     }
@@ -149,7 +173,7 @@ extension UserFixture {
     }
     for filter in [
       SeriesFilter(text: "* \""), .init(since: 2, until: 1),
-      .init(text: String(repeating: "a ", count: 33)),
+      .init(text: String(repeating: "a ", count: 65)),
     ] {
       #expect(await refusalOf { _ = try await fixture.series(filter) }?.reason == .unusableFilter)
     }

@@ -103,6 +103,10 @@ import Testing
     }
     #expect(gain >= 10)
     #expect(try await search().head?.key == "stain")
+    let grouped = try await fixture.search(TestEncoder.tinted(71)).results.filter { $0.group != "" }
+    #expect(
+      grouped.first?.group == "s1"
+        && grouped.allSatisfy { $0.group == $0.metadata?.labels["stain"] })
     for key in ["ward", "absent"] {
       #expect(await refusalOf { _ = try await search { $0.head = key } }?.reason == .noSuchHead)
     }
@@ -129,6 +133,57 @@ import Testing
     try await eventually { try await head(nil)?.pictures == 60 }
     #expect(try await head(nil)?.byDescriptors == true)
     #expect(try await head(PictureRegion(x: 16, y: 16, width: 32, height: 32)) == nil)
+    await fixture.stop()
+  }
+
+  @Test func examplesSteerTheSearchAndAnErasedOneIsIgnored() async throws {
+    var ids: [FileID] = []
+    for index in 0..<40 {
+      ids.append(try await fixture.store(TestEncoder.tinted(index), encoder: encoder))
+    }
+    func search(like: [Int], unlike: [Int]) async throws -> (found: [Int], remarks: [PictureRemark])
+    {
+      let (summary, results) = try await fixture.search(TestEncoder.tinted(70)) {
+        $0.like = like.map { QueryExample(id: ids[$0].bytes) }
+        $0.unlike = unlike.map { QueryExample(id: ids[$0].bytes) }
+      }
+      return (
+        results.compactMap { result in ids.firstIndex { $0.bytes == result.fileID } },
+        summary.remarks
+      )
+    }
+    let even = Array(stride(from: 0, to: 16, by: 2))
+    let odd = even.map { $0 + 1 }
+    let towardsEven = try await search(like: even, unlike: odd).found
+    let towardsOdd = try await search(like: odd, unlike: even).found
+    #expect(towardsEven.count { $0 % 2 == 0 } >= towardsOdd.count { $0 % 2 == 0 } + 4)
+    #expect((towardsEven + towardsOdd).allSatisfy { $0 >= 16 })
+    let negative = try await search(like: [], unlike: odd)
+    #expect(negative.found.count == 10 && !negative.remarks.contains(.exampleIgnored))
+    try await fixture.remove(ids[0])
+    #expect(try await search(like: [0], unlike: odd).remarks.contains(.exampleIgnored))
+    await fixture.stop()
+  }
+
+  @Test func markedFindingsComeFirstAndNameTheirPart() async throws {
+    let sides: [UInt32] = [0, 40, 12]
+    var ids: [[UInt8]] = []
+    for side in sides {
+      let id = try await fixture.store(TestImages.png() + [UInt8(side)], encoder: encoder)
+      let box = PictureRegion(x: 16, y: 16, width: side, height: side)
+      if side > 0 {
+        try await fixture.site.label(.file(id), [Label(key: "finding", value: "\(side)", box: box)])
+      }
+      ids.append(id.bytes)
+    }
+    for (side, order) in [(UInt32(14), [2, 1, 0]), (36, [1, 2, 0])] {
+      let results = try await fixture.search(TestImages.png()) {
+        $0.region = PictureRegion(x: 16, y: 16, width: side, height: side)
+      }.results
+      #expect(results.map(\.fileID) == order.map { ids[$0] })
+      #expect(results.map(\.part?.key) == ["finding", "finding", ""])
+      #expect(results.map(\.part?.box?.width) == [sides[order[0]], sides[order[1]], side])
+    }
     await fixture.stop()
   }
 

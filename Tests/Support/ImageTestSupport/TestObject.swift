@@ -53,7 +53,9 @@ public struct TestObject: Sendable {
     let byID = Dictionary(uniqueKeysWithValues: zip(fileIDs.map(\.bytes), files))
     let ordered = record.files.compactMap { byID[$0.fileID] }
     record.pictures = try await ObjectCoder(view, by: .forTests) { .whole(ordered[Int($0)]) }
-      .embedded(KeySlices.chosen(among: [view], encoder: encoder.id)[0], by: encoder).pictures
+      .embedded(
+        KeySlices.chosen(among: [view], encoder: encoder.id)[0], by: PictureEncoder(encoder)
+      ).pictures
   }
 
   private static func rows(

@@ -4,7 +4,7 @@ python3 -m cluster.lab.eval.heads ...
   labels DIR   one site stores all pictures, and imports the classes of the train part
   sites DIR    four sites share the train part, and fit a head in a campaign (needs numpy)
 
-Both print P@10 of the test part. SFMEDIR_BIN names the folder of the programs.
+Both print how often the first result is right. SFMEDIR_BIN names the folder of the programs.
 """
 
 import csv
@@ -57,9 +57,9 @@ def measure(title, rows, stored):
         lines = sfmedir("query", row["path"], "-k", 11)
         found = [by_id[line["image_id"]] for line in lines if "rank" in line]
         others = [one for one in found if one["group"] != row["group"]][:10]
-        shares.append(sum(one["class"] == row["class"] for one in others) / 10)
+        shares.append(others[0]["class"] == row["class"])
         heads |= {line["head"] for line in lines if line.get("head")}
-    print(f"{title}: P@10 {sum(shares) / len(shares):.3f}, {len(shares)} queries, "
+    print(f"{title}: first right {sum(shares) / len(shares):.3f}, {len(shares)} queries, "
           f"heads: {' '.join(heads) or 'none'}", flush=True)
 
 

@@ -44,6 +44,7 @@ package enum CaseLine {
       "study_uid": dicom.studyUid, "series_uid": dicom.seriesUid,
     ]
     for (key, text) in texts { line[key] = .string(text) }
+    series.addClauses(to: &line)
     return line
   }
 
@@ -94,22 +95,11 @@ package enum CaseLine {
     return "\(date.prefix(4))-\(date.dropFirst(4).prefix(2))-\(date.suffix(2))"
   }
 
-  /// The labels, and the part of the report around the first of the searched words that it has.
-  package static func labels(_ labels: [Label], searched text: String) -> String {
-    let report = (labels[Label.report] ?? "").split(whereSeparator: \.isWhitespace)
-    // The catalogue also finds other endings of a word.
-    let stems: [String] = text.lowercased().split(whereSeparator: \.isWhitespace).map {
-      String($0.prefix(max(4, $0.count - 2)))
-    }
-    let found = report.firstIndex { word in stems.contains { word.lowercased().hasPrefix($0) } }
-    guard let found else {
-      return labels.text.isEmpty && !report.isEmpty ? "(report)" : labels.text
-    }
-    let start = max(0, found - 4)
-    let end = min(report.count, found + 5)
-    let quote =
-      (start > 0 ? "..." : "") + report[start..<end].joined(separator: " ")
-      + (end < report.count ? "..." : "")
-    return "\"\(quote)\" \(labels.text)"
+  /// The clauses that have matched the searched words, and the labels.
+  package static func labels(of series: SeriesEntry) -> String {
+    let labels = series.applyingLabels
+    let parts = [series.searchedLiterally ? "(literal)" : ""] + series.clauses.map { "\"\($0)\"" }
+    let text = (parts + [labels.text]).filter { !$0.isEmpty }.joined(separator: " ")
+    return text.isEmpty && labels[Label.report] != nil ? "(report)" : text
   }
 }

@@ -29,6 +29,11 @@ package struct EmbeddingWait {
             "\(printable(status.node)) has no encoder, so there is nothing to wait for")
         }
         if status.filesToEmbed == 0 { return }
+        guard status.encoderProblem.isEmpty else {
+          throw CommandFailure(
+            .temporary, "the files are stored, but \(printable(status.encoderProblem))",
+            advice: "they are embedded when it works again")
+        }
         if status.filesToEmbed < last ?? .max {
           last = status.filesToEmbed
           changedAt = .now

@@ -14,26 +14,24 @@ package enum QueryRemarks {
       "\(name): the two networks disagree about it, as they do after a manipulation; the results"
         + " are those of --robust"
     case .noEncoder:
-      "the user's daemon has no working encoder, so the search is less accurate;"
+      "the user's daemon has no encoder, so the search is less accurate;"
         + " see 'sfmedir admin model fetch --help'"
+    case .encoderFailed:
+      "the encoder has failed, so the results are those of --robust; 'sfmedir status' says why"
+    case .exampleIgnored: "an example is no longer available, or is no picture; it was ignored"
     case .regionIgnored:
-      "the region was ignored, because the encoder was not used; the whole picture was compared"
+      "the region was ignored: no similar case has a marked finding, and no encoder has compared"
+        + " parts of pictures"
     case .nearlyConstant:
       "\(name): almost a single shade of grey, so similar pictures cannot be told apart"
     default: nil
     }
   }
 
-  /// The remark's name in `--json`.
-  package static func key(_ remark: PictureRemark) -> String {
-    switch remark {
-    case .nothingAlike: "nothing_alike"
-    case .mayBeManipulated: "may_be_manipulated"
-    case .noEncoder: "no_encoder"
-    case .regionIgnored: "region_ignored"
-    case .nearlyConstant: "nearly_constant"
-    default: "remark_\(remark.rawValue)"
-    }
+  /// Nil unless a report was searched without its denials.
+  package static func literalWarning(_ series: [SeriesEntry]) -> String? {
+    guard series.contains(where: \.searchedLiterally) else { return nil }
+    return "reports marked (literal) are in a language without word lists; they may deny the words"
   }
 
   /// Below every list of results, because similar pictures may show different diseases.
@@ -80,11 +78,9 @@ package enum QueryRemarks {
   /// How to interpret the results, in one or two lines.
   package static func note(_ summary: QuerySummary) -> String {
     guard let head = summary.head else { return appearanceOnly }
-    let how =
-      head.byDescriptors
-      ? "mainly by the hash network, which knows" : "with what was learned from"
-    return
-      "\(appearanceOnly)\nRanked \(how) the label \(printable(head.key)); --no-head omits this."
+    let values = head.byDescriptors ? "" : "the plausible values of "
+    return "\(appearanceOnly)\nGrouped by \(values)the label \(printable(head.key)). The number of"
+      + " cases is no vote; --no-head lists only the nearest."
   }
 }
 
@@ -96,7 +92,7 @@ extension HeadStatus {
       classes < 2
         ? ""
         : "\(classes) classes, \(pictures) pictures,"
-          + " precision at 10 \(figures[0]) (\(figures[1]) without it)",
+          + " right for \(figures[0]) of new patients (a near case: \(figures[1]))",
       !obstacle.isEmpty
         ? "not used: \(obstacle)" : byDescriptors ? "the hash network ranks this kind" : "usable",
     ]

@@ -37,15 +37,43 @@ package struct SimilarityQuery {
     switch source {
     case .stored(let stored): search.stored = stored
     case .file(let path, let sizeBytes):
-      search.stored = try await user.run(during: "sending \(printable(path))") {
-        let call = try await user.open(
-          ImageUserMethods.keepQuery, timeout: user.timeouts.transfer(sizeBytes: sizeBytes))
-        try await call.send(KeepQueryHeader(fileBytes: sizeBytes))
-        try await call.sendFile(path, sizeBytes: sizeBytes)
-        return .queryID(try await call.receiveOnly().queryID)
-      }
+      search.stored = .queryID(try await Self.keep(path, sizeBytes: sizeBytes, at: user))
     }
     return try await PageLink(user.cluster, search: search)
+  }
+
+  /// Reads an id, a file or a folder, perhaps with ":FRAME". The daemon keeps a file as a query.
+  package static func example(_ text: String, at user: Remote, _ complete: IDCompletion)
+    async throws
+    -> QueryExample
+  {
+    let (name, frame) = Runtime.disk.exists(text) ? (text, 0) : QueryExample.split(text)
+    if case .file(let path, let sizeBytes) = try QuerySource(name) {
+      return QueryExample(
+        id: try await keep(path, sizeBytes: sizeBytes, at: user), frameNumber: frame)
+    }
+    guard let prefix = IDPrefix(name) else {
+      throw CommandFailure(.badInput, "an example is an id, a file or a folder, but no UID")
+    }
+    do { return QueryExample(id: try await complete(prefix), frameNumber: frame) } catch let failure
+      as CommandFailure
+      where failure.status == .notFound
+    {
+      // The daemon says that it has ignored this one.
+      return QueryExample(id: prefix.first)
+    }
+  }
+
+  private static func keep(_ path: String, sizeBytes: UInt64, at user: Remote) async throws
+    -> [UInt8]
+  {
+    try await user.run(during: "sending \(printable(path))") {
+      let call = try await user.open(
+        ImageUserMethods.keepQuery, timeout: user.timeouts.transfer(sizeBytes: sizeBytes))
+      try await call.send(KeepQueryHeader(fileBytes: sizeBytes))
+      try await call.sendFile(path, sizeBytes: sizeBytes)
+      return try await call.receiveOnly().queryID
+    }
   }
 
   private func start(_ source: QuerySource, originals: Int) async throws -> Call {
@@ -144,6 +172,8 @@ package struct QueryAnswer {
       line["slice"] = JSONValue(result.slice)
       line["slices"] = JSONValue(series.slices)
       line["labels"] = .object(labels.json)
+      series.addClauses(to: &line)
+      result.addReasons(to: &line)
     }
     if let path { line["path"] = .string(path) }
     if let failure {
@@ -154,21 +184,29 @@ package struct QueryAnswer {
     return line
   }
 
-  /// - Parameter text: the searched words, which are quoted from the reports.
-  package static func table(_ answers: [QueryAnswer], searched text: String = "") -> Table {
+  package static func table(_ answers: [QueryAnswer], groupedBy key: String? = nil) -> Table {
     var table = Table([
-      .init("rank", .right), .init("comparison"), .init("file id"), .init("modality"),
+      .init("rank", .right), .init(printable(key ?? "")), .init("comparison"), .init("file id"),
+      .init("modality"),
       .init("patient"),
-      .init("series"), .init("slice", .right), .init("site"), .init("written to"),
+      .init("series"), .init("slice", .right), .init("matched part"), .init("site"),
+      .init("written to"),
       .init("labels", isCut: true),
     ])
+    var lastGroup: String?
     for answer in answers {
+      let group =
+        answer.result.group.isEmpty ? "(by appearance)" : shortened(answer.result.group, to: 32)
+      let beginsGroup = exchange(&lastGroup, with: answer.result.group) != answer.result.group
+      let part = answer.result.part.map { "\($0.box?.text ?? "") \(shortened($0.value, to: 24))" }
       let metadata = answer.metadata
       table.add([
-        "\(answer.result.rank)", answer.comparison, answer.result.fileID.shortID,
+        "\(answer.result.rank)", key != nil && beginsGroup ? group : "", answer.comparison,
+        answer.result.fileID.shortID,
         CaseLine.kind(metadata),
         CaseLine.patient(metadata), shortened(answer.description, to: 32), answer.slice,
-        answer.result.site, answer.path ?? "", CaseLine.labels(answer.labels, searched: text),
+        part ?? "", answer.result.site, answer.path ?? "",
+        CaseLine.labels(of: answer.result.series ?? SeriesEntry(labels: answer.labels)),
       ])
     }
     return table.withoutEmptyColumns

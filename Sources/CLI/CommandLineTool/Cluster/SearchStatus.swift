@@ -46,6 +46,7 @@ extension NodeStatusReply {
 
   func addSearchFacts(to line: inout JSONObject) {
     (line["encoder"], line["encoder_version"]) = (.string(encoderName), .string(encoderVersion))
+    if !encoderProblem.isEmpty { line["encoder_problem"] = .string(encoderProblem) }
     line["images_to_recode"] = JSONValue(filesToRecode)
     line["images_to_embed"] = JSONValue(filesToEmbed)
     if !heads.isEmpty { line["heads"] = .array(heads.map { .object($0.object) }) }

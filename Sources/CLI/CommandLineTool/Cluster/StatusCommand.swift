@@ -21,7 +21,7 @@ struct StatusCommand: ClusterCommand {
       JSON: a line {"type":"daemon"} for each daemon with role, address, state (ok, unreachable, \
       problem, unused), node, version, master, model_version, image_key_version, \
       index_key_version, certificate_expires_milliseconds, problem, workers, \
-      for owners and users encoder, \
+      for owners and users encoder, encoder_problem, \
       encoder_version, images_to_recode, images_to_embed and heads (key, classes, pictures, \
       precision, precision_without, obstacle, campaign, by_descriptors), and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \

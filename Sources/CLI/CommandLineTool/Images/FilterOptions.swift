@@ -9,7 +9,7 @@ struct FilterOptions: ParsableArguments, Sendable {
   static let title = "Filters (all must match; repeat one, except --text, to accept several values)"
 
   @Option(
-    help: ArgumentHelp("All these words, in descriptions, labels or reports.", valueName: "words"))
+    help: ArgumentHelp("Findings that reports, labels or descriptions affirm.", valueName: "words"))
   var text: [String] = []
   @Option(help: ArgumentHelp("A label, or any value of a key.", valueName: "key[=value]"))
   var label: [String] = []
@@ -52,7 +52,7 @@ struct FilterOptions: ParsableArguments, Sendable {
       modalities: Self.split(modality), planes: planes, bodyParts: Self.split(bodyPart),
       sexes: sexes, sites: site, collections: collection, patients: patient, names: study,
       labels: labels, ages: try age.map(Self.ages), since: try Self.date(since, of: "--since"),
-      until: try Self.date(until, of: "--until"), text: text.joined(separator: " "))
+      until: try Self.date(until, of: "--until"), text: text.joined(separator: ", "))
   }
 
   private static func split(_ texts: [String]) -> [String] {

@@ -15,7 +15,12 @@ struct ListCommand: ClusterCommand {
       study, e series, f file. --uids shows those of patients and studies. Readers see all that \
       their site may open, and uploaders what it has stored.
 
+      --text finds what a report affirms, and quotes that clause. The words of a finding must \
+      share a clause. Commas separate findings, 'or' joins alternatives, and 'no X' excludes the \
+      series that affirm X. Quotation marks find exactly these words, also if they are denied.
+
       EXAMPLE
+        sfmedir ls --text 'left effusion, no pneumothorax'
         sfmedir ls --modality CT --text nodule
         sfmedir ls --label diagnosis=glioma --age 40-59
         sfmedir ls --patient 4711 --files
@@ -24,7 +29,8 @@ struct ListCommand: ClusterCommand {
       JSON: all series, each as a line {"type":"series"} with series_id, study_id, patient_id, \
       image_id and central_image_id (both its central file), site, collections, files, slices, \
       bytes, modality, plane, patient, labels, description, body_part, age, sex, study_date, \
-      accession, study_uid, series_uid, and then a line {"type":"image"} for each of its files \
+      accession, study_uid, series_uid, with --text clauses and searched_literally, and then a \
+      line {"type":"image"} for each of its files \
       with image_id, series_id, study_id, patient_id, site, file_name, format, width, height, \
       frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
@@ -85,11 +91,11 @@ struct ListCommand: ClusterCommand {
     ]
     counts.add(to: &summary)
     output.emit(summary)
-    let text = try filters.filter().text
     if !listed.files.isEmpty {
       output.print(Self.table(listed.files, fullIDs: fullIds))
     } else if !listed.series.isEmpty {
-      output.print(Self.table(listed.series, searched: text, withUIDs: uids, fullIDs: fullIds))
+      output.print(Self.table(listed.series, withUIDs: uids, fullIDs: fullIds))
+      if let warning = QueryRemarks.literalWarning(listed.series) { output.remark(warning) }
     }
     if counts.files == 0, !filters.isEmpty {
       output.print("no series matches all filters; leave one out, or see 'sfmedir ls --all'")
@@ -197,7 +203,7 @@ struct ListCommand: ClusterCommand {
   }
 
   static func table(
-    _ series: [SeriesEntry], searched text: String, withUIDs: Bool, fullIDs: Bool = false
+    _ series: [SeriesEntry], withUIDs: Bool, fullIDs: Bool = false
   ) -> Table {
     func shown(_ id: [UInt8]) -> String { fullIDs ? id.hex : id.shortID }
     // Within a day the catalogue has no useful order.
@@ -226,7 +232,7 @@ struct ListCommand: ClusterCommand {
         entry.slices > 0 ? "\(entry.slices)" : "-",
         place(of: file, in: entry.collections), withUIDs ? shown(file.patientID) : "",
         withUIDs ? shown(file.studyID) : "", names.accession, names.studyUid, names.seriesUid,
-        CaseLine.labels(entry.applyingLabels, searched: text),
+        CaseLine.labels(of: entry),
       ])
     }
     return table.withoutEmptyColumns

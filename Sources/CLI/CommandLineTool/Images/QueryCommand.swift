@@ -22,14 +22,19 @@ struct QueryCommand: ClusterCommand {
       none. The filters are those of 'sfmedir ls', and apply before the ranking.
 
       Four terms describe the similarity in appearance: same picture, very alike, alike, hardly \
-      alike. --region orders the results by a part of the picture, such as a finding; the terms \
-      still describe the whole. --by-code lets the masters compare hash codes; the distance is \
-      then the number of different bits.
+      alike. --by-code lets the masters compare hash codes; the distance is then the number of \
+      different bits.
 
       The search learns from the labels of stored pictures. What it has learned from one key is a \
-      head; the reply names the one that it has used. If a query looks manipulated, the command \
-      warns and ranks as with --robust: only by the network that was trained against attacks. \
-      --by-code, --robust, --head and --no-head exclude each other, and the first two --region.
+      head. The results are then grouped by the plausible values, each with its nearest cases.
+
+      --like and --unlike steer the search by examples, such as earlier results: an id or a file, \
+      with :FRAME for another frame than the middle one. --region looks for a part of the picture: \
+      first among the boxes of 'sfmedir label --box', then anywhere. Both replace the groups.
+
+      If a query looks manipulated, the command warns and ranks as with --robust: only by the \
+      network that was trained against attacks. --by-code, --robust, --head and --no-head exclude \
+      each other, and the first three --region.
 
       --out writes the originals as RANK-sSIMILARITY-ID-NAME (with --by-code as \
       RANK-dDISTANCE-ID-NAME), byte for byte as their owners stored them. It never overwrites \
@@ -42,12 +47,14 @@ struct QueryCommand: ClusterCommand {
         sfmedir query case.dcm -k 5 --out similar/ --montage similar.png
         sfmedir query series/ --text nodule --age 50-
         sfmedir query case.png --region 120,80,40,40
+        sfmedir query case.png --like f80c11d7e95a --unlike f3b2a90c41de
         sfmedir query case.dcm --open
 
       JSON: a line {"type":"result"} for each result with rank, likeness and similarity (0 to 100; \
       with --by-code: distance), image_id, series_id, study_id, patient_id, site, frame (from 0), \
       slice (from 1), slices, modality, plane, patient, labels, file_name, format, width, height, \
-      frames, file_bytes, dicom, with --out path, and error if the original is missing; then one \
+      frames, file_bytes, dicom, group, with --region matched_box and matched_label, with --text \
+      clauses and searched_literally, with --out path, and error if the original is missing; then one \
       {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
       ranked_images, stored_images, images_to_recode, images_to_embed, unreadable_pictures, \
       index_problem, montage, seconds. With --open only one line {"type":"page"} with link, \
@@ -78,16 +85,20 @@ struct QueryCommand: ClusterCommand {
       "Compare only this part of the picture, in pixels.", valueName: "x,y,width,height"))
   var region: String?
 
+  @Option(help: ArgumentHelp("Find more like this one; repeatable.", valueName: "example"))
+  var like: [String] = []
+  @Option(help: ArgumentHelp("Find fewer like this one; repeatable.", valueName: "example"))
+  var unlike: [String] = []
   @Flag(help: "Compare hash codes on the masters, as in the paper.") var byCode = false
 
   @Flag(help: "Rank without the encoder, which a manipulated query can mislead.") var robust = false
 
   @Option(
     help: ArgumentHelp(
-      "Rank with the head of this label (default: by the query).", valueName: "key"))
+      "Group by this label (default: by the query).", valueName: "key"))
   var head: String?
 
-  @Flag(help: "Rank without what was learned from labels.") var noHead = false
+  @Flag(help: "List the nearest cases, without groups.") var noHead = false
 
   @Flag(help: "List all series, including several of one patient.") var everySeries = false
 
@@ -121,6 +132,9 @@ struct QueryCommand: ClusterCommand {
     if [byCode, robust, head != nil, noHead].count(where: { $0 }) > 1 {
       throw ValidationError("--by-code, --robust, --head and --no-head exclude each other")
     }
+    if byCode || head != nil, region != nil || !(like + unlike).isEmpty {
+      throw ValidationError("--by-code and --head take no --region, --like or --unlike")
+    }
     if robust, region != nil {
       throw ValidationError("--region needs the encoder, which --robust omits")
     }
@@ -147,16 +161,22 @@ struct QueryCommand: ClusterCommand {
     if let out { try OutputPaths.makeImageFolder(out) }
     try OutputPaths.check([montage], inputs: [source.name])
     let user = try await connection.remote(.imageUser, output)
+    let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
     if case .stored(.id) = source, let prefix = IDPrefix(query) {
-      let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
       source = .stored(.id(try await complete(prefix)))
     }
-    let header = QueryImagesHeader(
+    var header = QueryImagesHeader(
       count: UInt32(count), withFiles: out != nil, maximumAgeMilliseconds: age.milliseconds,
       byCode: byCode, region: try chosenRegion(), everySeries: everySeries,
       filter: filters.isEmpty ? nil : try filters.filter(), anyKind: anyKind,
       frameNumber: UInt32(frame ?? 0), withPreviews: montage != nil, robust: robust,
       withoutHead: noHead, head: head.map(Label.key) ?? "", otherPatients: otherPatients)
+    for text in like {
+      header.like.append(try await SimilarityQuery.example(text, at: user, complete))
+    }
+    for text in unlike {
+      header.unlike.append(try await SimilarityQuery.example(text, at: user, complete))
+    }
     let search = SimilarityQuery(user, header)
     if open {
       try await search.link(to: source).show(on: output)
@@ -206,20 +226,25 @@ struct QueryCommand: ClusterCommand {
       output.print(
         filters.isEmpty ? "no cases found" : "no series matches all filters; leave one out")
     } else {
-      output.print(QueryAnswer.table(results, searched: filters.text.joined(separator: " ")))
+      output.print(QueryAnswer.table(results, groupedBy: querySummary.head?.key))
       output.print(QueryRemarks.note(querySummary))
       if region != nil, !querySummary.remarks.contains(.regionIgnored) {
-        output.print("Ordered by the region. The comparison describes the whole pictures.")
+        output.print(
+          "Ordered by the region, marked findings first. The comparison describes the whole pictures."
+        )
       }
     }
     if let note = QueryRemarks.ownKind(querySummary) { output.print(note) }
     for warning in QueryRemarks.warnings(querySummary, of: name) { output.remark(warning) }
+    if let warning = QueryRemarks.literalWarning(results.compactMap(\.result.series)) {
+      output.remark(warning)
+    }
     output.fail(items: problems.compactMap(\.failure))
     if let montage { output.print("montage: \(printable(montage))") }
     var summary: JSONObject = [
       "type": "summary", "results": JSONValue(results.count),
       "problems": JSONValue(problems.count), "seconds": JSONValue(seconds),
-      "remarks": .array(querySummary.remarks.map { .string(QueryRemarks.key($0)) }),
+      "remarks": .array(querySummary.remarks.map { .string($0.key) }),
     ]
     summary["images_to_recode"] = JSONValue(querySummary.filesToRecode)
     if !querySummary.byCode {

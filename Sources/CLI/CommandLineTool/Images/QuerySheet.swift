@@ -16,13 +16,7 @@ extension CaseSheet {
       image: picture, title: Self.caption([name]), note: "",
       detail: Self.caption([CaseLine.kind(metadata), CaseLine.patient(metadata)]))
     query.band = "QUERY"
-    // The region is in pixels of the whole picture.
-    func scaled(_ length: UInt32) -> Int {
-      Int(length) * picture.width / max(1, Int(metadata.width))
-    }
-    query.region = header.region.map {
-      Region(x: scaled($0.x), y: scaled($0.y), width: scaled($0.width), height: scaled($0.height))
-    }
+    query.region = Self.region(header.region, of: metadata, in: picture)
     var notes = QueryRemarks.warnings(summary, of: printable(name))
     if answers.isEmpty { notes.append("No results.") }
     if answers.count > Self.maximumCases {
@@ -37,16 +31,31 @@ extension CaseSheet {
     let diagnoses = answer.labels.filter { $0.key == Label.diagnosis }.map(\.value)
     let otherLabels = answer.labels.filter { $0.key != Label.diagnosis }.text
     let description = CaseLine.description(answer.metadata, files: answer.result.series?.files ?? 1)
+    let picture = ShownImage(answer.result.preview)
     var card = Card(
-      image: ShownImage(answer.result.preview),
+      image: picture,
       title: caption(answer.labels.isEmpty ? [description] : diagnoses + [otherLabels]),
       note: answer.comparison,
       detail: caption([CaseLine.patient(answer.metadata)]))
     // Unlike the cases for a PACS, a result may belong to the query's patient.
     let slice = answer.slice.isEmpty ? "" : "slice \(answer.slice)"
     card.band = "\(answer.result.rank).  " + caption([CaseLine.kind(answer.metadata), slice])
+    card.region = region(answer.result.part?.box, of: answer.metadata, in: picture)
     card.placeholder = "Not available"
     return card
+  }
+
+  /// - Parameter box: in pixels of the whole picture.
+  private static func region(_ box: PictureRegion?, of file: FileMetadata, in preview: ShownImage?)
+    -> Region?
+  {
+    guard let box, let preview else { return nil }
+    func scaled(_ length: UInt32) -> Int { Int(length) * preview.width / max(1, Int(file.width)) }
+    let x = min(scaled(box.x), preview.width - 1)
+    let y = min(scaled(box.y), preview.height - 1)
+    return Region(
+      x: x, y: y, width: min(scaled(box.width), preview.width - x),
+      height: min(scaled(box.height), preview.height - y))
   }
 
   private static func caption(_ parts: [String]) -> String {

@@ -113,7 +113,7 @@ struct UploadReport {
       CaseLine.add(ids: reply.subjectIDs, to: &line)
       line["sealed_bytes"] = JSONValue(reply.sealedBytes)
       line["shadow_bytes"] = JSONValue(reply.shadowBytes)
-      line["remarks"] = .array(reply.remarks.map { .string(QueryRemarks.key($0)) })
+      line["remarks"] = .array(reply.remarks.map { .string($0.key) })
       if let note = Self.note(on: reply) { line["remark"] = .string(note) }
     case .alreadyStored(let reply):
       line["status"] = "already_stored"

@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import DevCluster
 import Enrollment
+import Inference
 import Terminal
 
 struct ModelFetchCommand: ToolCommand {
@@ -13,22 +14,28 @@ struct ModelFetchCommand: ToolCommand {
       SHA-256, and converts it. Without a network, name a folder with its config.json and \
       model.safetensors. The model must have the layout of DINOv2 or of a plain ViT.
 
+      A URL names a model on your own inference server, such as Triton, KServe or MLServer. The \
+      file then has only its address and its fingerprint. That server sees the pixels of all key \
+      slices and queries (docs/search.md).
+
       'sfmedir dev up' finds the default file by itself. In a real cluster, set 'encoder' in the \
       configuration of owners and users (docs/change-the-model.md).
 
       EXAMPLE
         sfmedir admin model fetch
         sfmedir admin model fetch google/vit-base-patch16-224 --out vit.safetensors
+        sfmedir admin model fetch https://gpu.example/v2/models/chest --out chest.json
 
       JSON: one line {"type":"encoder"} with path, name, version, size_bytes.
 
       Exit codes: 0 done; 65 wrong digest or invalid model; 66 no such folder; 69 the download \
-      failed.
+      failed, or the server does not answer.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
 
-  @Argument(help: "A name on the hub, or a folder.", completion: .directory)
+  @Argument(
+    help: "A name on the hub, a folder, or the URL of a served model.", completion: .directory)
   var source = EncoderSource.standardName
 
   @Option(
@@ -41,7 +48,39 @@ struct ModelFetchCommand: ToolCommand {
       "The digest of model.safetensors (default: the published one).", valueName: "hex"))
   var sha256: String?
 
+  func validate() throws {
+    guard ServedEncoder.isURL(source), out == nil || sha256 != nil else { return }
+    throw ValidationError("a URL needs --out, and takes no --sha256")
+  }
+
+  private func describeServer(in path: String, _ output: Output) async throws -> ExitStatus {
+    let server: ServedEncoder
+    do {
+      server = try await blocking { [source] in try ServedEncoder(url: source) }
+    } catch let error as InferenceError {
+      guard case .unreachable = error else { throw CommandFailure(.badInput, "\(error)") }
+      throw CommandFailure(
+        .unavailable, printable("\(error)"), advice: "check the URL and the server's log")
+    }
+    let file = try AtomicFile(path, mode: 0o644)
+    try file.write(server.file)
+    try file.commit(replacing: true)
+    output.emit([
+      "type": "encoder", "path": .string(path), "name": .string(server.name),
+      "version": .string(server.version), "size_bytes": JSONValue(server.file.count),
+    ])
+    output.print("encoder \(server.name): takes pictures of \(server.side) x \(server.side) pixels")
+    output.print(
+      "\(printable(path)): version \(server.version.prefix(16)); name this file as 'encoder' of"
+        + " all owners and users")
+    if !source.hasPrefix("https://") {
+      output.remark("warning: with http://, pictures reach the server unencrypted")
+    }
+    return .success
+  }
+
   func execute(_ output: Output) async throws -> ExitStatus {
+    if let out, ServedEncoder.isURL(source) { return try await describeServer(in: out, output) }
     let path = out ?? EncoderSource.cachedPath
     let model = try await EncoderSource.fetch(source, digest: sha256, to: path, output)
     output.emit([

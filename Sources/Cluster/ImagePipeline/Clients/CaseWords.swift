@@ -1,3 +1,4 @@
+import Base
 import Messages
 
 /// The words by which tables, montages, the summary picture and the page describe a case.
@@ -22,5 +23,34 @@ extension SeriesFilter {
   public var kind: String {
     [planes, modalities].map { $0.filter { !$0.isEmpty }.joined(separator: " or ") }
       .filter { !$0.isEmpty }.joined(separator: " ")
+  }
+}
+
+extension PictureRemark {
+  /// Its name in JSON.
+  public var key: String {
+    switch self {
+    case .nothingAlike: "nothing_alike"
+    case .mayBeManipulated: "may_be_manipulated"
+    case .noEncoder: "no_encoder"
+    case .encoderFailed: "encoder_failed"
+    case .regionIgnored: "region_ignored"
+    case .exampleIgnored: "example_ignored"
+    case .nearlyConstant: "nearly_constant"
+    default: "remark_\(rawValue)"
+    }
+  }
+}
+
+extension QueryExample {
+  /// "ID", or "ID:FRAME".
+  public var text: String { frameNumber == 0 ? id.hex : "\(id.hex):\(frameNumber)" }
+
+  /// Separates the frame from the rest of such a text.
+  public static func split(_ text: String) -> (name: String, frameNumber: UInt32) {
+    guard let colon = text.lastIndex(of: ":"), let frame = UInt32(text[colon...].dropFirst()) else {
+      return (text, 0)
+    }
+    return (String(text[..<colon]), frame)
   }
 }

@@ -59,3 +59,21 @@ extension SubjectLevel {
     self = level
   }
 }
+
+extension SeriesEntry {
+  /// Adds why the series has matched the words of a filter.
+  package func addClauses(to object: inout JSONObject) {
+    if !clauses.isEmpty { object["clauses"] = JSONValue(clauses) }
+    if searchedLiterally { object["searched_literally"] = true }
+  }
+}
+
+extension QueryResult {
+  /// Adds its group, and the part that has matched a region.
+  package func addReasons(to object: inout JSONObject) {
+    object["group"] = .string(group)
+    guard let part, let box = part.box else { return }
+    object["matched_box"] = .array(box.numbers.map { JSONValue($0) })
+    object["matched_label"] = .string(part.key.isEmpty ? "" : "\(part.key)=\(part.value)")
+  }
+}

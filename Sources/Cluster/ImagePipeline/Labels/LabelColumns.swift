@@ -75,7 +75,9 @@ struct LabelColumns {
     guard frame == nil && box == nil || level ?? .file == .file else {
       throw TableError(line: line.line, "only a label of a file can have a frame or a box")
     }
-    let labels = labels(of: line).map {
+    // A table that has only boxes marks findings without naming them.
+    let unnamed = labelling.isEmpty && box != nil ? [Label(key: "finding", value: "marked")] : []
+    let labels = (labels(of: line) + unnamed).map {
       layout == .exact
         ? Label(key: $0.key, value: $0.value, frameNumber: frame ?? 0, box: box)
         : $0.placed(frameNumber: frame ?? 0, box: box)

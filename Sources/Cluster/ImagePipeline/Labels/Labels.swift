@@ -34,6 +34,17 @@ extension Label {
   /// Whether the label marks a frame or a part of one.
   public var hasPlace: Bool { frameNumber > 0 || box != nil }
 
+  /// Whether it has a box on a frame that the file has.
+  public func isBox(on file: FileMetadata) -> Bool {
+    box != nil && frameNumber <= max(1, file.frames)
+  }
+
+  /// The marked frame, from 0. A box without a frame lies on the middle one.
+  public func frame(of file: FileMetadata) -> UInt32 {
+    frameNumber > 0
+      ? frameNumber - 1 : UInt32(file.frameGeometry?.middles.first ?? Int(file.frames / 2))
+  }
+
   /// The same label, as one of a level.
   public func at(_ level: SubjectLevel) -> Label {
     var label = self

@@ -1,3 +1,4 @@
+import Base
 import Dicom
 import Messages
 
@@ -14,10 +15,30 @@ public enum KeySlices {
     SeriesGeometry(places).keySlices(leastDescribed...maximum).map(UInt32.init)
   }
 
-  /// The middle file of a series, if it has no descriptor. An object knows only its own middle.
-  public static func undescribedMiddle(among objects: [CaseView]) -> (
-    object: CaseView, file: UInt32
-  )? {
+  /// The first slices of an object on which a person has drawn a box.
+  public static func marked(in object: CaseView) -> [PictureIndex] {
+    let common = object.summary.common ?? FileMetadata()
+    let all = object.record.files.filter { !object.hidden.contains($0.number) }.flatMap { file in
+      object.storedLabels(of: FileID(file.fileID)).filter { $0.isBox(on: common) }
+        .map { PictureIndex(file: file.number, frame: $0.frame(of: common)) }
+    }
+    return Array(Set(all).sorted().prefix(maximum / 2))
+  }
+
+  /// A slice of a series that needs a descriptor: its middle one, or else a marked one.
+  public static func undescribed(among objects: [CaseView]) -> (CaseView, PictureIndex)? {
+    if let middle = undescribedMiddle(among: objects) { return middle }
+    for object in objects {
+      let described = object.record.pictures.map(\.index)
+      if let index = marked(in: object).first(where: { !described.contains($0) }) {
+        return (object, index)
+      }
+    }
+    return nil
+  }
+
+  /// An object knows only its own middle.
+  private static func undescribedMiddle(among objects: [CaseView]) -> (CaseView, PictureIndex)? {
     let files = objects.flatMap { object in
       zip(UInt32(0)..., object.summary.filePlaces).filter { !object.hidden.contains($0.0) }
         .map { (object: object, number: $0, place: $1) }
@@ -25,7 +46,7 @@ public enum KeySlices {
     guard let middle = SeriesGeometry(files.map(\.place)).middles.first.map({ files[$0] }),
       !middle.object.record.pictures.contains(where: { $0.file == middle.number })
     else { return nil }
-    return (middle.object, middle.number)
+    return (middle.object, PictureIndex(file: middle.number, frame: 0))
   }
 
   /// - Parameter isAlone: no other object of the series needs a common origin.
@@ -75,6 +96,11 @@ public enum KeySlices {
         .keySlices(1...maximum, among: Set(described.keys), keeping: embedded)
       for slice in slices.compactMap({ described[$0] }) { chosen[slice.object].append(slice.index) }
     }
-    return chosen.map { $0.sorted() }
+    return zip(objects, chosen).map { object, spaced in
+      let marked = marked(in: object).filter(object.record.pictures.map(\.index).contains)
+      let others = spaced.filter { !marked.contains($0) }
+      let count = min(others.count, maximum - marked.count)
+      return (marked + (0..<count).map { others[$0 * others.count / count] }).sorted()
+    }
   }
 }

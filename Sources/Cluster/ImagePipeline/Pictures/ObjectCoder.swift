@@ -48,15 +48,16 @@ public struct ObjectCoder: Sendable {
     }
   }
 
-  /// Adds a picture for a file of one frame. Throws ``Unreadable`` if the file is.
-  public func describing(_ file: UInt32, by model: HashModel, keys: KeyRing) async throws
+  /// Adds a picture for a frame. Throws ``Unreadable`` if the file is.
+  public func describing(_ index: PictureIndex, by model: HashModel, keys: KeyRing) async throws
     -> RecodedObject
   {
-    let found = try await read(file, ReadJob(.listed, frames: [0], model: model)).picture
+    let found = try await read(index.file, ReadJob(.listed, frames: [index.frame], model: model))
+      .picture
     guard let description = found.description else { throw Unreadable.crashed }
     let cipher = view.pictureCipher()
     var picture = try cipher.picture(
-      at: PictureIndex(file: file, frame: 0), as: description, by: model, keys: keys)
+      at: index, as: description, by: model, keys: keys)
     cipher.change(&picture) { $0.encoder = view.record.coding.encoder }
     return RecodedObject(
       objectID: view.id.bytes, previousDigest: view.record.revision, pictures: [picture], adds: true
@@ -66,19 +67,29 @@ public struct ObjectCoder: Sendable {
   /// Gives the key slices embeddings and regions, and takes them from all other pictures.
   ///
   /// A frame that cannot be decoded gets no embedding, so that it does not stay in the backlog.
-  public func embedded(_ keySlices: [PictureIndex], by encoder: EncoderModel) async throws
+  public func embedded(_ keySlices: [PictureIndex], by encoder: PictureEncoder) async throws
     -> RecodedObject
   {
     var found: [PictureIndex: (embedding: [UInt8], regions: [UInt8])] = [:]
     for (file, frames) in Self.frames(of: keySlices) {
-      let job = ReadJob(.listed, frames: frames, withEncoderInputs: true)
-      for picture in try await read(file, job).pictures {
-        guard
-          let encoded = try await readers.encode(
-            picture.encoderInput, with: encoder, for: nil, inBackground: true)
-        else { throw EncoderError.uselessOutput }
+      let content = try await files(file)
+      func pictures(asShown: Bool) async throws -> [Reading.Picture] {
+        let job = ReadJob(
+          .listed, frames: frames, encoderSide: encoder.side, encodesAsShown: asShown)
+        return try await readers.read(content, job, for: nil, inBackground: true).pictures
+      }
+      // Boxes lie on the picture that people see. A DICOM picture may be compared turned.
+      let shown = view.summary.common?.dicom == nil ? [] : try await pictures(asShown: true)
+      for picture in try await pictures(asShown: false) {
+        let whole = try await encoder.encode(stored: picture.encoderInput, by: readers)
+        var parts = whole
+        if let input = shown.first(where: { $0.frame == picture.frame })?.encoderInput,
+          input != picture.encoderInput, whole.hasPatches
+        {
+          parts = try await encoder.encode(stored: input, by: readers)
+        }
         found[PictureIndex(file: file, frame: picture.frame)] =
-          (encoded.embedding.bytes, PatchCells(encoded).bytes)
+          (whole.embedding.bytes, PatchCells(parts).bytes)
       }
     }
     let cipher = view.pictureCipher()

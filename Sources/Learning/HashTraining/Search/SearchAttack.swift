@@ -18,12 +18,28 @@ struct SearchAttack: Sendable {
   /// Larger pictures are scaled down first.
   private static let largestSide = 256
 
-  /// Nil without an encoder.
+  /// Nil without an embedded encoder.
   init?(on database: SearchDatabase) throws {
-    guard let encoder = database.networks.encoder else { return nil }
+    guard let encoder = database.networks.encoder?.model else { return nil }
     self.database = database
     file = try ModelFile(safetensors: database.networks.model.file)
     transformer = TransformerGradient(encoder)
+  }
+
+  /// Writes the attempts for a replay against real daemons.
+  private func keep(_ attempts: [QueryPicture], of row: SearchManifest.Row) throws {
+    guard let cache = database.networks.cache else { return }
+    let original = try Runtime.disk.read(row.path, maximumBytes: 1 << 30)
+    let folder = "\(cache)/attacks/\(sha256(original).hex)"
+    try Runtime.disk.createDirectories(folder, mode: 0o700)
+    for (number, attempt) in attempts.enumerated() {
+      let image = ShownImage(planes: attempt.planes)
+      let file =
+        image.channels == 1
+        ? PngEncoder.encode(attempt.measured)
+        : PngEncoder.encode(rgb: image.eightBitSamples, width: image.width, height: image.height)
+      try Runtime.disk.write(file, to: "\(folder)/\(number).png")
+    }
   }
 
   func figures(for number: Int) throws -> [SearchEvaluation.Figure: Double] {
@@ -77,6 +93,7 @@ struct SearchAttack: Sendable {
         attempts.append((values, try database.networks.describe(picture(values))))
       }
     }
+    try keep(attempts.map { picture($0.values) }, of: row)
     let guarded = attempts.map { precision($0.query, .withLabels) }
     return [
       .attackClean: guarded[0].0, .attackRobustClean: robust[0], .attackRobust: robust[best],

@@ -14,6 +14,7 @@ struct SearchDatabase: Sendable {
     let digest: [UInt8]
     let embedding: Embedding?
     let cells: PatchCells?
+    let size: RegionQuery.Size
   }
 
   /// How a query is ranked.
@@ -26,7 +27,7 @@ struct SearchDatabase: Sendable {
   private(set) var stored: [Described] = []
   /// By set. Nil if it has too few labels.
   private(set) var heads: [Head?] = []
-  /// The frame of an entry is the number of its row, and its series that of its set.
+  /// The frame and the series of an entry are the number of its row.
   private var pictures = DescriptorSet()
 
   init(
@@ -53,7 +54,7 @@ struct SearchDatabase: Sendable {
         .init(
           object: image, frame: UInt32(rows.count), descriptor: picture.query.descriptor,
           patient: row.patient,
-          place: SeriesPlace(series: UInt32(row.set)), embedding: picture.embedding))
+          place: SeriesPlace(series: UInt32(rows.count)), embedding: picture.embedding))
       rows.append(row)
       stored.append(picture)
     }
@@ -79,9 +80,45 @@ struct SearchDatabase: Sendable {
   func search(
     _ query: Described, _ ranking: Ranking, besides patient: UInt64, isGuarded: Bool = true
   ) -> Search.Result {
-    var scope = SearchScope()
+    search(query, ranking, 10, oneFor: .patient, in: scope(besides: patient), isGuarded: isGuarded)
+  }
+
+  func scope(besides patient: UInt64? = nil, where admits: ((SearchManifest.Row) -> Bool)? = nil)
+    -> SearchScope
+  {
+    let series = admits.map { admits in
+      rows.indices.filter { admits(rows[$0]) }.reduce(into: SeriesSet()) { $0.insert(UInt32($1)) }
+    }
+    var scope = SearchScope(series: series)
     scope.omittedPatient = patient
-    return search(query, ranking, 10, oneFor: .patient, in: scope, isGuarded: isGuarded)
+    return scope
+  }
+
+  /// The next ten patients, after a reader has marked these results without a mistake.
+  func search(for number: Int, marking marked: Search.Result) -> [Match] {
+    let examples = marked.matches.map { match in
+      let picture = stored[Int(match.frame)]
+      return Feedback.Example(
+        descriptor: picture.query.descriptor, embedding: picture.embedding,
+        isLiked: rows[Int(match.frame)].label == rows[number].label)
+    }
+    let patients = Set(marked.matches.map(\.patient))
+    let refined = Search(
+      pictures, for: stored[number].query, in: scope(besides: rows[number].patient)
+    )
+    .refined(
+      by: examples, units: 10, of: .patient,
+      encoded: marked.usesEmbeddings ? encoded(stored[number]) : nil)
+    return ResultUnit.patient.first(10, of: refined.filter { !patients.contains($0.patient) })
+  }
+
+  private func encoded(_ query: Described, head: Head? = nil) -> Search.Encoded? {
+    let usual: Search.Weighting = networks.encoder?.model == nil ? .embeddings : .both
+    return query.embedding.map {
+      Search.Encoded(
+        $0, spread: networks.spread,
+        weighting: head?.ranksByDescriptors == true ? .descriptors : usual)
+    }
   }
 
   func search(
@@ -89,12 +126,30 @@ struct SearchDatabase: Sendable {
     in scope: SearchScope = SearchScope(),
     isGuarded: Bool = true
   ) -> Search.Result {
-    let encoded = (ranking == .robust ? nil : query.embedding).map {
-      Search.Encoded(
-        $0, spread: networks.spread, head: ranking == .withLabels ? head(for: query) : nil)
+    let head = ranking == .withLabels ? head(for: query) : nil
+    let encoded = ranking == .robust ? nil : encoded(query, head: head)
+    func nearest(in scope: SearchScope, isGuarded: Bool) -> Search.Result {
+      Search(pictures, for: query.query, in: scope).nearest(
+        count, oneFor: unit, encoded: encoded, isGuarded: isGuarded)
     }
-    return Search(pictures, for: query.query, in: scope).nearest(
-      count, oneFor: unit, encoded: encoded, isGuarded: isGuarded)
+    var result = nearest(in: scope, isGuarded: isGuarded)
+    guard let head, let encoded, result.usesEmbeddings else { return result }
+    let values = head.ranksByDescriptors ? [] : head.plausibleValues(for: encoded.embedding)
+    let groups = values.prefix(Differential<Match>.maximumGroups).map { value in
+      let labelled = self.scope(besides: scope.omittedPatient) {
+        $0.isLabelled && $0.label == Int(value)
+      }
+      return (value, nearest(in: labelled, isGuarded: false).matches)
+    }
+    let differential = Differential(nearest: result.matches) { match in
+      let row = rows[Int(match.frame)]
+      return .init(
+        unit: unit.name(of: match),
+        value: row.isLabelled ? head.knownValue(among: ["\(row.label)"]) : nil,
+        isCopy: match.isCopy, standsOut: match.standsOut)
+    }
+    result.matches = differential.places(count, among: groups).prefix(count).map(\.item)
+    return result
   }
 
   /// The share of the results that have the class of a picture.
@@ -128,27 +183,58 @@ struct SearchDatabase: Sendable {
 
 /// The hash network, and perhaps an encoder.
 package struct SearchNetworks: Sendable {
+  package struct Encoder: Sendable {
+    package let name: String
+    let version: String
+    let side: Int
+    let spread: Double
+    let encode: @Sendable ([UInt8]) throws -> EncodedPicture?
+    /// Nil for an inference server.
+    package private(set) var model: EncoderModel?
+
+    package init(
+      name: String, version: String, side: Int, spread: Double,
+      encode: @escaping @Sendable ([UInt8]) throws -> EncodedPicture?
+    ) {
+      self.name = name
+      self.version = version
+      self.side = side
+      self.spread = spread
+      self.encode = encode
+    }
+
+    package init(_ model: EncoderModel) {
+      let network = VisionTransformer(model)
+      let sizes = model.configuration
+      self.init(
+        name: sizes.name, version: model.version, side: EncoderConfiguration.side,
+        spread: sizes.spread
+      ) {
+        EncodedPicture(tokens: network.tokens(of: $0), sizes)
+      }
+      self.model = model
+    }
+  }
+
   let model: HashModel
-  let encoder: EncoderModel?
-  private let transformer: VisionTransformer?
-  private let cache: String?
+  let encoder: Encoder?
+  let cache: String?
 
-  var spread: Double { encoder?.configuration.spread ?? 1 }
+  var spread: Double { encoder?.spread ?? 1 }
 
-  /// - Parameter cache: a folder that keeps embeddings for later runs.
-  package init(model: HashModel, encoder: EncoderModel?, cache: String?) {
-    (self.model, self.encoder, self.cache) = (model, encoder, cache)
-    transformer = encoder.map { VisionTransformer($0) }
+  /// - Parameter cache: a folder that keeps embeddings for later runs, and attacked pictures.
+  package init(model: HashModel, encoder: Encoder?, cache: String?) {
+    self.model = model
+    self.encoder = encoder
+    self.cache = cache
   }
 
   private func input(of picture: QueryPicture) -> [UInt8] {
-    ShownImage(planes: picture.planes).fitted(side: EncoderConfiguration.side)
+    ShownImage(planes: picture.planes).fitted(side: encoder?.side ?? EncoderConfiguration.side)
   }
 
-  func encode(_ picture: QueryPicture) -> EncodedPicture? {
-    transformer.flatMap {
-      EncodedPicture(tokens: $0.tokens(of: input(of: picture)), $0.configuration)
-    }
+  func encode(_ picture: QueryPicture) throws -> EncodedPicture? {
+    try encoder?.encode(input(of: picture))
   }
 
   func describe(_ picture: QueryPicture, caches: Bool = false) throws -> SearchDatabase.Described {
@@ -159,7 +245,7 @@ package struct SearchNetworks: Sendable {
         caches ? "\($0)/\(sha256(encoder.version.utf8 + input(of: picture)).hex)" : nil
       }
       bytes = path.flatMap { try? Runtime.disk.read($0, maximumBytes: 4096) } ?? []
-      if bytes.count != Embedding.count + PatchCells.byteCount, let encoded = encode(picture) {
+      if bytes.count != Embedding.count + PatchCells.byteCount, let encoded = try encode(picture) {
         bytes = encoded.embedding.bytes + PatchCells(encoded).bytes
         if let path { try Runtime.disk.write(bytes, to: path) }
       }
@@ -168,6 +254,7 @@ package struct SearchNetworks: Sendable {
       code: description.code, query: query,
       digest: sha256(description.canvas.samples.map { UInt8($0) }),
       embedding: Embedding(bytes: Array(bytes.prefix(Embedding.count))),
-      cells: PatchCells(bytes: Array(bytes.dropFirst(Embedding.count))))
+      cells: PatchCells(bytes: Array(bytes.dropFirst(Embedding.count))),
+      size: (picture.measured.width, picture.measured.height))
   }
 }

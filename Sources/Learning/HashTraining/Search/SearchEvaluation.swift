@@ -1,3 +1,4 @@
+import Base
 import Similarity
 
 /// How well a search finds similar cases. It is measured with the code of the user's daemon, but
@@ -6,11 +7,17 @@ package struct SearchEvaluation: Sendable {
   /// Each is a mean over queries. Precisions are the share of the query's class among the ten
   /// nearest other patients.
   package enum Figure: String, CaseIterable, Sendable {
-    case chance, robust, labels, alarms, changed, cropped, mirrored, region
+    case chance, robust, diagnoses, alarms, changed, cropped, mirrored, region
     case byCode = "by_code"
     case noLabels = "no_labels"
+    case firstRight = "first_right"
+    case truthAbsent = "truth_absent"
+    case wrongAgreement = "nine_wrong"
+    case nextTen = "next_ten"
+    case afterMarks = "after_marks"
+    case marked = "marked_findings"
+    case markedGeometry = "place_and_size"
     case otherSet = "other_set"
-    case alarmsWithLabels = "alarms_with_labels"
     case nothingAlike = "nothing_alike"
     case unknownNoticed = "unknown_noticed"
     case unknownAUROC = "unknown_auroc"
@@ -108,27 +115,41 @@ package struct SearchEvaluation: Sendable {
       .chance: database.chance(of: number), .byCode: database.precisionByCode(for: number),
       .robust: precision(database.search(query, .robust, besides: row.patient)),
       .selfFirst: first.map { isCopy($0, of: number) } == true ? 1 : 0,
-      .otherSet: Double(plain.matches.count { $0.series != row.set })
+      .otherSet: Double(plain.matches.count { database.rows[Int($0.frame)].set != row.set })
         / Double(max(1, plain.matches.count)),
     ]
+    let twenty = database.search(
+      query, .withoutLabels, 20, oneFor: .patient, in: database.scope(besides: row.patient))
+    figures[.nextTen] = database.precision(Array(twenty.matches.dropFirst(10)), for: number)
+    figures[.afterMarks] = database.precision(
+      database.search(for: number, marking: plain), for: number)
     guard query.embedding != nil else { return (figures, nil, nil) }
     (figures[.noLabels], figures[.alarms]) = (precision(plain), plain.mayBeManipulated ? 1 : 0)
     figures[.nothingAlike] = plain.hasNothingAlike ? 1 : 0
-    if database.heads[row.set] != nil {
-      let labelled =
-        database.head(for: query) == nil
-        ? plain : database.search(query, .withLabels, besides: row.patient)
-      (figures[.labels], figures[.alarmsWithLabels]) = (
-        precision(labelled), labelled.mayBeManipulated ? 1 : 0
-      )
-    }
+    if database.heads[row.set] != nil { figures.merge(differential(for: number)) { $1 } }
     guard setCount > 1 else { return (figures, plain.nearestEmbedding, nil) }
-    var others = SeriesSet()
-    for set in 0..<setCount where set != row.set { others.insert(UInt32(set)) }
     let absent = database.search(
-      query, .withoutLabels, 1, oneFor: .patient, in: SearchScope(series: others), isGuarded: false)
+      query, .withoutLabels, 1, oneFor: .patient, in: database.scope { $0.set != row.set },
+      isGuarded: false)
     figures[.unknownNoticed] = absent.hasNothingAlike ? 1 : 0
     return (figures, plain.nearestEmbedding, absent.nearestEmbedding)
+  }
+
+  /// The archive is the labelled part.
+  private func differential(for number: Int) -> Figures {
+    let row = database.rows[number]
+    let labelled = database.scope(besides: row.patient, where: \.isLabelled)
+    let labels = database.search(
+      database.stored[number], .withLabels, 10, oneFor: .patient, in: labelled
+    )
+    .matches.map { database.rows[Int($0.frame)].label }
+    let groups = Dictionary(grouping: labels) { $0 }
+    return [
+      .firstRight: labels.first == row.label ? 1 : 0,
+      .truthAbsent: groups[row.label] == nil ? 1 : 0,
+      .wrongAgreement: groups.contains { $0 != row.label && $1.count >= 9 } ? 1 : 0,
+      .diagnoses: Double(groups.count),
+    ]
   }
 
   private func isCopy(_ match: Match, of number: Int) -> Bool {
@@ -148,30 +169,43 @@ package struct SearchEvaluation: Sendable {
     }
   }
 
-  /// The share of results that have a finding too. No labels are used.
+  /// A search by the query's box: among unmarked pictures, and among the boxes of other patients.
   private func region(of number: Int) throws -> Figures {
-    let (row, query) = (database.rows[number], database.stored[number])
-    guard let box = row.box, let picture = try QueryPicture(path: row.path),
-      case let size = (picture.measured.width, picture.measured.height), box.fits(size),
-      let encoded = database.networks.encode(picture)
+    let row = database.rows[number]
+    let query = database.stored[number]
+    guard let box = row.box, box.fits(query.size), let picture = try QueryPicture(path: row.path)
     else { return [:] }
-    func share(_ matches: [Match]) -> Double {
-      Double(matches.count { database.rows[Int($0.frame)].box != nil })
-        / Double(max(1, matches.count))
-    }
+    let region = RegionQuery(box, of: query.size, in: try database.networks.encode(picture))
     let whole = database.search(query, .withoutLabels, besides: row.patient)
-    var scope = SearchScope()
-    scope.omittedPatient = row.patient
-    let candidates = database.search(
-      query, .withoutLabels, RegionQuery.candidates, oneFor: .picture, in: scope, isGuarded: false)
-    let sorted = RegionQuery(box, of: size, in: encoded).sorted(
-      candidates.matches.compactMap { match in
-        database.stored[Int(match.frame)].cells.map { (match, $0) }
-      })
-    let found =
-      whole.usesEmbeddings
-      ? ResultUnit.patient.first(10, of: sorted + whole.matches) : whole.matches
-    return [.region: share(found), .regionWithoutBox: share(whole.matches)]
+    func precision(_ matches: [Match]) -> Double {
+      database.precision(ResultUnit.patient.first(10, of: matches + whole.matches), for: number)
+    }
+    func candidates(where admits: ((SearchManifest.Row) -> Bool)?) -> [Match] {
+      database.search(
+        query, .withoutLabels, RegionQuery.candidates, oneFor: .picture,
+        in: database.scope(besides: row.patient, where: admits), isGuarded: false
+      ).matches
+    }
+    let marked = candidates { $0.box != nil }.filter { $0.likeness != .hardlyAlike }
+    func findings(withLooks: Bool) -> [Match] {
+      let distances = marked.map { match in
+        let other = database.stored[Int(match.frame)]
+        return region.distance(
+          to: database.rows[Int(match.frame)].box ?? box, of: other.size,
+          in: withLooks ? other.cells : nil)
+      }
+      return zip(distances, marked).filter { $0.0 < RegionQuery.unrelatedFrom }.sorted(by: <).map(
+        \.1)
+    }
+    let hasLooks = whole.usesEmbeddings && region.hasPatches
+    let parts = candidates(where: nil).compactMap { match in
+      database.stored[Int(match.frame)].cells.map { (match, $0) }
+    }
+    return [
+      .region: precision(hasLooks ? region.sorted(parts) : []), .regionWithoutBox: precision([]),
+      .marked: precision(findings(withLooks: hasLooks)),
+      .markedGeometry: precision(findings(withLooks: false)),
+    ]
   }
 
   /// The probability that a query whose kind is absent has the larger distance.

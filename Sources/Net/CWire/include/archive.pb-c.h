@@ -204,7 +204,7 @@ struct  Sfmedir__V1__SealedRow
    */
   ProtobufCBinaryData sealed;
   /*
-   * A SharedContent for sites with a grant, or empty. The own site does not get it.
+   * A SharedContent for sites with a grant, or empty. The own site gets it only in a sample.
    */
   ProtobufCBinaryData shared;
 };
@@ -406,7 +406,7 @@ struct  Sfmedir__V1__ObjectFile
    */
   ProtobufCBinaryData instance_token;
   /*
-   * 16 random bytes, from which its keys are derived. An answer has them with `sealed`.
+   * 16 bytes, from which its keys are derived. An answer has them with `sealed`.
    */
   ProtobufCBinaryData salt;
   /*

@@ -43,13 +43,21 @@ typedef enum _Sfmedir__V1__PictureRemark {
    */
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_MAY_BE_MANIPULATED = 3,
   /*
-   * The user's daemon has no encoder, or it has failed, so only descriptors were compared.
+   * The user's daemon has no encoder, so only descriptors were compared.
    */
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NO_ENCODER = 4,
   /*
    * The ranking has used no embeddings, so the whole picture was compared, not the region.
    */
-  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_REGION_IGNORED = 5
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_REGION_IGNORED = 5,
+  /*
+   * The encoder or its inference server has failed, so only descriptors were compared.
+   */
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_ENCODER_FAILED = 6,
+  /*
+   * An example is erased, withheld or no picture. The others were used.
+   */
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_EXAMPLE_IGNORED = 7
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PICTURE_REMARK)
 } Sfmedir__V1__PictureRemark;
 /*

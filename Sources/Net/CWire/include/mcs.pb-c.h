@@ -424,7 +424,8 @@ struct  Sfmedir__V1__SampleObjectsRequest
   ProtobufCBinaryData *object_ids;
   /*
    * Until the answer has this size, each object comes with all its descriptions and the beginning
-   * of a random file. The others come with the description of a random file.
+   * of a random file. The others come with the description of a random file, unless `whole_ids`
+   * names them.
    */
   uint64_t thorough_bytes;
   /*

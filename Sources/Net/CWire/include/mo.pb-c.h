@@ -842,8 +842,8 @@ struct  Sfmedir__V1__HeadStatus
   uint32_t classes;
   uint64_t pictures;
   /*
-   * The share of the same label among the nearest other patients, in a cross-validation by patient,
-   * in millionths.
+   * In a cross-validation by patient, in millionths: how often its first value is right, and how
+   * often that of one of the nearest other patients is.
    */
   uint32_t precision;
   uint32_t precision_without;
@@ -856,8 +856,8 @@ struct  Sfmedir__V1__HeadStatus
    */
   char *campaign;
   /*
-   * The labels show that descriptors alone are as good as both networks, so they rank. `precision`
-   * is then theirs.
+   * The hash network knows these classes, so the nearest cases form the groups. `precision` is
+   * then that of its ranking.
    */
   protobuf_c_boolean by_descriptors;
 };
@@ -916,10 +916,14 @@ struct  Sfmedir__V1__NodeStatusReply
    * The files with the codes of another model: an owner's own, or those in a user's index.
    */
   uint64_t files_to_recode;
+  /*
+   * Why the encoder's inference server cannot be used now, or empty.
+   */
+  char *encoder_problem;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0,NULL, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0,NULL, 0, (char *)protobuf_c_empty_string }
 
 
 typedef enum {
@@ -1045,10 +1049,14 @@ struct  Sfmedir__V1__HeadAnswer
   uint32_t queries;
   uint64_t precision;
   uint64_t precision_without;
+  /*
+   * The head's margin on these pictures, also a float64.
+   */
+  uint64_t margin;
 };
 #define SFMEDIR__V1__HEAD_ANSWER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_answer__descriptor) \
-    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0 }
+    , 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__TrainingAnswer

@@ -23,6 +23,7 @@ typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
 typedef struct Sfmedir__V1__ListedItem Sfmedir__V1__ListedItem;
 typedef struct Sfmedir__V1__ListSeriesReply Sfmedir__V1__ListSeriesReply;
 typedef struct Sfmedir__V1__Preview Sfmedir__V1__Preview;
+typedef struct Sfmedir__V1__QueryExample Sfmedir__V1__QueryExample;
 typedef struct Sfmedir__V1__QueryImagesHeader Sfmedir__V1__QueryImagesHeader;
 typedef struct Sfmedir__V1__QuerySummary Sfmedir__V1__QuerySummary;
 typedef struct Sfmedir__V1__QueryReply Sfmedir__V1__QueryReply;
@@ -116,7 +117,7 @@ struct  Sfmedir__V1__SeriesFilter
   uint32_t since;
   uint32_t until;
   /*
-   * Words that must all occur in descriptions, labels or reports. None has a special meaning.
+   * Findings that reports, labels or descriptions must affirm (docs/search.md#words).
    */
   char *text;
   /*
@@ -209,10 +210,19 @@ struct  Sfmedir__V1__SeriesEntry
    */
   size_t n_collections;
   char **collections;
+  /*
+   * The clauses of its reports that have matched the words of the filter.
+   */
+  size_t n_clauses;
+  char **clauses;
+  /*
+   * A report is in a language without word lists, so the filter has not understood its denials.
+   */
+  protobuf_c_boolean searched_literally;
 };
 #define SFMEDIR__V1__SERIES_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
-    , NULL, 0, 0, 0, 0,NULL, 0,NULL }
+    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0 }
 
 
 struct  Sfmedir__V1__ListSeriesRequest
@@ -310,6 +320,26 @@ struct  Sfmedir__V1__Preview
     , 0, 0, {0,NULL} }
 
 
+/*
+ * A picture that results should resemble, or should not.
+ */
+struct  Sfmedir__V1__QueryExample
+{
+  ProtobufCMessage base;
+  /*
+   * Of any level, as in QueryImagesHeader, or the 8 bytes of a kept query.
+   */
+  ProtobufCBinaryData id;
+  /*
+   * Counted from 1. 0: the middle one.
+   */
+  uint32_t frame_number;
+};
+#define SFMEDIR__V1__QUERY_EXAMPLE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_example__descriptor) \
+    , {0,NULL}, 0 }
+
+
 typedef enum {
   SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET = 0,
   SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_ID = 10,
@@ -375,6 +405,13 @@ struct  Sfmedir__V1__QueryImagesHeader
    * Omit the query's patient also for a file, and each patient who has the query's own picture.
    */
   protobuf_c_boolean other_patients;
+  /*
+   * At most 50 together. The results omit their patients, or with every_series their series.
+   */
+  size_t n_like;
+  Sfmedir__V1__QueryExample **like;
+  size_t n_unlike;
+  Sfmedir__V1__QueryExample **unlike;
   Sfmedir__V1__QueryImagesHeader__StoredCase stored_case;
   union {
     ProtobufCBinaryData id;
@@ -384,7 +421,7 @@ struct  Sfmedir__V1__QueryImagesHeader
 };
 #define SFMEDIR__V1__QUERY_IMAGES_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_images_header__descriptor) \
-    , 0, 0, 0, 0, 0, NULL, 0, NULL, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET, {0} }
+    , 0, 0, 0, 0, 0, NULL, 0, NULL, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET, {0} }
 
 
 /*
@@ -400,7 +437,7 @@ struct  Sfmedir__V1__QuerySummary
   size_t n_remarks;
   Sfmedir__V1__PictureRemark *remarks;
   /*
-   * The head that has ranked the results. Absent if none has.
+   * The head that has grouped the results. Absent if none has.
    */
   Sfmedir__V1__HeadStatus *head;
   /*
@@ -510,10 +547,18 @@ struct  Sfmedir__V1__QueryResult
   ProtobufCBinaryData series_id;
   ProtobufCBinaryData study_id;
   ProtobufCBinaryData patient_id;
+  /*
+   * The value of the head's label that this case illustrates. Empty: only its appearance counts.
+   */
+  char *group;
+  /*
+   * The part that has matched the query's region. It has a key if a person has marked it.
+   */
+  Sfmedir__V1__Label *part;
 };
 #define SFMEDIR__V1__QUERY_RESULT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_result__descriptor) \
-    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL, {0,NULL}, {0,NULL}, {0,NULL} }
+    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL, {0,NULL}, {0,NULL}, {0,NULL}, (char *)protobuf_c_empty_string, NULL }
 
 
 struct  Sfmedir__V1__GetFileRequest
@@ -872,6 +917,9 @@ void   sfmedir__v1__list_series_reply__init
 /* Sfmedir__V1__Preview methods */
 void   sfmedir__v1__preview__init
                      (Sfmedir__V1__Preview         *message);
+/* Sfmedir__V1__QueryExample methods */
+void   sfmedir__v1__query_example__init
+                     (Sfmedir__V1__QueryExample         *message);
 /* Sfmedir__V1__QueryImagesHeader methods */
 void   sfmedir__v1__query_images_header__init
                      (Sfmedir__V1__QueryImagesHeader         *message);
@@ -944,6 +992,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descri
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__query_example__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor;

@@ -95,9 +95,9 @@ struct  Sfmedir__V1__ReaderRequest
    */
   uint32_t preview_side;
   /*
-   * The reply's bulk begins with the encoder's input for each frame.
+   * Not 0: the reply's bulk begins with the encoder's input for each frame, a square of this side.
    */
-  protobuf_c_boolean with_encoder_inputs;
+  uint32_t encoder_side;
   /*
    * The version of the encoder that is sent or runs.
    */

@@ -315,6 +315,8 @@ public struct PictureRemark: WireEnum {
   public static let mayBeManipulated = PictureRemark(rawValue: 3)
   public static let noEncoder = PictureRemark(rawValue: 4)
   public static let regionIgnored = PictureRemark(rawValue: 5)
+  public static let encoderFailed = PictureRemark(rawValue: 6)
+  public static let exampleIgnored = PictureRemark(rawValue: 7)
 }
 
 public struct StoreReply: WireMessage, Equatable {
@@ -988,6 +990,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var filesToEmbed: UInt64 = 0
   public var heads: [HeadStatus] = []
   public var filesToRecode: UInt64 = 0
+  public var encoderProblem: String = ""
 
   public init() {}
   public init(
@@ -996,7 +999,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     problem: String = "", codeSpace: String = "", indexedFiles: UInt64 = 0, storedFiles: UInt64 = 0,
     indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "", encoderName: String = "",
     encoderVersion: String = "", filesToEmbed: UInt64 = 0, heads: [HeadStatus] = [],
-    filesToRecode: UInt64 = 0
+    filesToRecode: UInt64 = 0, encoderProblem: String = ""
   ) {
     self.node = node
     self.role = role
@@ -1016,6 +1019,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.filesToEmbed = filesToEmbed
     self.heads = heads
     self.filesToRecode = filesToRecode
+    self.encoderProblem = encoderProblem
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -1038,6 +1042,7 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&filesToEmbed, &c.files_to_embed)
     try a.copy(&heads, &c.heads, &c.n_heads)
     try a.copy(&filesToRecode, &c.files_to_recode)
+    try a.copy(&encoderProblem, &c.encoder_problem)
   }
 }
 
@@ -1172,11 +1177,12 @@ public struct HeadAnswer: WireMessage, Equatable {
   public var queries: UInt32 = 0
   public var precision: UInt64 = 0
   public var precisionWithout: UInt64 = 0
+  public var margin: UInt64 = 0
 
   public init() {}
   public init(
     pictures: [UInt32] = [], unlabelled: UInt64 = 0, withheld: UInt64 = 0, obstacle: String = "",
-    queries: UInt32 = 0, precision: UInt64 = 0, precisionWithout: UInt64 = 0
+    queries: UInt32 = 0, precision: UInt64 = 0, precisionWithout: UInt64 = 0, margin: UInt64 = 0
   ) {
     self.pictures = pictures
     self.unlabelled = unlabelled
@@ -1185,6 +1191,7 @@ public struct HeadAnswer: WireMessage, Equatable {
     self.queries = queries
     self.precision = precision
     self.precisionWithout = precisionWithout
+    self.margin = margin
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadAnswer>) { sfmedir__v1__head_answer__init(c) }
@@ -1196,6 +1203,7 @@ public struct HeadAnswer: WireMessage, Equatable {
     try a.copy(&queries, &c.queries)
     try a.copy(&precision, &c.precision)
     try a.copy(&precisionWithout, &c.precision_without)
+    try a.copy(&margin, &c.margin)
   }
 }
 

@@ -140,11 +140,14 @@ public struct SeriesEntry: WireMessage, Equatable {
   public var slices: UInt64 = 0
   public var labels: [Label] = []
   public var collections: [String] = []
+  public var clauses: [String] = []
+  public var searchedLiterally: Bool = false
 
   public init() {}
   public init(
     central: FileEntry? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
-    labels: [Label] = [], collections: [String] = []
+    labels: [Label] = [], collections: [String] = [], clauses: [String] = [],
+    searchedLiterally: Bool = false
   ) {
     self.central = central
     self.files = files
@@ -152,6 +155,8 @@ public struct SeriesEntry: WireMessage, Equatable {
     self.slices = slices
     self.labels = labels
     self.collections = collections
+    self.clauses = clauses
+    self.searchedLiterally = searchedLiterally
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesEntry>) { sfmedir__v1__series_entry__init(c) }
@@ -162,6 +167,8 @@ public struct SeriesEntry: WireMessage, Equatable {
     try a.copy(&slices, &c.slices)
     try a.copy(&labels, &c.labels, &c.n_labels)
     try a.copy(&collections, &c.collections, &c.n_collections)
+    try a.copy(&clauses, &c.clauses, &c.n_clauses)
+    try a.copy(&searchedLiterally, &c.searched_literally)
   }
 }
 
@@ -286,6 +293,25 @@ public struct Preview: WireMessage, Equatable {
   }
 }
 
+public struct QueryExample: WireMessage, Equatable {
+  public var id: [UInt8] = []
+  public var frameNumber: UInt32 = 0
+
+  public init() {}
+  public init(
+    id: [UInt8] = [], frameNumber: UInt32 = 0
+  ) {
+    self.id = id
+    self.frameNumber = frameNumber
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryExample>) { sfmedir__v1__query_example__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__QueryExample, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&id, &c.id)
+    try a.copy(&frameNumber, &c.frame_number)
+  }
+}
+
 public struct QueryImagesHeader: WireMessage, Equatable {
   public enum Stored: Equatable, Sendable {
     case id([UInt8])
@@ -309,6 +335,8 @@ public struct QueryImagesHeader: WireMessage, Equatable {
   public var withoutHead: Bool = false
   public var head: String = ""
   public var otherPatients: Bool = false
+  public var like: [QueryExample] = []
+  public var unlike: [QueryExample] = []
 
   public init() {}
   public init(
@@ -316,7 +344,8 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     maximumAgeMilliseconds: UInt64 = 0, byCode: Bool = false, region: PictureRegion? = nil,
     everySeries: Bool = false, filter: SeriesFilter? = nil, anyKind: Bool = false,
     stored: Stored? = nil, frameNumber: UInt32 = 0, withPreviews: Bool = false,
-    robust: Bool = false, withoutHead: Bool = false, head: String = "", otherPatients: Bool = false
+    robust: Bool = false, withoutHead: Bool = false, head: String = "", otherPatients: Bool = false,
+    like: [QueryExample] = [], unlike: [QueryExample] = []
   ) {
     self.count = count
     self.withFiles = withFiles
@@ -334,6 +363,8 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     self.withoutHead = withoutHead
     self.head = head
     self.otherPatients = otherPatients
+    self.like = like
+    self.unlike = unlike
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryImagesHeader>) { sfmedir__v1__query_images_header__init(c) }
@@ -374,6 +405,8 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     try a.copy(&withoutHead, &c.without_head)
     try a.copy(&head, &c.head)
     try a.copy(&otherPatients, &c.other_patients)
+    try a.copy(&like, &c.like, &c.n_like)
+    try a.copy(&unlike, &c.unlike, &c.n_unlike)
   }
 }
 
@@ -502,6 +535,8 @@ public struct QueryResult: WireMessage, Equatable {
   public var seriesID: [UInt8] = []
   public var studyID: [UInt8] = []
   public var patientID: [UInt8] = []
+  public var group: String = ""
+  public var part: Label?
 
   public init() {}
   public init(
@@ -509,7 +544,8 @@ public struct QueryResult: WireMessage, Equatable {
     metadata: FileMetadata? = nil, fileBytes: UInt64 = 0, fileStatus: UInt32 = 0,
     problem: String = "", likeness: Likeness = Likeness(rawValue: 0), similarity: UInt32 = 0,
     frame: UInt32 = 0, series: SeriesEntry? = nil, slice: UInt64 = 0, preview: Preview? = nil,
-    seriesID: [UInt8] = [], studyID: [UInt8] = [], patientID: [UInt8] = []
+    seriesID: [UInt8] = [], studyID: [UInt8] = [], patientID: [UInt8] = [], group: String = "",
+    part: Label? = nil
   ) {
     self.rank = rank
     self.distance = distance
@@ -528,6 +564,8 @@ public struct QueryResult: WireMessage, Equatable {
     self.seriesID = seriesID
     self.studyID = studyID
     self.patientID = patientID
+    self.group = group
+    self.part = part
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryResult>) { sfmedir__v1__query_result__init(c) }
@@ -549,6 +587,8 @@ public struct QueryResult: WireMessage, Equatable {
     try a.copy(&seriesID, &c.series_id)
     try a.copy(&studyID, &c.study_id)
     try a.copy(&patientID, &c.patient_id)
+    try a.copy(&group, &c.group)
+    try a.copy(&part, &c.part)
   }
 }
 

@@ -19,7 +19,7 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var frames: [UInt32] = []
   public var withModel: Bool = false
   public var previewSide: UInt32 = 0
-  public var withEncoderInputs: Bool = false
+  public var encoderSide: UInt32 = 0
   public var encoder: String = ""
   public var withValues: Bool = false
   public var isExcerpt: Bool = false
@@ -29,7 +29,7 @@ public struct ReaderRequest: WireMessage, Equatable {
   public init() {}
   public init(
     choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], withModel: Bool = false,
-    previewSide: UInt32 = 0, withEncoderInputs: Bool = false, encoder: String = "",
+    previewSide: UInt32 = 0, encoderSide: UInt32 = 0, encoder: String = "",
     withValues: Bool = false, isExcerpt: Bool = false, encodesAsShown: Bool = false,
     unpack: UnpackJob? = nil
   ) {
@@ -37,7 +37,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.frames = frames
     self.withModel = withModel
     self.previewSide = previewSide
-    self.withEncoderInputs = withEncoderInputs
+    self.encoderSide = encoderSide
     self.encoder = encoder
     self.withValues = withValues
     self.isExcerpt = isExcerpt
@@ -51,7 +51,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&frames, &c.frames, &c.n_frames)
     try a.copy(&withModel, &c.with_model)
     try a.copy(&previewSide, &c.preview_side)
-    try a.copy(&withEncoderInputs, &c.with_encoder_inputs)
+    try a.copy(&encoderSide, &c.encoder_side)
     try a.copy(&encoder, &c.encoder)
     try a.copy(&withValues, &c.with_values)
     try a.copy(&isExcerpt, &c.is_excerpt)

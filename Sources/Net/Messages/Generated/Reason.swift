@@ -640,7 +640,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noRoomForUpload: "free space in the owner's state directory"
     case .unreadableArchive: "copy it again, or unpack it yourself and upload its files"
     case .archiveTooLarge: "if you trust the archive, unpack it yourself and upload its files"
-    case .unusableFilter: "--text finds plain words; 'sfmedir help ls' describes the filters"
+    case .unusableFilter: "'sfmedir help ls' describes the filters"
     case .severalPatients: "'sfmedir ls --uids' shows the stored series with their ids and patients"
     case .noSuchSeries: "'sfmedir ls --uids' shows the UIDs of series"
     case .noSuchQuery: "search with the file again"

@@ -214,6 +214,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   ListedItem.self,
   ListSeriesReply.self,
   Preview.self,
+  QueryExample.self,
   QueryImagesHeader.self,
   QuerySummary.self,
   QueryReply.self,

@@ -1,5 +1,5 @@
-/// What a search has learned from the labels of one key: pictures with different outputs are
-/// further apart (docs/design/heads.md).
+/// What a search has learned from the labels of one key: which values are plausible for a picture
+/// (docs/design/heads.md).
 public struct Head: Sendable {
   /// Why labels give no head.
   public struct TooFewLabels: Error, Sendable, CustomStringConvertible {
@@ -9,6 +9,8 @@ public struct Head: Sendable {
   }
 
   public let key: String
+  /// The value of each class.
+  public let values: [String]
   public let weights: HeadWeights
   public let pictures: Int
   public let validation: HeadValidation
@@ -22,6 +24,17 @@ public struct Head: Sendable {
   public var isUsable: Bool { validation.verdict != .nothing }
   public var ranksByDescriptors: Bool { validation.verdict == .descriptors }
 
+  /// The values that the head cannot tell from the one that it prefers, that one first.
+  public func plausibleValues(for query: Embedding) -> [String] {
+    zip(weights.shortfalls(query), values).filter { Double($0.0) <= validation.margin }
+      .sorted(by: <).map(\.1)
+  }
+
+  /// The first of a case's values that is a class, as the head writes it.
+  public func knownValue(among stated: [String]) -> String? {
+    stated.lazy.compactMap { one in values.first { $0.lowercased() == one.lowercased() } }.first
+  }
+
   /// These limits bound the time of a fit and of a query. The most frequent classes count.
   public static let (maximumClasses, maximumPictures) = (100, 10_000)
   private static let maximumAnchors = 1024
@@ -33,7 +46,10 @@ extension Head {
   /// - Parameters:
   ///   - pictures: in random order. Their labels may be any numbers.
   ///   - spread: that of the encoder.
-  public init(key: String, _ pictures: [LabelledPicture], spread: Double) throws(TooFewLabels) {
+  public init(
+    key: String, _ pictures: [LabelledPicture], spread: Double,
+    value: (_ label: Int) -> String = { "\($0)" }
+  ) throws(TooFewLabels) {
     let sample = pictures.prefix(Self.maximumPictures)
     let patients = Dictionary(grouping: sample, by: \.label).mapValues {
       Set($0.map(\.patient)).count
@@ -54,7 +70,7 @@ extension Head {
     let sums = HeadSums(examples, classes: kept.count)
     guard let weights = sums.solve() else { throw TooFewLabels() }
     self.init(
-      key: key, weights: weights, pictures: examples.count,
+      key: key, values: kept.map(value), weights: weights, pictures: examples.count,
       validation: HeadValidation(
         examples, of: sums, containsThem: true, mayChooseDescriptors: true), campaign: nil,
       anchors: examples.prefix(Self.maximumAnchors).flatMap(\.embedding.unit),

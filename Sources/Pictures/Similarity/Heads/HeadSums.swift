@@ -98,7 +98,10 @@ public struct HeadSums: Sendable {
     guard sfmedir_solve_positive(Int32(size), Int32(counts.count), &scatter, &weights) == 0 else {
       return nil
     }
-    return HeadWeights(weights.map { Float($0) })
+    let intercepts = counts.indices.map { label in
+      zip(weights[(label * size)...], mean).reduce(counts[label] / count) { $0 - $1.0 * $1.1 }
+    }
+    return HeadWeights(weights.map { Float($0) }, intercepts: intercepts.map { Float($0) })
   }
 }
 
@@ -138,15 +141,27 @@ extension HeadSums {
 public struct HeadWeights: Sendable, Equatable {
   /// [class][768]
   public let values: [Float]
+  let intercepts: [Float]
 
   public var classes: Int { values.count / Embedding.count }
 
   /// Nil if a value is not finite or absurdly large.
-  init?(_ values: [Float]) {
-    guard values.allSatisfy({ abs($0) < 1e6 }) else { return nil }
+  init?(_ values: [Float], intercepts: [Float]) {
+    guard values.count == intercepts.count * Embedding.count,
+      (values + intercepts).allSatisfy({ abs($0) < 1e6 })
+    else { return nil }
+    self.intercepts = intercepts
     self.values = values
   }
 
+  /// For each class, how far its output lies below the highest one.
+  func shortfalls(_ embedding: Embedding) -> [Float] {
+    let scores = zip(outputs(embedding.unit), intercepts).map(+)
+    let best = scores.max() ?? 0
+    return scores.map { best - $0 }
+  }
+
+  /// The outputs without the intercepts.
   /// - Parameter rows: [picture][768].
   /// - Returns: [picture][class].
   package func outputs(_ rows: [Float]) -> [Float] {

@@ -1,9 +1,9 @@
-/// A cross-validation by patient: the share of the query's class among the nearest other patients,
-/// with a head that has not seen the query's patient, and without a head.
+/// A cross-validation by patient: how often a head that has not seen the query's patient prefers
+/// the right class, and the share of that class among the nearest other patients.
 public struct HeadValidation: Sendable, Equatable {
   /// What the labels recommend for pictures of their kind.
   public enum Verdict: String, Sendable {
-    /// A wrong head makes a uniformly wrong list, so its gain must be clear.
+    /// The head chooses the groups. Its gain must be clear.
     case head
     /// The hash network knows these classes better than the encoder, and resists attacks.
     case descriptors
@@ -16,14 +16,19 @@ public struct HeadValidation: Sendable, Equatable {
   /// By the fused ranking, or by descriptors if these are better and are not the verdict.
   public let precisionWithout: Double
   public let verdict: Verdict
+  /// The true class is this close to the preferred one for 95 % of new pictures (conformal
+  /// prediction; Vovk et al., 2005).
+  public let margin: Double
 
   private static let folds = 5
+  private static let coverage = 0.95
   private static let maximumQueries = 500
   /// Smaller differences of the precision do not matter.
   private static let leastGain = 0.02
 
   /// The figures of a campaign, whose errors are not known.
-  public init(queries: Int, precision: Double, precisionWithout: Double) {
+  public init(queries: Int, precision: Double, precisionWithout: Double, margin: Double) {
+    self.margin = margin
     (self.queries, self.precision, self.precisionWithout) = (queries, precision, precisionWithout)
     verdict = precision - precisionWithout >= Self.leastGain ? .head : .nothing
   }
@@ -58,6 +63,8 @@ public struct HeadValidation: Sendable, Equatable {
       verdict = .nothing
     }
     queries = trials.count
+    let shortfalls = trials.map(\.shortfall).sorted()
+    margin = shortfalls.dropFirst(Int(Self.coverage * Double(queries))).first ?? 0
     (precision, precisionWithout) =
       verdict == .descriptors ? (robust.mean, fused.mean) : (head.mean, head.mean - gain.mean)
   }
@@ -65,7 +72,11 @@ public struct HeadValidation: Sendable, Equatable {
   /// The precision of one query by each ranking.
   private struct Trial {
     let patient: UInt64
-    let (head, fused, descriptors, embeddings): (Double, Double, Double, Double)
+    /// Of the true class.
+    let shortfall: Double
+    let (fused, descriptors, embeddings): (Double, Double, Double)
+
+    var head: Double { shortfall == 0 ? 1 : 0 }
   }
 
   private static func trials(_ pictures: [LabelledPicture], _ sums: HeadSums, _ containsThem: Bool)
@@ -78,15 +89,14 @@ public struct HeadValidation: Sendable, Equatable {
     let patients = Dictionary(grouping: pictures, by: \.label).mapValues {
       Set($0.map(\.patient)).count
     }
-    var set = PictureSample(pictures.map { ($0.embedding, $0.descriptor, $0.patient) })
+    let set = PictureSample(pictures.map { ($0.embedding, $0.descriptor, $0.patient) })
     var trials: [Trial] = []
     for fold in 0..<Self.folds {
       let held = pictures.indices.filter { folds[pictures[$0].patient] == fold }
       let rest =
         containsThem
         ? sums.subtracting(HeadSums(held.map { pictures[$0] }, classes: sums.counts.count)) : sums
-      // Without a solution the head gains nothing in this fold.
-      set.use(rest.solve())
+      let weights = rest.solve()
       set.compare(Array(held.prefix(maximumQueries / Self.folds))) { query, distances in
         let (label, patient) = (pictures[query].label, pictures[query].patient)
         // A rare class cannot fill ten results.
@@ -97,7 +107,8 @@ public struct HeadValidation: Sendable, Equatable {
         }
         trials.append(
           Trial(
-            patient: patient, head: precision(distances.withHead),
+            patient: patient,
+            shortfall: Double(weights?.shortfalls(pictures[query].embedding)[label] ?? 1),
             fused: precision(distances.fused), descriptors: precision(distances.descriptors),
             embeddings: precision(distances.embeddings)))
       }

@@ -23,7 +23,8 @@ public struct PooledHead: Sendable {
 
   /// Solves the pooled sums, and returns the file.
   public static func file(
-    _ sums: HeadSums, key: String, campaign: String, encoder: String, _ validation: HeadValidation
+    _ sums: HeadSums, key: String, values: [String], campaign: String, encoder: String,
+    _ validation: HeadValidation
   ) throws -> [UInt8] {
     guard let weights = sums.solve() else {
       throw Malformed(description: "the sums are not those of pictures; a member may have lied")
@@ -31,6 +32,7 @@ public struct PooledHead: Sendable {
     let facts: JSONObject = [
       "key": .string(key), "campaign": .string(campaign), "encoder": .string(encoder),
       "pictures": JSONValue(Int(sums.count.rounded())), "queries": JSONValue(validation.queries),
+      "values": JSONValue(values),
     ]
     var writer = SafetensorsWriter(metadata: [field: facts.line])
     let means = Array(sums.means.joined())
@@ -39,8 +41,11 @@ public struct PooledHead: Sendable {
         Tensor(shape: [values.count / Embedding.count, Embedding.count], elements: values),
         named: name)
     }
-    let figures = [validation.precision, validation.precisionWithout, reach * sums.variance]
-    writer.add(Tensor(shape: [3], elements: figures.map { Float($0) }), named: "figures")
+    let figures = [
+      validation.precision, validation.precisionWithout, reach * sums.variance, validation.margin,
+    ]
+    writer.add(Tensor(shape: [weights.classes], elements: weights.intercepts), named: "intercepts")
+    writer.add(Tensor(shape: [4], elements: figures.map { Float($0) }), named: "figures")
     return try writer.encoded()
   }
 
@@ -61,14 +66,21 @@ public struct PooledHead: Sendable {
       return tensor.elements
     }
     let means = try rows("means")
-    guard let weights = HeadWeights(try rows("weights")), means.allSatisfy({ abs($0) <= 1 }),
+    guard let intercepts = try? tensors.tensor(named: "intercepts").elements,
+      let weights = HeadWeights(try rows("weights"), intercepts: intercepts),
+      case .array(let names) = facts["values"],
+      case let values = names.compactMap({ if case .string(let text) = $0 { text } else { nil } }),
+      values.count == weights.classes, values.allSatisfy({ (1...1024).contains($0.utf8.count) }),
+      means.allSatisfy({ abs($0) <= 1 }),
       let figures = try? tensors.tensor(named: "figures").elements.map(Double.init),
-      figures.count == 3, figures[..<2].allSatisfy((0...1).contains), (0...12).contains(figures[2])
+      figures.count == 4, figures[..<2].allSatisfy((0...1).contains),
+      figures[2...].allSatisfy((0...12).contains)
     else { throw invalid }
     head = Head(
-      key: key, weights: weights, pictures: Int(pictures),
+      key: key, values: values, weights: weights, pictures: Int(pictures),
       validation: HeadValidation(
-        queries: Int(queries), precision: figures[0], precisionWithout: figures[1]),
+        queries: Int(queries), precision: figures[0], precisionWithout: figures[1],
+        margin: figures[3]),
       campaign: campaign, anchors: means, reach: Float(figures[2]))
     (self.encoder, version) = (encoder, sha256(file).hex)
   }

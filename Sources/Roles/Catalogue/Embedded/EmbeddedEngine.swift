@@ -1,6 +1,7 @@
 import Base
 import SQLite
 import Similarity
+import Words
 
 extension Database.Row: SQLRow {}
 
@@ -12,15 +13,20 @@ final class EmbeddedEngine: IndexEngine {
   private let database: Database
   private var table = DescriptorTable()
 
-  init() throws {
+  let words: WordReader
+
+  /// Keeps the terms of two clauses too far apart for NEAR. No term is an x alone.
+  private static let gap = String(repeating: " x", count: Terms.clauseTerms - 1) + " "
+
+  init(_ lists: WordLists) throws {
+    words = WordReader(lists)
     database = try Database.inMemory()
     try database.execute(
       IndexSchema.text(
         replacing: ["OBJECT_ROW": "rowid INTEGER PRIMARY KEY", "NO_ROW": "WITHOUT ROWID"])
           + """
           CREATE VIRTUAL TABLE search USING fts5 (
-            facets, words, content = '', columnsize = 0,
-            tokenize = 'porter unicode61 remove_diacritics 2');
+            terms, content = '', columnsize = 0, tokenize = 'ascii');
           """)
     // Changes share one transaction, because a commit in memory visits every page.
     try database.begin()
@@ -40,32 +46,35 @@ final class EmbeddedEngine: IndexEngine {
 
   // MARK: Series
 
-  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws {
+  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws {
     try change(position, terms(), command: "NULL")
   }
 
   /// An index without content deletes a row by the same texts that have added it.
-  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws {
+  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws {
     try change(position, terms(), command: "'delete'")
   }
 
-  private func change(_ position: Int64, _ terms: (facets: String, words: String), command: String)
+  private func change(_ position: Int64, _ terms: (facets: String, words: Terms), command: String)
     throws
   {
+    let runs = terms.words.runs.map { $0.joined(separator: " ") }.joined(separator: " x ")
+    let clauses = terms.words.clauses.map { $0.joined(separator: " ") }.joined(separator: Self.gap)
     try run(
-      "INSERT INTO search (search, rowid, facets, words) VALUES (\(command), ?, ?, ?)",
-      [.integer(position), .text(terms.facets), .text(terms.words)])
+      "INSERT INTO search (search, rowid, terms) VALUES (\(command), ?, ?)",
+      [.integer(position), .text("\(terms.facets) \(runs) \(clauses)")])
   }
 
   func matching(_ condition: Condition, in positions: ClosedRange<Int64>) -> (
     sql: String, values: [DatabaseValue]
   ) {
-    let hasTerms = !condition.groups.isEmpty || !condition.words.isEmpty
-    let groups = hasTerms ? condition.groups : [[Facet(.everything)]]
-    // Quotes make each word a plain phrase, whatever it contains.
-    let terms =
-      groups.map { "(\($0.map(token).joined(separator: " OR ")))" }
-      + condition.words.map { "words : \"\($0.replacing("\"", with: "\"\""))\"" }
+    let query = words.query(condition.text)
+    let hasTerms = !condition.groups.isEmpty || !query.required.isEmpty
+    let groups = (hasTerms ? condition.groups : [[Facet(.everything)]]).map { facets in
+      TermQuery.any(facets.map { .phrase([token($0)]) })
+    }
+    let expression = ([.all(groups + query.required)] + query.excluded).map(Self.expression)
+      .joined(separator: " NOT ")
     return (
       """
       SELECT rowid AS place FROM search WHERE search MATCH ?1 AND rowid BETWEEN ?2 AND ?3
@@ -75,10 +84,21 @@ final class EmbeddedEngine: IndexEngine {
       ORDER BY rowid
       """,
       [
-        .text(terms.joined(separator: " AND ")), .integer(positions.lowerBound),
+        .text(expression), .integer(positions.lowerBound),
         .integer(positions.upperBound), .text(JSONValue(condition.fragments).text),
       ]
     )
+  }
+
+  private static func expression(of query: TermQuery) -> String {
+    switch query {
+    case .phrase(let terms): return "\"\(terms.joined(separator: " "))\""
+    case .clause(let phrases):
+      let all = phrases.map { expression(of: .phrase($0)) }.joined(separator: " ")
+      return "NEAR(\(all), \(Terms.clauseTerms - 2))"
+    case .all(let parts): return "(\(parts.map(expression).joined(separator: " AND ")))"
+    case .any(let parts): return "(\(parts.map(expression).joined(separator: " OR ")))"
+    }
   }
 
   func numbers(meeting condition: Condition) throws -> SeriesSet {

@@ -66,7 +66,7 @@ enum PictureRows {
     -> DescriptorSet
   {
     let vectors =
-      (query.embedding.map { [("embedding", "<=>", vector($0.values[...]))] } ?? [])
+      query.embeddings.map { ("embedding", "<=>", vector($0.values[...])) }
       + query.descriptor.distantViews.map { ("appearance", "<->", vector($0)) }
     var table = DescriptorTable()
     let deadline = Instant.now + .seconds(10)

@@ -3,6 +3,7 @@ import FoundationEssentials
 import PostgreSQL
 import SQLite
 import Similarity
+import Words
 
 extension Connection.Row: SQLRow {
   func blob(_ column: Int32) -> [UInt8] { bytes(column) }
@@ -20,10 +21,13 @@ final class PostgreSQLEngine: IndexEngine {
   private var changes: [Int: (pictures: Int64, removals: Int64)] = [:]
   private var translated: [String: String] = [:]
 
-  /// A tsvector has at most a megabyte.
-  private static let maximumWordBytes = 200_000
+  let words: WordReader
 
-  init(_ tables: SharedTables) { (self.tables, connection) = (tables, tables.connect()) }
+  init(_ tables: SharedTables, _ lists: WordLists) {
+    self.tables = tables
+    connection = tables.connect()
+    words = WordReader(lists)
+  }
 
   // MARK: Progress
 
@@ -115,34 +119,22 @@ final class PostgreSQLEngine: IndexEngine {
     return Int64(bigEndian: sha256(bytes), at: 0) ?? 0
   }
 
-  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws {
-    let words = try Self.plain(terms().words.shortened(toBytes: Self.maximumWordBytes))
+  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws {
+    let words = try terms().words
+    let lines = words.runs + words.clauses
     try run(
-      "UPDATE series SET terms = to_tsvector('words', \(Self.withoutAccents)) WHERE number = ?",
-      [.text(words), .integer(SeriesPosition.number(at: position))])
+      """
+      UPDATE series SET terms = array_to_tsvector(string_to_array(?, ' ')), lines = ?
+      WHERE number = ?
+      """,
+      [
+        .text(Set(lines.joined()).joined(separator: " ")),
+        .text(lines.map(TermRule.line).joined(separator: "|")),
+        .integer(SeriesPosition.number(at: position)),
+      ])
   }
 
-  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) {}
-
-  private static let withoutAccents =
-    #"regexp_replace(normalize(?, NFD), '[\u0300-\u036f]', '', 'g')"#
-
-  /// The server's parser would treat paths, hosts and numbers as words of their own kind.
-  private static func plain(_ text: String) -> String {
-    var bytes: [UInt8] = []
-    for scalar in text.lowercased().unicodeScalars {
-      switch scalar.value {
-      case 0x30...0x39, 0x61...0x7A: bytes.append(UInt8(scalar.value))
-      case ..<0x80: bytes.append(0x20)
-      default:
-        let properties = scalar.properties
-        let isPart =
-          properties.isAlphabetic || properties.numericType != nil || properties.isGraphemeExtend
-        bytes += isPart ? Array(scalar.utf8) : [0x20]
-      }
-    }
-    return String(decoding: bytes, as: UTF8.self)
-  }
+  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) {}
 
   func matching(_ condition: Condition, in positions: ClosedRange<Int64>) -> (
     sql: String, values: [DatabaseValue]
@@ -178,10 +170,13 @@ final class PostgreSQLEngine: IndexEngine {
           .text($0.map(token).joined(separator: " "))
         )
       }
-      + condition.words.map {
-        ("terms @@ phraseto_tsquery('words', \(Self.withoutAccents))", .text(Self.plain($0)))
-      } + condition.fragments.map { ("strpos(names, ?) > 0", .text($0)) }
-    return (rules.map(\.0).joined(separator: " AND "), rules.map(\.1))
+      + condition.fragments.map { ("strpos(names, ?) > 0", .text($0)) }
+    let query = words.query(condition.text)
+    let ofWords = query.required.map(TermRule.init) + query.excluded.map { TermRule($0).negated }
+    return (
+      (rules.map(\.0) + ofWords.map(\.sql)).joined(separator: " AND "),
+      rules.map(\.1) + ofWords.flatMap(\.values).map(DatabaseValue.text)
+    )
   }
 
   // MARK: Pictures

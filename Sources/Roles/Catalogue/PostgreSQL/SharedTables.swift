@@ -3,8 +3,10 @@ import Messages
 import PostgreSQL
 import RPC
 import Similarity
+import Words
 
-/// The schema of one site and one set of models. Searches and maintenance have connections of their
+/// The schema of one site and one set of models and word lists.
+/// Searches and maintenance have connections of their
 /// own, so that lists never wait for them.
 package final class SharedTables: Sendable {
   private let database: IndexDatabase
@@ -14,16 +16,16 @@ package final class SharedTables: Sendable {
     name: "searches in PostgreSQL", places: 4, bytes: 1, queueLimit: 4096)
 
   /// Changes with the tables, so that another version fills its own.
-  private static let format = 5
+  private static let format = 6
   /// A smaller part is scanned as a whole.
   private static let leastIndexedPictures = 2000
   private static let catalogueTables = [
     "series", "objects", "named", "reports", "records", "labels",
   ]
 
-  init(_ database: IndexDatabase, coding: Coding) {
+  init(_ database: IndexDatabase, coding: Coding, lists: WordLists) {
     self.database = database
-    let models = "\(Self.format) \(coding.model) \(coding.encoder)"
+    let models = "\(Self.format) \(coding.model) \(coding.encoder) \(lists.digest.hex)"
     schema = database.prefix + sha256(Array(models.utf8)).hex.prefix(12)
   }
 
@@ -91,16 +93,13 @@ package final class SharedTables: Sendable {
       CREATE TABLE parts (
         number BIGINT PRIMARY KEY, shard TEXT, pictures BIGINT DEFAULT 0, indexed BIGINT DEFAULT 0,
         removals BIGINT DEFAULT 0, purged BIGINT DEFAULT 0);
-      CREATE TEXT SEARCH DICTIONARY stems (TEMPLATE = snowball, LANGUAGE = english);
-      CREATE TEXT SEARCH CONFIGURATION words (COPY = simple);
-      ALTER TEXT SEARCH CONFIGURATION words ALTER MAPPING FOR asciiword WITH stems;
-      ALTER TABLE series ADD terms TSVECTOR;
+      ALTER TABLE series ADD terms TSVECTOR, ADD lines TEXT;
       CREATE INDEX ON series (position); CREATE INDEX ON series USING gin (terms);
       CREATE INDEX series_by_facet ON series USING gin (string_to_array(facets, ' '));
       ALTER INDEX series_by_facet ALTER 1 SET STATISTICS 0;
       """
     + [
-      ("series", "entry, facets, words, counted, names, terms"), ("named", "id"),
+      ("series", "entry, facets, words, counted, names, terms, lines"), ("named", "id"),
       ("objects", "id, places, files, entry, labels"), ("reports", "text"),
       ("records", "id, versions"),
       ("labels", "id, classes"),

@@ -114,6 +114,10 @@ struct Committer: Sendable {
         }
         return try await send(commit)
       }
+      for row in rows where row.content.labels.contains(where: { $0.box != nil }) {
+        SeriesID(row.facts.parent).map(owner.furtherSlices.noteChange)
+        owner.newObjects.signal()
+      }
       try await owner.alarms.note(reply, of: command)
       return reply
     } catch let refusal as RPCError where refusal.reason == .tooManyRemovals {

@@ -16,7 +16,7 @@ struct EmbeddingPass: Sendable {
   }
 
   let owner: ImageOwner
-  let encoder: EncoderModel
+  let encoder: PictureEncoder
 
   /// A restart loses at most this many embeddings for each reader.
   private static let framesBetweenCommits = 8
@@ -44,7 +44,13 @@ struct EmbeddingPass: Sendable {
           return frames < limit
         }
         queue.removeFirst(step.count)
-        done += try await owner.setNewCodes(try await perform(step))
+        // The embeddings of another model must not be stored under this one's version.
+        try await encoder.verify()
+        let embedded = try await perform(step)
+        try await encoder.verify()
+        // Further key slices of the same encoder are no sign of owners that disagree.
+        let isNewEncoder = step.contains { $0.view.record.coding.encoder != encoder.id }
+        done += try await isNewEncoder ? owner.setNewCodes(embedded) : owner.setCodes(embedded)
       }
     }
     return done

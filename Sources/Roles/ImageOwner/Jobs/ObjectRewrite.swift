@@ -41,7 +41,7 @@ struct ObjectRewrite {
       try await committer.put(
         object, PutObjectHeader(record: object.record, commit: $0, replaces: replaced))
     }
-    owner.middles.noteGrowth(of: sources[0].view.lineage.series)
+    owner.furtherSlices.noteChange(of: sources[0].view.lineage.series)
     owner.newObjects.signal()
     owner.logger.info(
       "objects written anew",

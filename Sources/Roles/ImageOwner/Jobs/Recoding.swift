@@ -10,7 +10,7 @@ import RPC
 /// Gives stored objects the codes and embeddings of the present models (docs/design/models.md).
 ///
 /// The masters know which objects are left, so a restarted daemon continues without a state of its
-/// own. Only the series that wait in ``MiddleSlices`` are forgotten.
+/// own. Only the series that wait in ``FurtherSlices`` are forgotten.
 extension ImageOwner {
   /// The site's files whose codes or embeddings are not those of its models.
   struct Backlog: Sendable {
@@ -33,6 +33,7 @@ extension ImageOwner {
     var (stalls, leftBefore, lastUpload) = (0, UInt64.max, uploads.lastEnd)
     let worker = Worker(
       "re-code", every: .seconds(10), wakeOn: newObjects, backoff: backoff, priority: .utility)
+    models.encoder?.watch(on: workers, recovered: newObjects)
     workers.start(worker) { [self] in
       if lastUpload != uploads.lastEnd { try await yieldToUploads() }
       lastUpload = uploads.lastEnd
@@ -59,12 +60,13 @@ extension ImageOwner {
   /// Tries each object once that needs it.
   func recode() async throws -> (done: Int, left: UInt64) {
     var done = 0
-    try await middles.describe(at: self)
+    try await furtherSlices.describe(at: self)
     for coding in try await countCodes() where needsCodes(coding) || needsEmbeddings(coding) {
+      guard needsCodes(coding) || models.encoder?.problem == nil else { continue }
       let request = ListRecordsRequest(selection: .coding(coding), limit: Self.recordsInPage)
       try await yieldToUploads()
       try await forEachPage(request) { page in
-        try await middles.describe(at: self)
+        try await furtherSlices.describe(at: self)
         let records = recodings.withLock { counts in
           page.filter { counts[ObjectID($0.objectID)] != Self.maximumRecodings }
         }

@@ -104,7 +104,7 @@ struct ObjectUpload {
     let objection = placement.place(object)
     let shadowBytes = try await committer.commit(draft, with: object)
     if placement.hasStoredFiles, !object.record.pictures.isEmpty {
-      owner.middles.noteGrowth(of: placement.lineage.series)
+      owner.furtherSlices.noteChange(of: placement.lineage.series)
       owner.newObjects.signal()
     }
     let collection = draft[RowName(.object, object.record.objectID)].facts.collection

@@ -1,7 +1,9 @@
+import Base
 import Catalogue
 import ImagePipeline
 import Messages
 import RPC
+import Similarity
 
 /// Chooses the cases for a query. Every search goes through it, and then through ``ResultRelay``.
 struct CaseChoice {
@@ -17,20 +19,47 @@ struct CaseChoice {
   }
 
   /// The ranking without those whom the call may not see and, on request, the query's patient.
-  func ranking() async throws -> Ranking {
+  /// - Parameter places: the number of results that the groups of a head share.
+  func ranking(places: Int) async throws -> Ranking {
     var ranking = try await access.user.ranking(for: query, header, access.context)
-    if header.otherPatients { ranking.candidates = ofOtherPatients(ranking.candidates) }
-    ranking.candidates.removeAll { !access.admits($0.file.entry) }
+    var own = Self.marks(of: query.metadata, at: query.stored?.site ?? access.user.site)
+    func admitted(_ candidates: [Ranking.Candidate]) -> [Ranking.Candidate] {
+      (header.otherPatients ? ofOtherPatients(candidates, than: &own) : candidates)
+        .filter { access.admits($0.file.entry) }
+    }
+    ranking.candidates = admitted(ranking.candidates)
     if let index = ranking.index, header.region == nil {
       await OwnSlice(query: query, view: CatalogueView(index: index, access: access))
         .replaceNeighbour(in: &ranking)
     }
+    guard let head = ranking.head else { return ranking }
+    let differential = Differential(nearest: ranking.candidates) { facts(of: $0, head) }
+    let groups = ranking.groups.map { ($0.value, admitted($0.cases)) }
+    ranking.candidates = differential.places(places, among: groups).map { item, group in
+      var candidate = item
+      candidate.group = group
+      return candidate
+    }
+    ranking.summary.head = HeadStatus(head)
     return ranking
   }
 
-  private func ofOtherPatients(_ candidates: [Ranking.Candidate]) -> [Ranking.Candidate] {
-    var own = Self.marks(of: query.metadata, at: query.stored?.site ?? access.user.site)
-    return candidates.filter { candidate in
+  private func facts(of candidate: Ranking.Candidate, _ head: Head)
+    -> Differential<Ranking.Candidate>.Facts
+  {
+    let metadata = candidate.file.entry.metadata
+    let series = metadata?.dicom?.seriesUid ?? ""
+    return .init(
+      unit: candidate.match.map(header.unit.name) ?? 0,
+      value: head.knownValue(among: metadata?.labels.values(of: head.key) ?? []),
+      isCopy: candidate.isCopy || !series.isEmpty && series == query.metadata.dicom?.seriesUid,
+      standsOut: candidate.match?.standsOut == true)
+  }
+
+  private func ofOtherPatients(_ candidates: [Ranking.Candidate], than own: inout Set<String>)
+    -> [Ranking.Candidate]
+  {
+    candidates.filter { candidate in
       let entry = candidate.file.entry
       let marks = Self.marks(of: entry.metadata ?? FileMetadata(), at: entry.site)
       // The query's own picture reveals its patient under any pseudonym.

@@ -40,7 +40,8 @@ extension ImageUser {
       count: Self.rankedPatients, filter: SeriesFilter(consented: true), anyKind: anyKind,
       withPreviews: true, otherPatients: true)
     let access = CaseAccess(for: header, at: self, context)
-    let ranking = try await CaseChoice(query: query, header: header, access: access).ranking()
+    let ranking = try await CaseChoice(query: query, header: header, access: access).ranking(
+      places: CaseSheet.maximumCases)
     header.count = UInt32(CaseSheet.maximumCases)
     var search = CaseSearch(query: query)
     var seen: Set<String> = []

@@ -30,12 +30,13 @@ enum CaseText {
       .nothingAlike: "No compared picture is like it.",
       .regionIgnored: "The region was not compared.",
       .noEncoder: "Less accurate: no encoder.",
+      .encoderFailed: "Less accurate: the encoder has failed.",
     ]
     notes += summary.remarks.compactMap { texts[$0] }
     if summary.filesToRecode > 0 { notes.append("Cases of another model may be missing.") }
     if summary.filesToEmbed > 0 { notes.append("New pictures were compared only roughly.") }
-    if let head = summary.head, !head.byDescriptors {
-      notes.append("Ranked with the label \(head.key).")
+    if let head = summary.head {
+      notes.append("Grouped by \(head.key); the number of cases is no vote.")
     }
     if hasGaps || !summary.problem.isEmpty || summary.unreadablePictures > 0 {
       notes.append("Some cases were not available.")

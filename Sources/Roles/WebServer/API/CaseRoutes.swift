@@ -95,6 +95,7 @@ extension CaseSummary {
     for (key, number) in numbers { json.append(new: key, JSONValue(number)) }
     json.append(new: "own", .bool(site == ownSite))
     json.append(new: "labels", .object(labels))
+    series.addClauses(to: &json)
     if withReport { json.append(new: "report", .string(series.labels[Label.report] ?? "")) }
     return json
   }

@@ -44,7 +44,6 @@ struct Route: Sendable {
     Route("GET /api/cases/{id}") { try await CaseRoutes(context: $0).describe() },
     Route("POST /api/search") { try await SearchRoutes(context: $0).search() },
     Route("POST /api/queries") { try await SearchRoutes(context: $0).keep() },
-    Route("POST /api/feedback") { try await SearchRoutes(context: $0).feedback() },
     Route("GET /api/queries/{id}/preview") {
       try await PictureRoutes(context: $0).frame(kept: true, values: false)
     },

@@ -58,6 +58,12 @@ struct Parameters: Sendable {
     }
   }
 
+  func examples(_ name: String) throws(Problem) -> [QueryExample] {
+    try all(name).map(QueryExample.split).map { text, frame throws(Problem) in
+      QueryExample(id: try JSONFields.id(text, name, text.count == 16 ? 8 : 16), frameNumber: frame)
+    }
+  }
+
   /// The command that the request continues, or else a new one.
   func command() throws(Problem) -> CommandID {
     guard let text = try text("command") else {
@@ -75,7 +81,7 @@ struct Parameters: Sendable {
       modalities: all("modality"), planes: all("plane"), bodyParts: all("body_part"),
       sexes: all("sex"), sites: all("site"), collections: all("collection"),
       patients: all("patient"), names: all("uid"), labels: labels, ages: try ages(),
-      since: try date("since"), until: try date("until"), text: all("text").joined(separator: " "),
+      since: try date("since"), until: try date("until"), text: all("text").joined(separator: ", "),
       consented: true, searchable: try flag("searchable"),
       ids: try all("within").map { text throws(Problem) in try JSONFields.id(text, "within", 16) })
   }
@@ -105,6 +111,7 @@ enum SearchParameters {
   static let names =
     Parameters.filters + [
       "k", "frame", "region", "other_patients", "every_series", "any_kind", "robust", "head",
+      "like", "unlike",
     ]
   /// The value of `head` that asks for none.
   private static let noHead = "none"
@@ -118,7 +125,8 @@ enum SearchParameters {
       frameNumber: UInt32(try parameters.number("frame", in: 1...1_000_000) ?? 0),
       robust: try parameters.flag("robust"), withoutHead: head == noHead,
       head: head == noHead ? "" : Label.key(from: head),
-      otherPatients: try parameters.flag("other_patients"))
+      otherPatients: try parameters.flag("other_patients"),
+      like: try parameters.examples("like"), unlike: try parameters.examples("unlike"))
     if let parts = try parameters.text("region")?.split(separator: ",") {
       let numbers = parts.compactMap { UInt16($0).map(UInt32.init) }
       guard parts.count == 4, numbers.count == 4 else {
@@ -144,6 +152,7 @@ enum SearchParameters {
       ("modality", filter.modalities), ("plane", filter.planes), ("body_part", filter.bodyParts),
       ("sex", filter.sexes), ("site", filter.sites), ("collection", filter.collections),
       ("patient", filter.patients), ("uid", filter.names), ("within", filter.ids.map(\.hex)),
+      ("like", header.like.map(\.text)), ("unlike", header.unlike.map(\.text)),
       ("label", filter.labels.map { $0.value.isEmpty ? $0.key : "\($0.key)=\($0.value)" }),
     ]
     let numbers = [("frame", header.frameNumber), ("since", filter.since), ("until", filter.until)]

@@ -14,11 +14,6 @@ struct SearchRoutes: Sendable {
   private static let maximumBodyBytes = 6 << 20
   private static let (maximumQueries, maximumResults) = (100, 2000)
   private static let queriesInWork = 4
-  private static let remarks: [PictureRemark: String] = [
-    .nothingAlike: "nothing_alike", .nearlyConstant: "nearly_constant",
-    .mayBeManipulated: "may_be_manipulated", .noEncoder: "no_encoder",
-    .regionIgnored: "region_ignored",
-  ]
 
   func search() async throws -> HTTPResponse {
     var header = try SearchParameters.header(context.parameters(SearchParameters.names))
@@ -46,15 +41,6 @@ struct SearchRoutes: Sendable {
       pieces: context.request.body.next
     ) { try await $0.receiveOnly() }
     return HTTPResponse(status: 201, json: ["id": .string(kept.queryID.hex)])
-  }
-
-  func feedback() async throws -> HTTPResponse {
-    let answer = try await context.body(keys: ["answer"]).text("answer", bytes: 1...16)
-    guard ["useful", "not_useful"].contains(answer) else {
-      throw Problem(400, "'answer' must be useful or not_useful.")
-    }
-    context.web.usage.withLock { $0.answers[answer, default: 0] += 1 }
-    return HTTPResponse(status: 204)
   }
 
   private static func request(_ query: JSONFields, choice: String, _ options: QueryImagesHeader)
@@ -117,7 +103,7 @@ struct SearchRoutes: Sendable {
       }
     }
     let (metadata, kind) = (summary.query ?? FileMetadata(), summary.ownKind ?? SeriesFilter())
-    var remarks = summary.remarks.compactMap { Self.remarks[$0] }
+    var remarks = summary.remarks.map(\.key)
     if summary.filesToEmbed > 0 { remarks.append("roughly_compared") }
     if !summary.problem.isEmpty || summary.unreadablePictures > 0 || summary.filesToRecode > 0
       || summary.rankedFiles < summary.storedFiles
@@ -132,7 +118,7 @@ struct SearchRoutes: Sendable {
     ]
     return [
       "results": .list(results), "query": .object(query), "compared_with": .string(kind.kind),
-      "head": .string(summary.head.flatMap { $0.byDescriptors ? nil : $0.key } ?? ""),
+      "head": .string(summary.head?.key ?? ""),
       "remarks": JSONValue(remarks),
     ]
   }
@@ -148,6 +134,7 @@ struct SearchRoutes: Sendable {
     json.append(new: "similarity", JSONValue(result.similarity))
     json.append(new: "frame", JSONValue(UInt64(result.frame) + 1))
     json.append(new: "slice", JSONValue(result.slice))
+    result.addReasons(to: &json)
     return json
   }
 }

@@ -14,6 +14,8 @@ const SPECIAL_LABELS = [
   "diagnosis_withdrawn",
 ];
 
+export const LITERAL = "The report is in a language without word lists, and may deny the words.";
+
 // A key with several values has a list.
 export const valuesOf = (value) => [value ?? []].flat();
 export const labelText = (value) => valuesOf(value).join(", ");
@@ -59,13 +61,17 @@ const watcher = new IntersectionObserver(
 );
 
 // It loads when it comes into view.
-export function thumbnail(found) {
+export function thumbnail(found, slice = sliceOf(found)) {
   const node = h("span.thumbnail", { "aria-busy": true });
   node.load = async () => {
     try {
-      const { bitmap } = await preview(sliceOf(found), 256);
+      const { bitmap } = await preview(slice, 256);
       const canvas = h("canvas", { width: bitmap.width, height: bitmap.height });
-      canvas.getContext("2d").drawImage(bitmap, 0, 0);
+      const context = canvas.getContext("2d");
+      context.drawImage(bitmap, 0, 0);
+      Object.assign(context, { strokeStyle: "#f5b041", lineWidth: bitmap.width / 80 });
+      if (found.matched_box)
+        context.strokeRect(...found.matched_box.map((at) => (at * bitmap.width) / found.width));
       fill(node, canvas);
     } catch (error) {
       fill(node, h("span", { title: error.message }, "No preview"));
@@ -80,7 +86,8 @@ export function thumbnail(found) {
 export function card(found, href, { title, badge } = {}) {
   const lines = [
     title ??
-      (diagnosis(found) ||
+      (found.matched_label?.replace("=", " ") ||
+        diagnosis(found) ||
         otherLabels(found)[0]?.join(" ") ||
         description(found) ||
         "No diagnosis"),
@@ -100,5 +107,7 @@ export function card(found, href, { title, badge } = {}) {
     h("b", lines[0]),
     found.likeness && h("span.likeness", found.likeness),
     lines.slice(1).map((line) => h("span", line || "\u00a0")),
+    !title && !badge && found.clauses?.map((clause) => h("q", { title: clause }, clause)),
+    found.searched_literally && h("span.literal", { title: LITERAL }, "Searched literally"),
   );
 }

@@ -1,7 +1,7 @@
 // A case in the viewer: alone, as one of a list, or beside the query that has found it.
-import { get, patiently, request } from "/api.js";
-import { ageAndSex, card, description, kind, sliceOf } from "/cases.js";
-import { details } from "/details.js";
+import { get, patiently, request, session } from "/api.js";
+import { ageAndSex, card, description, kind, labelText, sliceOf, thumbnail } from "/cases.js";
+import { askBoxLabel, details } from "/details.js";
 import {
   button,
   changed,
@@ -21,15 +21,20 @@ import { Stack } from "/stack.js";
 import { KEYS, Viewer } from "/viewer.js";
 
 const OPTIONS = ["k", "frame", "region", "every_series", "any_kind", "robust", "head"];
+const EXAMPLES = { like: "Like", unlike: "Not like" };
 const REMARKS = {
   nearly_constant: "The query is almost blank.",
   may_be_manipulated: "The query may be manipulated.",
   nothing_alike: "Nothing in the archive is like the query.",
   region_ignored: "The box was not compared.",
   no_encoder: "Less accurate: the server has no encoder.",
+  encoder_failed: "Less accurate: the encoder has failed.",
+  example_ignored: "An example is no longer available, and was ignored.",
   roughly_compared: "New pictures were compared only roughly.",
   incomplete: "Some cases could not be compared.",
 };
+
+const boxOf = ([x, y, width, height] = []) => (height ? { x, y, width, height } : null);
 
 // The parameters of a search from this slice. `kept` are those that stay.
 function searchFrom({ source, frame }, box, kept) {
@@ -42,6 +47,11 @@ function searchFrom({ source, frame }, box, kept) {
       region: box && [box.x, box.y, box.width, box.height].join(),
     }),
   );
+}
+
+function groupTitle({ group, labels }, key) {
+  const hasText = group && key === "diagnosis" && labels.diagnosis === group;
+  return (hasText && labelText(labels.diagnosis_text)) || group || "By appearance";
 }
 
 function showKeys() {
@@ -73,9 +83,9 @@ class Reading {
     addEventListener("keydown", (event) => this.press(event), { signal });
   }
 
-  // An item is { found, href, title, entry, isHidden }.
-  setItems(items, ...more) {
-    this.items = items;
+  // An item is { found, href, title, entry, isHidden, heading, onSteer }.
+  setItems(items, more) {
+    Object.assign(this, { items, more });
     items.forEach((item, index) => {
       const title = item.isHidden ? `Case ${index + 1}` : undefined;
       item.card = card(item.found, item.href, { badge: `${index + 1}`, title });
@@ -85,11 +95,15 @@ class Reading {
         this.select(item);
       };
     });
-    fill(
-      this.strip,
-      items.map((item) => item.card),
-      more,
-    );
+    const groups = [];
+    for (const { heading, card, found } of items) {
+      if (!groups.length || groups.at(-1).value !== found.group)
+        groups.push({ value: found.group, heading, cards: [] });
+      groups.at(-1).cards.push(card);
+    }
+    const section = ({ heading, cards }) =>
+      heading ? h("section", h("h3", { title: heading }, heading), h("div", cards)) : cards;
+    fill(this.strip, groups.map(section), more);
   }
 
   async select(item) {
@@ -105,7 +119,8 @@ class Reading {
   async open(found) {
     const { item, viewer } = this;
     Object.assign(this, { shown: found, study: [], marks: [] });
-    viewer.start({ ...sliceOf(found), remark: found.likeness && "best match" });
+    const remark = found.likeness && "best match";
+    viewer.start({ ...sliceOf(found), remark }, boxOf(found.matched_box));
     this.describe();
     const isCurrent = () => this.item === item && this.shown === found;
     try {
@@ -165,7 +180,7 @@ class Reading {
     };
     const onChange = async () => {
       await this.refresh();
-      if (item.card) this.setItems(this.items, [...this.strip.children].slice(this.items.length));
+      if (item.card) this.setItems(this.items, this.more);
       if (item.card) this.item.card.ariaCurrent = true;
     };
     fill(this.aside, details(shown, { ...item, viewer: this.viewer, marks, onReveal, onChange }));
@@ -266,6 +281,7 @@ class Search {
         this.notes,
       ),
     );
+    this.grouping.hidden = !parameters.has("head", "none");
     // The id of a file begins with f. For a wider level, the search names the file.
     if (parameters.get("id")?.startsWith("f")) this.showQuery(`files/${parameters.get("id")}`);
     if (parameters.has("query")) this.showQuery(`queries/${parameters.get("query")}`);
@@ -290,12 +306,22 @@ class Search {
       ).counts;
     const option = (name, text) => filters.chip(name, "true", text);
     const region = parameters.get("region");
+    const example = ([name, value]) => {
+      const chip = filters.chip(name, value, EXAMPLES[name]);
+      const [, id, frame] = value.match(/^([0-9a-f]+)(?::(\d+))?$/) ?? [];
+      const source = `${id?.length === 16 ? "queries" : "files"}/${id}`;
+      chip.append(thumbnail({}, { source, frame: Number(frame ?? 0) }));
+      return Object.assign(chip, { title: "Remove this example" });
+    };
     return h(
       "div.bar",
       filters.form,
       filters.popup(count),
       filters.chosen(),
       region && filters.chip("region", region, "Only the box"),
+      (this.boxSaver = h("span", { hidden: true })),
+      [...only(parameters, Object.keys(EXAMPLES))].map(example),
+      (this.grouping = filters.chip("head", "none", "No groups")),
       option("any_kind", "Any modality"),
       option("same_patient", "Same patient too"),
       h("span.gap"),
@@ -306,18 +332,21 @@ class Search {
 
   async showQuery(source) {
     if (!/^\w+\/[0-9a-f]+$/.test(source)) return;
-    const [x, y, width, height] = this.parameters.get("region")?.split(",").map(Number) ?? [];
+    const box = this.parameters.get("region")?.split(",").map(Number);
     const frame = Number(this.parameters.get("frame"));
-    this.query.start({ source, frame, remark: "query" }, height ? { x, y, width, height } : null);
+    this.query.start({ source, frame, remark: "query" }, boxOf(box));
     if (!source.startsWith("files/")) return;
     // The viewer reports the errors of its picture.
     const series = await get(source.replace("files", "cases"), this.signal).catch(() => null);
     if (series) this.query.setStack(Stack.ofCase(series), series.case.modality === "CT");
+    if (!box || !series?.case.own || !session.has("uploader")) return;
+    const save = () => askBoxLabel(source.split("/")[1], frame, box);
+    this.boxSaver.replaceWith(button("Save the box…", save, { id: "save-box" }));
   }
 
   async load() {
     const { parameters, signal } = this;
-    const options = only(parameters, [...Object.keys(FILTERS), ...OPTIONS]);
+    const options = only(parameters, [...Object.keys({ ...FILTERS, ...EXAMPLES }), ...OPTIONS]);
     options.set(parameters.has("same_patient") ? "every_series" : "other_patients", true);
     const json = { queries: [Object.fromEntries(only(parameters, ["id", "query", "series"]))] };
     fill(this.right, loading("Searching"));
@@ -353,16 +382,23 @@ class Search {
       results.length > 0 && "Similar in appearance; the disease may differ. ",
       parameters.has("region") &&
         !remarks.includes("region_ignored") &&
-        "Ordered by the box; the similarity describes the whole pictures. ",
+        "Ordered by the box, saved boxes first; the similarity describes the whole pictures. ",
       compared && `Compared only with ${compared}. `,
-      head && `Ranked with the label ${head}.`,
+      head && `Grouped by ${head}; the number of cases in a group is no vote.`,
     );
+    if (head) this.grouping.hidden = false;
     if (!results.length) return this.showNothing(compared);
     const count = Number(parameters.get("k") ?? 10);
     const items = results.map((found) => ({
       found,
       href: link("search", changed(parameters, { case: found.id })),
       title: `Case ${found.rank} of ${results.length}`,
+      heading: head && groupTitle(found, head),
+      onSteer: (name) => {
+        const next = changed(parameters, {});
+        next.append(name, `${found.file_id}:${found.frame}`);
+        location.hash = link("search", next);
+      },
     }));
     const more = () => this.go({ k: count + 10, case: reading.item.found.id });
     reading.viewer.banner.hidden = false;

@@ -1,15 +1,16 @@
 // What is known about a case, and what a reader can do with it.
-import { request, session } from "/api.js";
-import { ageAndSex, diagnosis, kind, labelText, otherLabels, valuesOf } from "/cases.js";
+import { get, request, session } from "/api.js";
+import { LITERAL, ageAndSex, diagnosis, kind, labelText, otherLabels, valuesOf } from "/cases.js";
 import { ask, button, field, fill, h, joined, notify } from "/dom.js";
 import { askToSave } from "/lists.js";
 
 // `found` has a `report` once its series has been fetched. `entry` is that of a list. `marks` are
 // the labels that have a frame or a box.
-export function details(found, { viewer, entry, marks, isHidden, onReveal, onChange }) {
+export function details(found, { viewer, entry, marks, isHidden, onReveal, onChange, onSteer }) {
   const { labels } = found;
   const facts = [
     ["Similarity", found.likeness && `${found.likeness} (${found.similarity} of 100)`],
+    ["Matched", found.matched_box && (found.matched_label.replace("=", " ") || "an unmarked part")],
     ["Patient", joined(ageAndSex(found), found.own && found.patient)],
     ["Picture", joined(kind(found), found.body_part, `${found.width} × ${found.height}`)],
     ["Study", !isHidden && found.study_description],
@@ -43,6 +44,8 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
         facts.map(([name, text]) => [h("dt", name), h("dd", text)]),
       ),
       !isHidden && marks.length > 0 && [h("h3", "Marks"), markButtons(marks, viewer)],
+      found.clauses && [h("h3", "Found"), found.clauses.map((clause) => h("p", h("q", clause)))],
+      found.searched_literally && h("p.literal", LITERAL),
       !isHidden &&
         entry &&
         (entry.label || entry.note) && [
@@ -64,7 +67,12 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
         !isHidden &&
         session.has("uploader") &&
         button("Label", () => askLabels(found, onChange), { id: "label" }),
-      found.likeness && feedback(found),
+      onSteer &&
+        h(
+          "div.steering",
+          button("More like this", () => onSteer("like"), { id: "like" }),
+          button("Not like this", () => onSteer("unlike"), { id: "unlike" }),
+        ),
     ),
   ];
 }
@@ -78,24 +86,39 @@ function markButtons(marks, viewer) {
   return h("div.chips.marks", marks.map(chip));
 }
 
-function feedback(found) {
-  const node = h("p.feedback");
-  const send = async (answer) => {
-    await request("POST", "feedback", { json: { answer } });
-    found.isRated = true;
-    fill(node, "Thank you.");
-  };
-  return fill(
-    node,
-    found.isRated
-      ? "Thank you."
-      : [
-          "Is this result useful?",
-          button("Yes", () => send("useful")),
-          button("No", () => send("not_useful")),
-        ],
-  );
+// Saves a box on a stored file with its label. For a box that has one, it changes or removes that.
+export async function askBoxLabel(id, frame, box) {
+  const read = async () => (await get(`cases/${id}`)).files.find((file) => file.id === id);
+  const file = await read();
+  const isThis = (label) => `${label.box}` === `${box}` && (!label.frame || label.frame === frame);
+  const old = file.labels?.find(isThis);
+  const key = h("input", { value: old?.key ?? "finding", maxLength: 64, required: true });
+  const value = h("input", { value: old?.value ?? "", maxLength: 500, required: !old });
+  Object.assign(value, { autofocus: true, placeholder: "for example nodule" });
+  const fields = [
+    h("div.pair", field("Label", key), field("Its value", value)),
+    h("p.muted", "Searches by a box compare saved boxes first. An empty value removes this one."),
+  ];
+  ask("Save the box", fields, "Save", async () => {
+    const name = keyOf(key);
+    const names = [...new Set([name, old?.key ?? name])];
+    // A change replaces all values of its keys, so it repeats those that the file has now.
+    const labels = ((await read()).labels ?? [])
+      .filter((label) => names.includes(label.key) && !isThis(label))
+      .map(({ level, ...label }) => label);
+    const place = file.frames > 1 ? { frame, box } : { box };
+    if (value.value.trim()) labels.push({ key: name, value: value.value.trim(), ...place });
+    for (const one of names) {
+      if (!labels.some((label) => label.key === one)) labels.push({ key: one, value: "" });
+    }
+    const json = { changes: [{ id, labels }] };
+    const answer = await request("PATCH", "labels?verbatim=true", { json });
+    if (answer.results[0].problem) throw new Error(answer.results[0].problem.detail);
+    notify(`The change is saved as the command ${answer.command_id.slice(0, 12)}.`);
+  });
 }
+
+const keyOf = (input) => input.value.trim().toLowerCase().replace(/\s+/g, "_");
 
 function askLabels(found, onChange) {
   // A field for each value.
@@ -116,7 +139,7 @@ function askLabels(found, onChange) {
     ),
   ];
   ask("Label the case", fields, "Save", async () => {
-    const added = { name: key.value.trim().toLowerCase().replace(/\s+/g, "_"), value: value.value };
+    const added = { name: keyOf(key), value: value.value };
     const all = [...inputs, added].filter(({ name }) => name);
     const valuesNamed = (name) =>
       all.flatMap((one) => (one.name === name && one.value.trim()) || []);

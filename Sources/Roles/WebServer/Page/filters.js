@@ -44,7 +44,8 @@ export class Filters {
       id: "words",
       value: parameters.get("text") ?? "",
       "aria-label": "Words",
-      placeholder: "Reports and labels",
+      placeholder: "left effusion, no pneumothorax",
+      title: 'Finds what reports and labels affirm. "Quotation marks" find exactly these words.',
       // The cross in the box sends no form.
       oninput: () => !box.value && parameters.has("text") && this.change({ text: null }),
     });

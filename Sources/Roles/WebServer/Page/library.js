@@ -60,7 +60,8 @@ function empty(chosen) {
   if (chosen.size) {
     return state(
       "No case matches",
-      "All words and all filters must match. Try fewer of them.",
+      "All filters must match, and a report must affirm the words in one clause. " +
+        "Put commas between findings, or try fewer of them.",
       h("a.button", { href: "#library" }, "Show all cases"),
     );
   }

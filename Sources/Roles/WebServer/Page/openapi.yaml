@@ -17,7 +17,8 @@ security: [{bearer: []}]
 x-shared:
   filters:
     - &text {name: text, in: query, schema: {type: string, minLength: 1},
-             description: "Words that must all occur in descriptions, labels or reports."}
+             description: "Findings that reports, labels or descriptions affirm, with commas between them.
+               `no X` excludes, and quotation marks search literally."}
     - &modality {name: modality, in: query, schema: &texts {type: array, items: {type: string, minLength: 1}},
                  description: "All filters must match, each with any one of its values."}
     - &plane {name: plane, in: query, schema: *texts, description: "axial, coronal, sagittal or oblique."}
@@ -174,7 +175,12 @@ paths:
          {name: robust, in: query, schema: {type: boolean},
           description: "Rank without the encoder, which a manipulated query can mislead."},
          {name: head, in: query, schema: {type: string, minLength: 1},
-          description: "Rank with what was learned from this label, or `none`."}]
+          description: "Group by the plausible values of this label, or `none`. A region or examples replace the groups."},
+         {name: like, in: query, schema: &examples {type: array, maxItems: 50,
+            items: {type: string, pattern: "^([0-9a-f]{16}){1,2}(:[0-9]{1,6})?$"}},
+          description: "Find more like these: the ids of cases or of kept queries, perhaps with `:FRAME`.
+            The results omit their patients."},
+         {name: unlike, in: query, schema: *examples, description: "Find fewer like these. At most 50 with `like`."}]
       requestBody:
         required: true
         content:
@@ -225,17 +231,6 @@ paths:
   /api/queries/{id}/values:
     get: {operationId: getQueryValues, summary: The values of a frame of a kept query,
           parameters: [*path_short_id, *frame, *size], responses: *values}
-  /api/feedback:
-    post:
-      operationId: giveFeedback
-      summary: Count a result as useful or not, in the server's metrics
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema: {type: object, required: [answer], additionalProperties: false,
-                     properties: {answer: {enum: [useful, not_useful]}}}
-      responses: *done
   /api/files:
     post:
       operationId: storeFiles
@@ -607,6 +602,8 @@ components:
         bytes: {type: integer}
         labels: *label_values
         report: {type: string, description: Not in results and lists.}
+        clauses: {type: array, items: {type: string}, description: The clauses of its reports that match `text`.}
+        searched_literally: {type: boolean, description: "A report is in a language without word lists, and may deny `text`."}
     Label:
       type: object
       required: [key, value]
@@ -634,17 +631,20 @@ components:
                   similarity: {type: integer, description: "0 to 100. It is no probability."}
                   frame: {type: integer, description: "Of the file, from 1."}
                   slice: {type: integer, description: "Of the series, from 1."}
+                  group: {type: string, description: "The value of `head` that it illustrates. Empty: only its appearance counts."}
+                  matched_box: {type: array, items: {type: integer}, description: "x, y, width and height of the part that matches `region`."}
+                  matched_label: {type: string, description: "key=value, if a person has marked that part."}
         query:
           type: object
           properties: {file_id: {type: string, description: Empty unless it is stored.}, modality: {type: string},
                        plane: {type: string}, age: {type: string}, sex: {type: string},
                        width: {type: integer}, height: {type: integer}}
         compared_with: {type: string, description: "The query's own kind, such as axial CT, or empty."}
-        head: {type: string, description: "The label that has helped to rank, or empty."}
+        head: {type: string, description: "The label that groups the results, or empty."}
         remarks:
           type: array
           items: {enum: [nothing_alike, nearly_constant, may_be_manipulated, no_encoder, region_ignored,
-                         roughly_compared, incomplete]}
+                         encoder_failed, example_ignored, roughly_compared, incomplete]}
     List:
       type: object
       required: [id, name, author, own, cases, changed_at]

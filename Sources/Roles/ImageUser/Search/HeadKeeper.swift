@@ -36,7 +36,7 @@ actor HeadKeeper {
       let due = stamps.keys.filter { fits[$0]?.stamp != stamps[$0] }.sorted()
       if !due.isEmpty, !isFitting, .now >= nextFit {
         isFitting = true
-        Task { await fit(due, of: index, spread: encoder.configuration.spread) }
+        Task { await fit(due, of: index, spread: encoder.spread) }
       }
       let isWorthWaiting =
         due.contains { waits || fits[$0] == nil } && (isFitting || nextFit < deadline)
@@ -63,10 +63,14 @@ actor HeadKeeper {
   private func fit(_ keys: [String], of index: CatalogueIndex, spread: Double) async {
     let start = Instant.now
     for key in keys {
-      guard let (stamp, pictures) = try? await index.labelledPictures(of: key) else { continue }
+      guard let (stamp, pictures, values) = try? await index.labelledPictures(of: key) else {
+        continue
+      }
       // A fit takes seconds, so it must not hold a thread that calls share.
       let result = await blocking {
-        Result { () throws(Head.TooFewLabels) in try Head(key: key, pictures, spread: spread) }
+        Result { () throws(Head.TooFewLabels) in
+          try Head(key: key, pictures, spread: spread) { values[$0] }
+        }
       }
       fits[key] = Fit(stamp: stamp, result: result)
     }

@@ -25,6 +25,6 @@ struct OwnSlice {
       let file = try? await view.file(id)
     else { return }
     ranking.candidates[0] = Ranking.Candidate(
-      file: file, likeness: .samePicture, percent: 100, isCopy: true)
+      file: file, likeness: .samePicture, percent: 100, isCopy: true, match: first.match)
   }
 }

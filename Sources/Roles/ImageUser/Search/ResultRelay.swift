@@ -82,7 +82,8 @@ struct ResultRelay: Sendable {
 
   private func items(_ numbers: Range<Int>) async throws -> [Item] {
     let candidates = ranking.candidates[numbers]
-    let slices = try await ranking.index?.slices(of: candidates.map(\.file))
+    let slices = try await ranking.index?.slices(
+      of: candidates.map(\.file), quoting: header.filter?.text ?? "")
     return zip(numbers, candidates).map { number, candidate in
       let entry = candidate.file.entry
       // These metadata stay if the shadows cannot be read.
@@ -90,7 +91,8 @@ struct ResultRelay: Sendable {
         distance: UInt32(candidate.distance), fileID: entry.fileID, site: entry.site,
         metadata: entry.metadata, likeness: candidate.likeness,
         similarity: UInt32(candidate.percent), frame: candidate.frame, seriesID: entry.seriesID,
-        studyID: entry.studyID, patientID: entry.patientID)
+        studyID: entry.studyID, patientID: entry.patientID, group: candidate.group,
+        part: candidate.part)
       var item = Item(number: number, result: result)
       if number < described.count, !candidate.file.isPartial, entry.problem.isEmpty {
         item.source = .catalogue

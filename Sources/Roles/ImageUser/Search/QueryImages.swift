@@ -15,7 +15,6 @@ extension ImageUser {
     var views: DescriptorQuery
     /// Nil without an encoder, and for a search that omits it.
     var embedding: Embedding?
-    /// Nil without an embedding.
     var region: RegionQuery?
     var remarks: [PictureRemark]
     var preview: ShownImage?
@@ -34,10 +33,16 @@ extension ImageUser {
     else {
       throw RPCError(.invalidArgument, "a search by codes knows neither regions nor filters")
     }
+    guard header.exampleCount <= (header.byCode ? 0 : Feedback.maximumExamples) else {
+      throw RPCError(
+        .invalidArgument,
+        "a search may have \(Feedback.maximumExamples) examples, and one by codes none")
+    }
     let query = try await Query(
       header, previewSide: header.withPreviews ? Preview.side : 0, of: call, at: self)
     let access = CaseAccess(for: header, at: self, call.context)
-    var ranking = try await CaseChoice(query: query, header: header, access: access).ranking()
+    var ranking = try await CaseChoice(query: query, header: header, access: access).ranking(
+      places: Int(header.count))
     ranking.summary.query = query.metadata
     ranking.summary.fileID = query.stored?.file.bytes ?? []
     ranking.summary.query?.width = UInt32(query.analysed.size.width)
@@ -112,22 +117,22 @@ extension ImageUser {
     let job = ReadJob(
       header.frameNumber == 0 ? .middle : .listed,
       frames: header.frameNumber == 0 ? [] : [header.frameNumber - 1],
-      model: models.model, previewSide: previewSide, withEncoderInputs: encoder != nil)
+      model: models.model, previewSide: previewSide, encoderSide: encoder?.side ?? 0)
     let reading = try await readers.read(file, job, for: caller)
     let picture = try reading.picture
     let area = try header.region.map { try RegionQuery.Area($0, of: picture.size) }
     var encoded: EncodedPicture?
     if let encoder {
-      encoded = try await readers.encode(picture.encoderInput, with: encoder, for: caller)
+      encoded = try await encoder.encode(query: picture.encoderInput, by: readers, for: caller)
     }
     var shown = encoded
-    if let encoder, area != nil {
+    if let encoder, area != nil, encoded?.hasPatches == true {
       // The box lies on the picture that the person has seen, which may be turned or a mosaic.
       let job = ReadJob(
-        .listed, frames: [picture.frame], withEncoderInputs: true, encodesAsShown: true)
+        .listed, frames: [picture.frame], encoderSide: encoder.side, encodesAsShown: true)
       let input = try await readers.read(file, job, for: caller).picture.encoderInput
       if input != picture.encoderInput {
-        shown = try await readers.encode(input, with: encoder, for: caller)
+        shown = try await encoder.encode(query: input, by: readers, for: caller)
       }
     }
     guard let description = picture.description else { throw Unreadable.crashed }
@@ -140,18 +145,20 @@ extension ImageUser {
         views: header.byCode
           ? DescriptorQuery(description.descriptor) : DescriptorQuery(description),
         embedding: encoded?.embedding,
-        region: shown.flatMap { shown in
-          area.map { RegionQuery($0, of: picture.size, in: shown) }
-        },
+        region: area.map { RegionQuery($0, of: picture.size, in: shown) },
         remarks: description.remarks, preview: reading.preview, size: picture.size)
     }
   }
 }
 
 extension RegionQuery.Area {
-  fileprivate init(_ region: PictureRegion, of picture: (width: Int, height: Int)) throws {
+  init(_ region: PictureRegion) {
     self.init(
       x: Int(region.x), y: Int(region.y), width: Int(region.width), height: Int(region.height))
+  }
+
+  fileprivate init(_ region: PictureRegion, of picture: (width: Int, height: Int)) throws {
+    self.init(region)
     guard fits(picture) else {
       throw RPCError(
         .noSuchRegion,

@@ -1,0 +1,124 @@
+import Base
+import ImageEncoder
+import Inference
+import Messages
+import PictureReading
+import RPC
+import Similarity
+
+/// The encoder of a daemon: a network that its readers run, or one on an inference server.
+public final class PictureEncoder: Sendable {
+  private enum Engine {
+    case embedded(EncoderModel)
+    case served(ServedEncoder)
+  }
+
+  public let name: String
+  /// SHA-256 in hexadecimal.
+  public let version: String
+  public let spread: Double
+  /// Of its input, in pixels.
+  public let side: Int
+  private let engine: Engine
+  /// The result of the last check of the server.
+  private let failure = Locked<InferenceError?>(nil)
+  /// Bounds the threads and the memory that a slow server can take.
+  private let requests = AdmissionGate(name: "inferences", places: 8, bytes: 1, queueLimit: 256)
+
+  private static let querySeconds = 5
+  private static let backgroundSeconds = 30
+
+  /// How records name this encoder. Never 0.
+  public var id: UInt64 { max(1, UInt64(version.prefix(16), radix: 16) ?? 0) }
+  /// Nil for an inference server.
+  public var embedded: EncoderModel? {
+    if case .embedded(let model) = engine { model } else { nil }
+  }
+  /// Why the server cannot be used now. No picture is sent meanwhile.
+  public var problem: InferenceError? { failure.withLock { $0 } }
+
+  public init(_ model: EncoderModel) {
+    name = model.configuration.name
+    version = model.version
+    spread = model.configuration.spread
+    side = EncoderConfiguration.side
+    engine = .embedded(model)
+  }
+
+  public init(_ server: ServedEncoder) {
+    name = server.name
+    version = server.version
+    spread = server.spread
+    side = server.side
+    engine = .served(server)
+  }
+
+  /// Reads a file of `sfmedir admin model fetch`. Blocks.
+  public static func reading(_ path: String) throws(EncoderError) -> PictureEncoder {
+    do {
+      let file = try Runtime.disk.read(path, maximumBytes: EncoderModel.maximumBytes)
+      return try ServedEncoder.recognizes(file)
+        ? PictureEncoder(ServedEncoder(file: file)) : PictureEncoder(EncoderModel(file: file))
+    } catch {
+      throw .unreadable("the encoder \(path) cannot be used: \(error)")
+    }
+  }
+
+  /// Checks the server regularly, and signals when it works again.
+  public func watch(on workers: Workers, recovered: Wakeup? = nil) {
+    guard embedded == nil else { return }
+    workers.start(Worker("inference server", every: .seconds(5))) { [self] in
+      let hasFailed = problem != nil
+      try await verify()
+      if hasFailed { recovered?.signal() }
+      return .idle
+    }
+  }
+
+  /// Throws ``InferenceError`` if the server is away, or has another model.
+  public func verify() async throws { try await verify(seconds: Self.backgroundSeconds) }
+
+  private func verify(seconds: Int) async throws {
+    guard case .served(let server) = engine else { return }
+    let error: InferenceError? = await blocking {
+      do throws(InferenceError) { try server.verify(seconds: seconds) } catch {
+        return error
+      }
+      return nil
+    }
+    failure.withLock { $0 = error }
+    if let error { throw error }
+  }
+
+  /// Returns nil if the network or its server fails.
+  /// - Parameter input: [3][side][side].
+  public func encode(query input: [UInt8], by readers: ReaderPool, for caller: Identity?)
+    async throws
+    -> EncodedPicture?
+  {
+    switch engine {
+    case .embedded(let model): return try await readers.encode(input, with: model, for: caller)
+    case .served(let server):
+      return try? await requests.run(for: caller) { [self] in
+        if let problem { throw problem }
+        async let picture = blocking { try server.encode(input, seconds: Self.querySeconds) }
+        try await verify(seconds: Self.querySeconds)
+        return try await picture
+      }
+    }
+  }
+
+  /// Call ``verify()`` before the result is stored.
+  func encode(stored input: [UInt8], by readers: ReaderPool) async throws -> EncodedPicture {
+    switch engine {
+    case .embedded(let model):
+      let picture = try await readers.encode(input, with: model, for: nil, inBackground: true)
+      guard let picture else { throw EncoderError.uselessOutput }
+      return picture
+    case .served(let server):
+      if let problem { throw problem }
+      try Task.checkCancellation()
+      return try await blocking { try server.encode(input, seconds: Self.backgroundSeconds) }
+    }
+  }
+}

@@ -1,0 +1,148 @@
+/// A statement of a report. Its denials are found as in NegEx (Chapman et al., 2001).
+struct Clause {
+  /// All its words.
+  let range: Range<Int>
+  /// The words that are not denied.
+  let affirmed: [Int]
+
+  /// The clauses of a sentence that affirm anything.
+  static func all(in sentence: Range<Int>, of passage: Passage) -> [Clause] {
+    var scanner = ClauseScanner(
+      passage: passage, end: sentence.upperBound, start: sentence.lowerBound)
+    var at = sentence.lowerBound
+    while at < sentence.upperBound { at = scanner.read(at) }
+    scanner.finish(at: at)
+    return scanner.clauses
+  }
+}
+
+private struct ClauseScanner {
+  let passage: Passage
+  let end: Int
+  var start: Int
+  var clauses: [Clause] = []
+  var affirmed: [Int] = []
+  /// The word with which the present denial begins.
+  var denial: Int?
+
+  private static let triggers: [Language.Section] = [
+    .deniesNothing, .deniesPreceding, .deniesFollowing, .endsClause, .endsDenial,
+  ]
+  /// The most words that a rule looks ahead or back.
+  private static let reach = 12
+
+  /// Returns the next word to read.
+  mutating func read(_ at: Int) -> Int {
+    if let denial, passage.gaps[at].contains(.closingBracket), followsBracket(denial) {
+      self.denial = nil
+    }
+    if at > start, beginsStatement(at) { finish(at: at) }
+    if deniesField(at) {
+      affirmed = []
+      denial = at
+      return at + 1
+    }
+    if let last = passage.phrase(at: at, before: end, in: [.deniesAtTheEnd]),
+      last.end == end || passage.gaps[last.end].contains(.comma)
+    {
+      denyPreceding(at)
+      finish(at: last.end)
+      return last.end
+    }
+    guard let (section, next) = passage.phrase(at: at, before: end, in: Self.triggers) else {
+      if denial == nil { affirmed.append(at) }
+      return at + 1
+    }
+    switch section {
+    case .endsClause:
+      // "If there is" and "nor is there" continue their denial.
+      if denial != at - 1, !passage.gaps[at].contains(.colon) { finish(at: at) }
+    case .endsDenial:
+      if denial != nil { finish(at: at) }
+      return at + 1
+    case .deniesFollowing: denial = denial ?? at
+    case .deniesPreceding:
+      denyPreceding(at)
+      denial = at
+    default: break
+    }
+    return next
+  }
+
+  mutating func finish(at next: Int) {
+    if !affirmed.isEmpty { clauses.append(Clause(range: start..<next, affirmed: affirmed)) }
+    start = next
+    affirmed = []
+    denial = nil
+  }
+
+  /// Reaches back to the last comma, or over a whole enumeration.
+  private mutating func denyPreceding(_ at: Int) {
+    if affirmed.isEmpty || denial != nil { return }
+    let comma = (start..<at).last { passage.gaps[$0].contains(.comma) } ?? start
+    let hasSubject = (comma..<at).contains { !passage.meanings[$0].isIn(.qualifiers) }
+    let item = passage.meanings[comma..<at]
+    let isEnumeration =
+      item.contains(where: \.isConjunction) && item.contains { $0.isFinding || $0.isIn(.or) }
+    affirmed.removeAll { $0 >= comma || isEnumeration || !hasSubject }
+  }
+
+  /// As in "Hemorrhage: no acute hemorrhage".
+  private func deniesField(_ at: Int) -> Bool {
+    passage.gaps[at].contains(.colon) && passage.meanings[at].isIn(.deniesAtTheEnd)
+      && passage.phrase(at: at, before: end, in: [.deniesNothing]) == nil
+  }
+
+  private func followsBracket(_ at: Int) -> Bool {
+    passage.bytes[..<passage.words[at].range.lowerBound].last == UInt8(ascii: "(")
+  }
+
+  /// Finds the end of a statement that has only a comma, or no punctuation at all.
+  private func beginsStatement(_ at: Int) -> Bool {
+    let meanings = passage.meanings
+    let hasComma = passage.gaps[at].contains(.comma) && !passage.isJoined(at)
+    if denial != nil, meanings[at].isFinding, passage.gaps[at + 1].contains(.colon),
+      deniesField(at - 1)
+    {
+      return true
+    }
+    if hasComma, passage.grammar.contains(.commasEndClauses) {
+      return !continuesEnumeration(at) && !continuesDenial(at)
+    }
+    // The place of a finding is not affirmed for each of its possible causes.
+    if denial == nil, meanings[at].isIn(.supposes) {
+      return affirmed.suffix(Self.reach).contains { meanings[$0].isFinding }
+        && meanings[at..<end].prefix(Self.reach).contains(where: \.isFinding)
+    }
+    guard meanings[at].isIn(.beginsStatement) else { return false }
+    if denial != nil {
+      let next = (at + 1..<end).prefix(4).first { passage.gaps[$0].contains(.comma) }
+      let isItem =
+        next.map { !meanings[$0].isIn(.beginsStatement) && !meanings[$0].isIn(.excludes) } ?? false
+      return (hasComma || meanings[at - 1].isFinding) && !isItem && !continuesEnumeration(at)
+    }
+    // In "left effusion and right pneumothorax" each finding has its own side.
+    let before = meanings[at - 1].isIn(.and) ? max(start, at - 2) : at - 1
+    let isAnother = before < at - 1 || meanings[at..<end].prefix(6).contains(where: \.isFinding)
+    return meanings[before].isFinding && isAnother
+  }
+
+  /// As in "keine frische, dislozierte Fraktur" and "kein Nachweis von Erguss, Infiltrat".
+  private func continuesDenial(_ at: Int) -> Bool {
+    guard let denial, at - denial < Self.reach, !passage.meanings[denial].isIn(.prefixes),
+      passage.meanings[denial].isIn(.excludes)
+    else { return false }
+    let hasNoun = passage.content(of: denial + 1..<at).contains {
+      passage.meanings[$0].isFinding || passage.isCapitalised($0)
+    }
+    let isBare =
+      at + 1 == end || passage.gaps[at + 1].contains(.comma)
+      || passage.meanings[at + 1].isConjunction
+    return !hasNoun || isBare && passage.meanings[denial + 1].isIn(.fillers)
+  }
+
+  private func continuesEnumeration(_ at: Int) -> Bool {
+    (at..<end).prefix(Self.reach).prefix { !passage.meanings[$0].isIn(.excludes) }
+      .contains { passage.meanings[$0].isIn(.or) }
+  }
+}

@@ -1,0 +1,120 @@
+import CWords
+
+/// The lists of one language, arranged for lookups. For one thread at a time.
+final class Language {
+  typealias Section = WordLists.Section
+
+  /// What the lists say about a word.
+  final class Meaning {
+    let stem: String
+    /// The entries that begin with the word, the longest first.
+    fileprivate(set) var phrases: [WordLists.Entry] = []
+    /// The synonyms that begin with its stem, the longest first.
+    fileprivate(set) var synonyms: [Synonym] = []
+    /// Empty unless it is a compound.
+    fileprivate(set) var parts: [Meaning] = []
+    fileprivate(set) var isFinding = false
+    fileprivate(set) var isKnown = false
+
+    /// With an empty stem, the word counts for nothing.
+    init(stem: String) { self.stem = stem }
+
+    func isIn(_ section: Section) -> Bool {
+      phrases.contains { $0.section == section && $0.words.count == 1 }
+    }
+
+    /// The synonyms of the word alone.
+    var ownSynonyms: [Synonym] { synonyms.filter { $0.stems.count == 1 } }
+    var isConjunction: Bool { isIn(.and) || isIn(.or) }
+  }
+
+  struct Synonym {
+    let stems: [String]
+    /// What the index adds to a clause with these stems.
+    let terms: [String]
+    /// Whether a search for the stems is one for the terms.
+    let isMutual: Bool
+  }
+
+  let grammar: Set<WordLists.Grammar>
+  /// Nil if Snowball does not know the language.
+  private let stemmer: OpaquePointer?
+  private let spellings: [WordLists.Entry]
+  private var phrases: [String: [WordLists.Entry]] = [:]
+  private var synonyms: [String: [Synonym]] = [:]
+  private var findings: Set<String> = []
+  private var vocabulary: Set<String> = []
+
+  /// A shorter end of a word is a known word only by chance.
+  private static let shortestPart = 4
+
+  /// - Parameter english: stems the names of synonyms. Nil for English itself.
+  init(name: String, entries: [WordLists.Entry], english: Language?) {
+    stemmer = sb_stemmer_new(name, nil)
+    spellings = entries.filter { $0.section == .spellings }
+    grammar = Set(
+      entries.filter { $0.section == .grammar }
+        .compactMap { WordLists.Grammar(rawValue: $0.words.joined(separator: " ")) })
+    for entry in entries where entry.section != .grammar && entry.section != .spellings {
+      vocabulary.formUnion(entry.words.map(stem))
+      if entry.section == .findings { findings.formUnion(entry.words.suffix(1).map(stem)) }
+      if !entry.section.hasNames { phrases[entry.words[0], default: []].append(entry) }
+    }
+    phrases = phrases.mapValues { $0.sorted { $0.words.count > $1.words.count } }
+    for entry in entries where entry.section == .synonyms || entry.section == .includes {
+      let name = stems(entry.name)
+      // A site may name a group by any of its members.
+      let group = synonyms[name.first ?? ""]?.first { $0.isMutual && $0.stems == name }
+      let terms = group?.terms ?? (english ?? self).stems(entry.name)
+      if group == nil { add(Synonym(stems: name, terms: terms, isMutual: true)) }
+      add(Synonym(stems: stems(entry.words), terms: terms, isMutual: entry.section == .synonyms))
+      if english == nil { vocabulary.formUnion(name) }
+    }
+    synonyms = synonyms.mapValues { $0.sorted { $0.stems.count > $1.stems.count } }
+  }
+
+  deinit { sb_stemmer_delete(stemmer) }
+
+  func meaning(of word: String) -> Meaning {
+    let meaning = Meaning(stem: stem(word))
+    meaning.phrases = phrases[word] ?? []
+    meaning.synonyms = synonyms[meaning.stem] ?? []
+    let parts = grammar.contains(.compounds) ? parts(of: word) : []
+    meaning.isFinding = findings.contains(meaning.stem) || !parts.isEmpty
+    meaning.isKnown = meaning.isFinding || vocabulary.contains(meaning.stem)
+    // A listed compound need not mean what its parts do.
+    if meaning.synonyms.isEmpty { meaning.parts = parts.map(self.meaning) }
+    return meaning
+  }
+
+  /// Splits a compound that ends with a finding.
+  private func parts(of compound: String) -> [String] {
+    let cuts = compound.indices.dropFirst(3).dropLast(Self.shortestPart - 1)
+    guard let cut = cuts.first(where: { findings.contains(stem(String(compound[$0...]))) }) else {
+      return []
+    }
+    return [String(compound[..<cut]), String(compound[cut...])]
+  }
+
+  private func add(_ synonym: Synonym) {
+    guard let first = synonym.stems.first, !synonym.terms.isEmpty else { return }
+    synonyms[first, default: []].append(synonym)
+  }
+
+  private func stems(_ words: [String]) -> [String] {
+    words.filter { phrases[$0]?.contains { $0.section == .fillers } != true }.map(stem)
+  }
+
+  private func stem(_ word: String) -> String {
+    var spelled = word
+    // In a short word, such as "toe", the letters are no variant.
+    for rule in spellings where word.utf8.count > Self.shortestPart {
+      spelled.replace(rule.words[0], with: rule.name[0])
+    }
+    let bytes = Array(spelled.utf8)
+    guard let stemmer, let stem = sb_stemmer_stem(stemmer, bytes, Int32(bytes.count)),
+      case let count = Int(sb_stemmer_length(stemmer)), count > 0
+    else { return spelled }
+    return String(decoding: UnsafeBufferPointer(start: stem, count: count), as: UTF8.self)
+  }
+}

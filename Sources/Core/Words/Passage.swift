@@ -1,0 +1,132 @@
+/// The words of a text with their punctuation, as one language reads them.
+struct Passage {
+  /// What stands between two words.
+  struct Gap: OptionSet {
+    let rawValue: UInt16
+
+    static let space = Gap(rawValue: 1)
+    static let comma = Gap(rawValue: 2)
+    static let colon = Gap(rawValue: 4)
+    static let period = Gap(rawValue: 8)
+    /// Any other end of a sentence.
+    static let stop = Gap(rawValue: 16)
+    static let line = Gap(rawValue: 32)
+    static let paragraph = Gap(rawValue: 64)
+    static let closingBracket = Gap(rawValue: 128)
+    static let question = Gap(rawValue: 256)
+  }
+
+  let bytes: [UInt8]
+  let words: [Word]
+  /// Before each word, and after the last one.
+  let gaps: [Gap]
+  /// One for each word.
+  var meanings: [Language.Meaning] = []
+  var grammar: Set<WordLists.Grammar> = []
+
+  init(_ text: String) {
+    let bytes = Array(text.utf8)
+    self.bytes = bytes
+    words = Word.all(in: text)
+    gaps = zip([0] + words.map(\.range.upperBound), words.map(\.range.lowerBound) + [bytes.count])
+      .map { Gap(between: bytes[$0..<$1]) }
+  }
+
+  /// Reads "non-small" and "nicht dislozierte" as one word each, which denies no other one.
+  mutating func joinPrefixes(of language: Language) {
+    for at in words.indices.dropLast() where meanings[at].isIn(.prefixes) {
+      let following = (at + 1..<words.count).prefix(4).prefix { gaps[$0].isSubset(of: .space) }
+      let isAdjective =
+        !meanings[at + 1].isFinding && !meanings[at + 1].isIn(.fillers)
+        && following.contains { meanings[$0].isFinding }
+        && phrase(at: at, before: words.count, in: Language.Section.allCases)?.end == at + 1
+      guard !following.isEmpty, isAdjective || !meanings[at].isIn(.deniesFollowing) else {
+        continue
+      }
+      meanings[at + 1] = language.meaning(of: words[at].text + words[at + 1].text)
+      meanings[at] = Language.Meaning(stem: "")
+    }
+  }
+
+  /// The longest listed phrase that begins at a word. Qualifiers may stand between its words.
+  func phrase(at start: Int, before limit: Int, in sections: [Language.Section])
+    -> (section: Language.Section, end: Int)?
+  {
+    for entry in meanings[start].phrases where sections.contains(entry.section) {
+      var rest = entry.words.dropFirst()
+      var at = start + 1
+      while let wanted = rest.first, at < limit, !gaps[at].contains(.comma) {
+        guard words[at].text == wanted || meanings[at].isIn(.qualifiers) else { break }
+        if words[at].text == wanted { rest.removeFirst() }
+        at += 1
+      }
+      if rest.isEmpty { return (entry.section, at) }
+    }
+    return nil
+  }
+
+  /// The words that carry a meaning. The letter of "type A" is one.
+  func content(of range: some Sequence<Int>) -> [Int] {
+    range.filter { at in
+      !meanings[at].isIn(.fillers) && !meanings[at].isConjunction && !meanings[at].stem.isEmpty
+        || at > 0 && words[at].range.count == 1 && meanings[at - 1].isIn(.takesALetter)
+    }
+  }
+
+  /// The stems of these words in their order, and then their synonyms and parts.
+  func terms(of content: ArraySlice<Int>) -> [String] {
+    let stems = content.map { meanings[$0].stem }
+    var added: [String] = []
+    for (place, at) in content.enumerated() {
+      for synonym in meanings[at].synonyms where stems[place...].starts(with: synonym.stems) {
+        added += synonym.terms
+      }
+      added += meanings[at].parts.flatMap { [$0.stem] + $0.ownSynonyms.flatMap(\.terms) }
+    }
+    return added.reduce(into: stems) { if !$0.contains($1) { $0.append($1) } }
+  }
+
+  /// Whether a word belongs to the one before it, as in "C71.9" or in a script without spaces.
+  func isJoined(_ at: Int) -> Bool {
+    at > 0 && gaps[at].isDisjoint(with: [.space, .stop])
+      && (words[at].isCharacter && words[at - 1].isCharacter && gaps[at].isEmpty
+        || words[at].hasDigit && words[at - 1].hasDigit)
+  }
+
+  /// The words before a colon at the start of a sentence, as in a template.
+  func field(of sentence: Range<Int>) -> Range<Int>? {
+    sentence.dropFirst().prefix(3).first { gaps[$0].contains(.colon) }.map {
+      sentence.lowerBound..<$0
+    }
+  }
+
+  func isCapitalised(_ at: Int) -> Bool { text(of: at..<at + 1).first?.isUppercase == true }
+
+  /// As it was written. The range must not be empty.
+  func text(of range: Range<Int>) -> String {
+    let start = words[range.lowerBound].range.lowerBound
+    let end = words[range.upperBound - 1].range.upperBound
+    return String(decoding: bytes[start..<end], as: UTF8.self)
+  }
+}
+
+extension Passage.Gap {
+  fileprivate init(between bytes: ArraySlice<UInt8>) {
+    self = bytes.count == 1 && bytes.first == 0x20 ? .space : []
+    guard isEmpty else { return }
+    for character in String(decoding: bytes, as: UTF8.self) {
+      switch character {
+      case ",", "，", "、", "،": insert(.comma)
+      case ":", "：": insert(.colon)
+      case ".": insert(.period)
+      case "?" where isEmpty: formUnion([.stop, .question])
+      case ";", "?", "!", "。", "；", "？", "！", "।", "•", "|": insert(.stop)
+      case "-" where contains(.line), "*" where contains(.line): insert(.stop)
+      case ")": insert(.closingBracket)
+      case _ where character.isNewline: formUnion(contains(.line) ? .paragraph : [.line, .space])
+      case _ where character.isWhitespace: insert(.space)
+      default: break
+      }
+    }
+  }
+}

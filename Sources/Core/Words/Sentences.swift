@@ -1,0 +1,103 @@
+/// Divides a report into sentences, and omits those that only ask or describe the examination.
+struct Sentences {
+  let passage: Passage
+
+  /// A program that wraps lines does not end one before this length.
+  private static let shortLineBytes = 55
+
+  private var count: Int { passage.words.count }
+
+  /// Invariant: no range is empty.
+  func all() -> [Range<Int>] {
+    var sentences: [Range<Int>] = []
+    var start = 0
+    var lineStart = 0
+    for at in passage.words.indices.dropFirst() {
+      if endsSentence(before: at, lineStart: lineStart, start: start) {
+        sentences.append(start..<at)
+        start = at
+      }
+      if passage.gaps[at].contains(.line) { lineStart = at }
+    }
+    return start < count ? sentences + [start..<count] : sentences
+  }
+
+  /// The sentences about findings, without their headings.
+  func stating() -> [Range<Int>] {
+    let sentences = all()
+    let firstFindings = sentences.first { heading(at: $0.lowerBound)?.section == .headings }
+    var skipped: Language.Section?
+    return sentences.compactMap { sentence in
+      var rest = sentence
+      if let (section, end) = heading(at: sentence.lowerBound) {
+        skipped = section == .headings ? nil : section
+        rest = min(end, sentence.upperBound)..<sentence.upperBound
+      } else if passage.field(of: sentence) != nil {
+        skipped = nil
+      }
+      if rest.isEmpty { return nil }
+      guard let section = skipped else {
+        return passage.gaps[sentence.upperBound].contains(.question) ? nil : rest
+      }
+      // Findings may follow without a heading, and must not be lost.
+      let continues =
+        section == .questions && sentence.lowerBound < firstFindings?.lowerBound ?? 0
+        && !passage.gaps[sentence.upperBound].contains(.line)
+      if !continues { skipped = nil }
+      return nil
+    }
+  }
+
+  /// A heading has a colon, a line of its own, or capitals before other words.
+  private func heading(at start: Int) -> (section: Language.Section, end: Int)? {
+    guard let found = passage.phrase(at: start, before: count, in: Self.headings) else {
+      return nil
+    }
+    let after = passage.gaps[found.end]
+    if after.contains(.colon) { return found }
+    if after.contains(.line), start == 0 || passage.gaps[start].contains(.line) { return found }
+    let following = passage.text(of: start..<min(count, found.end + 4))
+    let hasCapitals = !passage.text(of: start..<found.end).contains(where: \.isLowercase)
+    return hasCapitals && following.contains(where: \.isLowercase) ? found : nil
+  }
+
+  private static let headings: [Language.Section] = [.headings, .questions, .asides]
+
+  private func endsSentence(before at: Int, lineStart: Int, start: Int) -> Bool {
+    let gap = passage.gaps[at]
+    let last = passage.meanings[at - 1]
+    if !gap.isDisjoint(with: [.stop, .paragraph]) { return true }
+    if heading(at: at) != nil, at >= heading(at: start)?.end ?? 0 { return true }
+    if gap.contains(.period), !passage.isJoined(at), !endsAbbreviation(at - 1) { return true }
+    guard gap.contains(.line), gap.isDisjoint(with: [.comma, .colon]) else { return false }
+    if passage.gaps[at + 1].contains(.colon) || passage.gaps[at - 1].contains(.colon) {
+      return true
+    }
+    if last.isConjunction || last.isIn(.fillers) || last.isIn(.excludes) { return false }
+    if passage.meanings[at].isConjunction || wrapsDenial(from: max(start, lineStart), to: at) {
+      return false
+    }
+    let length = passage.words[at - 1].range.upperBound - passage.words[lineStart].range.lowerBound
+    if length >= Self.shortLineBytes { return last.isFinding && passage.isCapitalised(at) }
+    return passage.isCapitalised(at) || !passage.isCapitalised(start) || passage.words[at].hasDigit
+  }
+
+  /// Whether a denial has reached no finding at the end of its line, and a period ends the next one.
+  private func wrapsDenial(from start: Int, to next: Int) -> Bool {
+    let last = passage.meanings[start..<next].last { $0.isFinding || $0.isIn(.excludes) }
+    let ending = passage.gaps[(next + 1)...].first { !$0.isDisjoint(with: [.line, .period]) }
+    return last?.isFinding == false && ending?.contains(.period) == true
+  }
+
+  /// As in "e.g." and "V. a.".
+  private func endsAbbreviation(_ at: Int) -> Bool {
+    func isInitial(_ at: Int) -> Bool {
+      at >= 0 && passage.words[at].range.count == 1 && !passage.words[at].hasDigit
+        && passage.gaps[at + 1].contains(.period)
+    }
+    if isInitial(at), isInitial(at - 1) || isInitial(at + 1) { return true }
+    // "Kein Erguss re. Infiltrat li." has two sentences, and "kein pulm. Infiltrat" has one.
+    let mayEnd = at > 0 && passage.meanings[at - 1].isFinding && !passage.meanings[at].isConjunction
+    return passage.meanings[at].isIn(.abbreviations) && !(mayEnd && passage.isCapitalised(at + 1))
+  }
+}

@@ -1,0 +1,115 @@
+import Base
+import CWords
+
+/// What is known about the languages of reports (docs/formats/word-lists.md).
+public struct WordLists: Sendable {
+  public struct Malformed: Error, Sendable, CustomStringConvertible {
+    public let description: String
+  }
+
+  enum Section: String, CaseIterable {
+    case language, grammar, spellings, headings, questions, asides, abbreviations, excludes
+    case deniesFollowing = "denies following"
+    case deniesPreceding = "denies preceding"
+    case deniesAtTheEnd = "denies at the end"
+    case deniesNothing = "denies nothing"
+    case endsDenial = "ends denial"
+    case takesALetter = "takes a letter"
+    case endsClause = "ends clause"
+    case beginsStatement = "begins statement"
+    case prefixes, supposes, qualifiers, and, or, fillers, findings, common, synonyms, includes
+
+    var hasNames: Bool { [.spellings, .synonyms, .includes].contains(self) }
+  }
+
+  enum Grammar: String, CaseIterable {
+    case compounds
+    case commasEndClauses = "commas end clauses"
+  }
+
+  struct Entry {
+    let section: Section
+    /// The words before the equals sign, if the section has one.
+    let name: [String]
+    /// Invariant: not empty.
+    let words: [String]
+  }
+
+  /// English is the first.
+  private(set) var languages: [(name: String, entries: [Entry])] = []
+  /// Changes with the lists.
+  public private(set) var digest: [UInt8] = []
+
+  /// The name of the list that marks reports in all other languages.
+  static let other = "other"
+  /// Each language adds alternatives to each search.
+  private static let maximumLanguages = 8
+  private static let maximumFileBytes = 4 << 20
+
+  /// English and German.
+  public static let builtIn = {
+    var lists = WordLists()
+    while let text = sfm_word_list(lists.languages.count) {
+      do { try lists.add(String(cString: text), named: "a built-in list") } catch {
+        preconditionFailure("\(error)")
+      }
+    }
+    return lists
+  }()
+
+  /// The built-in lists, extended by these files. Blocks.
+  public static func reading(_ paths: [String]) throws -> WordLists {
+    try paths.reduce(into: builtIn) { lists, path in
+      let bytes = try Runtime.disk.read(path, maximumBytes: maximumFileBytes)
+      guard let text = String(validating: bytes, as: UTF8.self) else {
+        throw Malformed(description: "\(path) is not in UTF-8")
+      }
+      try lists.add(text, named: path)
+    }
+  }
+
+  /// Adds a language, or extends one.
+  /// - Parameter name: of the file, for errors.
+  public mutating func add(_ text: String, named name: String) throws(Malformed) {
+    var section: Section?
+    var language: Int?
+    let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+    for (number, whole) in zip(1..., lines) {
+      func malformed(_ rule: String) -> Malformed {
+        Malformed(description: "\(name), line \(number): \(rule)")
+      }
+      let line = whole.prefix { $0 != "#" }
+      let title = Self.words(line).joined(separator: " ")
+      if title.isEmpty { continue }
+      if line.contains("[") {
+        section = Section(rawValue: title)
+        guard section == nil else { continue }
+        throw malformed(
+          "the sections are \(Section.allCases.map(\.rawValue).joined(separator: ", "))")
+      }
+      if section == .language {
+        if !languages.contains(where: { $0.name == title }) { languages.append((title, [])) }
+        language = languages.firstIndex { $0.name == title }
+        guard languages.count > Self.maximumLanguages + 1 else { continue }
+        throw malformed("at most \(Self.maximumLanguages) languages can have lists")
+      }
+      guard let section, let language else { throw malformed("a list begins with [language]") }
+      let sides = line.split(separator: "=", omittingEmptySubsequences: false)
+      guard sides.count == (section.hasNames ? 2 : 1), !Self.words(sides[0]).isEmpty else {
+        throw malformed(section.hasNames ? "write NAME = WORDS, WORDS" : "write WORDS, WORDS")
+      }
+      for words in sides[sides.count - 1].split(separator: ",").map(Self.words) where words != [] {
+        guard section != .grammar || Grammar(rawValue: words.joined(separator: " ")) != nil else {
+          throw malformed("write \(Grammar.allCases.map(\.rawValue).joined(separator: " or "))")
+        }
+        languages[language].entries.append(
+          Entry(section: section, name: section.hasNames ? Self.words(sides[0]) : [], words: words))
+      }
+    }
+    digest = sha256(digest + text.utf8)
+  }
+
+  private static func words(_ text: Substring) -> [String] {
+    Word.all(in: String(text)).map(\.text)
+  }
+}

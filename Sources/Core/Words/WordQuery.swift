@@ -1,0 +1,152 @@
+/// What a person has typed, as conditions on terms (docs/search.md#words).
+public struct WordQuery: Sendable {
+  /// A series must meet all of these.
+  public private(set) var required: [TermQuery] = []
+  /// A series must meet none of these.
+  public private(set) var excluded: [TermQuery] = []
+  /// Whether it has words outside of quotation marks.
+  private(set) var dependsOnDenials = false
+
+  private var isExcluding = false
+  private var isAlternative = false
+  /// The first word of "left or right effusion".
+  private var otherSide: Int?
+
+  private static let quotationMarks = Set("\"“”„«»「」")
+  /// A description may supply this many words at the start or the end of a finding.
+  private static let describedWords = 2
+
+  init(_ text: String, _ reader: WordReader) {
+    let pieces = text.split(
+      omittingEmptySubsequences: false, whereSeparator: Self.quotationMarks.contains)
+    for (number, piece) in pieces.enumerated() {
+      let isQuoted = number % 2 == 1
+      if isQuoted { add(literal: String(piece)) } else { read(reader.readings(of: String(piece))) }
+    }
+    // A text such as "no" must not select everything.
+    guard required.isEmpty, excluded.isEmpty else { return }
+    isExcluding = false
+    add(literal: text)
+  }
+
+  /// - Parameter readings: of one text in each language.
+  private mutating func read(_ readings: [Passage]) {
+    let passage = readings[0]
+    let count = passage.words.count
+    var start = 0
+    var at = 0
+    while true {
+      if !passage.gaps[at].isDisjoint(with: [.comma, .stop]), at == count || !passage.isJoined(at) {
+        add(finding: start..<at, readings)
+        start = at
+        isExcluding = false
+      }
+      if at == count { return add(finding: start..<at, readings) }
+      let phrases = readings.compactMap {
+        $0.phrase(at: at, before: count, in: [.excludes, .and, .or, .endsClause])
+      }
+      guard let (section, end) = phrases.first else {
+        at += 1
+        continue
+      }
+      let isChoice =
+        section == .or && at == start + 1 && end + 1 < count
+        && readings.contains {
+          $0.meanings[start].isIn(.beginsStatement) && $0.meanings[end].isIn(.beginsStatement)
+        }
+      if isChoice { otherSide = start } else { add(finding: start..<at, readings) }
+      if section == .excludes || section == .endsClause { isExcluding = section == .excludes }
+      isAlternative = section == .or && !isChoice
+      start = end
+      at = end
+    }
+  }
+
+  private mutating func add(_ query: TermQuery) {
+    if isExcluding {
+      excluded.append(query)
+    } else if isAlternative, let last = required.popLast() {
+      if case .any(let some) = last { required.append(.any(some + [query])) }
+    } else {
+      required.append(.any([query]))
+    }
+    isAlternative = false
+  }
+
+  private mutating func add(literal text: String) {
+    let words = Word.all(in: text).map(\.text)
+    if words.isEmpty { return }
+    add(.any([Terms.Source.literal, .unlisted].map { .phrase($0.terms(words)) }))
+  }
+
+  private mutating func add(finding range: Range<Int>, _ readings: [Passage]) {
+    if let side = otherSide.take() {
+      add(words: [side] + range.dropFirst(), readings)
+      isAlternative = true
+    }
+    add(words: Array(range), readings)
+  }
+
+  private mutating func add(words range: [Int], _ readings: [Passage]) {
+    let stemmed = readings.flatMap { passage in
+      [true, false].map { Self.phrases(of: range, in: passage, withSynonyms: $0) }
+    }.filter { !$0.isEmpty }
+    if stemmed.isEmpty { return }
+    var written: [[String]] = []
+    for at in range {
+      if written.isEmpty || !readings[0].isJoined(at) { written.append([]) }
+      written[written.count - 1].append(readings[0].words[at].text)
+    }
+    let anywhere = written.map { words in
+      TermQuery.any([Terms.Source.unlisted, .described].map { .phrase($0.terms(words)) })
+    }
+    var seen: Set<TermQuery> = []
+    var alternatives = stemmed.flatMap(Self.alternatives).filter { seen.insert($0).inserted }
+    // "HER2 negative" asks for a denial.
+    if readings.contains(where: { passage in
+      range.contains { passage.meanings[$0].isIn(.deniesAtTheEnd) }
+    }) {
+      alternatives.append(.phrase(Terms.Source.literal.terms(written.joined())))
+    }
+    add(.any(alternatives + [.all(anywhere)]))
+    dependsOnDenials = true
+  }
+
+  /// The stems of a finding, on request with the name of each synonym in its place.
+  private static func phrases(of range: [Int], in passage: Passage, withSynonyms: Bool)
+    -> [[String]]
+  {
+    var rest = passage.content(of: range)[...]
+    var phrases: [[String]] = []
+    while let at = rest.first {
+      let stems = rest.map { passage.meanings[$0].stem }
+      let synonym = passage.meanings[at].synonyms.first {
+        withSynonyms && $0.isMutual && stems.starts(with: $0.stems)
+      }
+      if let synonym {
+        phrases += synonym.terms.map { [$0] }
+      } else if withSynonyms, case let parts = passage.meanings[at].parts, !parts.isEmpty {
+        phrases += parts.flatMap { $0.ownSynonyms.first(where: \.isMutual)?.terms ?? [$0.stem] }.map
+        { [$0] }
+      } else if passage.isJoined(at), !phrases.isEmpty {
+        phrases[phrases.count - 1].append(stems[0])
+      } else {
+        phrases.append([stems[0]])
+      }
+      rest.removeFirst(synonym?.stems.count ?? 1)
+    }
+    return phrases
+  }
+
+  /// "CT nodule" finds a CT whose report affirms a nodule.
+  private static func alternatives(_ phrases: [[String]]) -> [TermQuery] {
+    let affirmed = phrases.map(Terms.Source.affirmed.terms)
+    let described = phrases.map { TermQuery.phrase(Terms.Source.described.terms($0)) }
+    var all: [TermQuery] = [.clause(affirmed), .all(described)]
+    for count in phrases.indices.dropFirst().prefix(describedWords) {
+      all.append(.all(described.prefix(count) + [.clause(Array(affirmed.dropFirst(count)))]))
+      all.append(.all(described.suffix(count) + [.clause(affirmed.dropLast(count))]))
+    }
+    return all
+  }
+}

@@ -1,0 +1,146 @@
+import Base
+import HTTPClient
+import Similarity
+
+/// A model on a server that speaks the Open Inference Protocol, version 2, over HTTP
+/// (docs/formats/encoder.md#an-inference-server). All calls block.
+///
+/// Its file has the embedding of a synthetic picture. So a daemon notices another model, also under
+/// the same name and version.
+public struct ServedEncoder: Sendable {
+  /// Sends a GET request, or with a body a POST request.
+  public typealias Transport =
+    @Sendable (_ url: String, _ body: [UInt8]?, _ seconds: Int) throws -> (
+      status: Int, body: [UInt8]
+    )
+
+  public let file: [UInt8]
+  public let name: String
+  /// SHA-256 of the file's field `model` in hexadecimal. The server's address can change.
+  public let version: String
+  public let spread: Double
+  private let url: String
+  private let input: InferenceInput
+  private let output: (name: String, shape: [Int])
+  private let probe: (input: [UInt8], embedding: Embedding)
+  private let transport: Transport
+
+  /// The side of the pictures that the model takes.
+  public var side: Int { input.side }
+
+  private static let maximumReplyBytes = 32 << 20
+  /// Other processors and half precision move an embedding by less, relative to the spread.
+  private static let tolerance = 0.002
+
+  public static func isURL(_ text: String) -> Bool {
+    text.hasPrefix("http://") || text.hasPrefix("https://")
+  }
+
+  /// A safetensors file has zero bytes in its first eight.
+  public static func recognizes(_ file: [UInt8]) -> Bool {
+    file.first == UInt8(ascii: "{") && !file.prefix(8).contains(0)
+  }
+
+  /// Needs no server.
+  public init(file: [UInt8], transport: @escaping Transport = Self.http) throws(InferenceError) {
+    guard file.count < 1 << 16, let all = JSONObject(parsing: file), let url = all.string("url"),
+      case .object(let model) = all["model"], let name = model.string("name"),
+      case .object(let input) = model["input"], case .object(let output) = model["output"],
+      let spread = Double(model["spread"]?.text ?? ""), (0.001...100).contains(spread),
+      let embedding = [UInt8](hex: model.string("probe") ?? "").flatMap(Embedding.init(bytes:))
+    else { throw .unusable("its file is damaged; 'sfmedir admin model fetch URL' writes it") }
+    self.file = file
+    self.name = name
+    self.spread = spread
+    self.url = try Self.checked(url).url
+    self.input = try InferenceInput(input)
+    self.output = (output.string("name") ?? "", output.shape)
+    self.transport = transport
+    version = sha256(Array(model.line.utf8)).hex
+    probe = (EncoderCalibration.input(0, side: self.input.side), embedding)
+  }
+
+  /// Asks the server about its model, and runs it on synthetic pictures.
+  public init(url given: String, transport: @escaping Transport = Self.http) throws(InferenceError)
+  {
+    let (url, name) = try Self.checked(given)
+    let metadata = try Self.ask(url, nil, seconds: 30, transport)
+    guard let inputs = metadata.objects("inputs"), inputs.count == 1,
+      let output = metadata.objects("outputs")?.first?.string("name")
+    else { throw .unusable("its metadata must name one input, and an output") }
+    let input = try InferenceInput(inputs[0])
+    let answers = try EncoderCalibration.pictures.map { index throws(InferenceError) in
+      let body = input.request(EncoderCalibration.input(index, side: input.side), output: output)
+      return try InferenceOutput(
+        named: output, in: Self.ask(url + "/infer", body, seconds: 60, transport))
+    }
+    guard let spread = try? EncoderCalibration.spread(of: answers.map(\.picture.embedding)) else {
+      throw .unusable("it gives different pictures the same output")
+    }
+    let model: JSONObject = [
+      "name": .string(name), "input": .object(input.json),
+      "output": .object([
+        "name": .string(output), "shape": .array(answers[0].shape.map { JSONValue($0) }),
+      ]),
+      "spread": JSONValue(spread), "probe": .string(answers[0].picture.embedding.bytes.hex),
+    ]
+    let file: JSONObject = ["url": .string(url), "model": .object(model)]
+    try self.init(file: Array("\(file.line)\n".utf8), transport: transport)
+    do { try verify(seconds: 60) } catch {
+      throw error == .modelChanged ? .unusable("it gives one picture different outputs") : error
+    }
+  }
+
+  /// - Parameter pixels: [3][side][side].
+  public func encode(_ pixels: [UInt8], seconds: Int) throws(InferenceError) -> EncodedPicture {
+    let body = input.request(pixels, output: output.name)
+    let answer = try InferenceOutput(
+      named: output.name, in: Self.ask(url + "/infer", body, seconds: seconds, transport))
+    guard answer.shape == output.shape else { throw .modelChanged }
+    return answer.picture
+  }
+
+  /// Throws unless the server still has the model of the file.
+  public func verify(seconds: Int) throws(InferenceError) {
+    let distance = try encode(probe.input, seconds: seconds).embedding.distance(to: probe.embedding)
+    guard Double(distance) <= max(1e-4, Self.tolerance * spread) else { throw .modelChanged }
+  }
+
+  private static func checked(_ url: String) throws(InferenceError) -> (url: String, name: String) {
+    let form = #/(https?://[\w.:\[\]\-/]+/v2/models/([\w.\-]{1,100})(?:/versions/[\w.\-]+)?)/?/#
+    guard let match = url.wholeMatch(of: form.asciiOnlyWordCharacters()) else {
+      throw .unusable("its URL must be like https://HOST/v2/models/NAME, without a password")
+    }
+    return (String(match.1), String(match.2))
+  }
+
+  private static func ask(_ url: String, _ body: [UInt8]?, seconds: Int, _ transport: Transport)
+    throws(InferenceError) -> JSONObject
+  {
+    let reply: (status: Int, body: [UInt8])
+    do { reply = try transport(url, body, seconds) } catch { throw .unreachable("\(error)") }
+    // The text of an error may repeat the pixels, so it is not passed on.
+    guard reply.status == 200 else { throw .unreachable("HTTP status \(reply.status)") }
+    guard let object = JSONObject(parsing: reply.body) else {
+      throw .unusable("its answer is not JSON, or has NaN")
+    }
+    return object
+  }
+
+  /// Pictures go to the named server only: through no proxy, and after no redirect.
+  public static let http: Transport = { [client = HTTPClient()] url, body, seconds in
+    var request = HTTPClient.Request(body == nil ? "GET" : "POST", url)
+    request.fields = ["Content-Type: application/json", "Expect:"]
+    request.body = body.map { (BytesFile($0), 0..<UInt64($0.count)) }
+    request.isDirect = true
+    request.timeoutSeconds = seconds
+    request.silenceSeconds = seconds
+    do throws(HTTPClient.Failure) {
+      return try client.fetch(request, maximumBytes: maximumReplyBytes)
+    } catch {
+      // The server may have closed an idle connection.
+      guard error.isTransient else { throw error }
+      return try client.fetch(request, maximumBytes: maximumReplyBytes)
+    }
+  }
+}

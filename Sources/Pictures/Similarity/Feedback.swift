@@ -1,0 +1,51 @@
+import COpenBLAS
+
+/// Relevance feedback: a ridge regression to 1 for the query and the liked examples, and to 0 for
+/// the others (docs/design/search.md#examples).
+public struct Feedback {
+  public struct Example: Sendable {
+    let descriptor: Descriptor
+    public let embedding: Embedding?
+    let isLiked: Bool
+
+    public init(descriptor: Descriptor, embedding: Embedding?, isLiked: Bool) {
+      self.descriptor = descriptor
+      self.embedding = embedding
+      self.isLiked = isLiked
+    }
+  }
+
+  /// The first is the query. If that has no embedding, descriptors are compared.
+  let examples: [Example]
+
+  public static let maximumExamples = 50
+  private static let ridge = 0.3
+
+  /// The examples whose neighbours are candidates too. Each costs a scan.
+  public static func scanned(among examples: [Example]) -> [Example] {
+    examples.filter(\.isLiked).suffix(4)
+  }
+
+  /// A higher score is better.
+  func scores(of candidates: [DescriptorSet.Entry]) -> [Float] {
+    let size = examples[0].embedding == nil ? Descriptor.byteCount : Embedding.count
+    func vector(_ descriptor: Descriptor, _ embedding: Embedding?) -> [Float] {
+      if size == Descriptor.byteCount { return descriptor.values.map(Float.init) }
+      return embedding?.unit ?? Array(repeating: 0, count: size)
+    }
+    let stored = candidates.map { vector($0.descriptor, $0.embedding) }
+    // What all candidates have in common says nothing about the reader's choice.
+    var mean = [Float](repeating: 0, count: size)
+    for row in stored { cblas_saxpy(blasint(size), 1 / Float(stored.count), row, 1, &mean, 1) }
+    func centred(_ row: [Float]) -> [Float] { zip(row, mean).map(-).normalized }
+    let rows = examples.flatMap { centred(vector($0.descriptor, $0.embedding)) }
+    let count = examples.count
+    var gram = Matrix.products(rows, rows, inner: size).map(Double.init)
+    for at in 0..<count { gram[at * count + at] += Self.ridge }
+    var weights = examples.map { $0.isLiked ? 1.0 : 0 }
+    let status = sfmedir_solve_positive(Int32(count), 1, &gram, &weights)
+    precondition(status == 0, "a Gram matrix with a ridge is positive, but got \(status)")
+    let cosines = Matrix.products(stored.flatMap(centred), rows, inner: size)
+    return Matrix.products(cosines, weights.map { Float($0) }, inner: count)
+  }
+}

@@ -1,0 +1,182 @@
+import Base
+import Catalogue
+import ImagePipeline
+import Messages
+import RPC
+import Similarity
+
+/// Ranks the pictures of an index for one query (docs/design/search.md).
+struct IndexSearch: Sendable {
+  typealias Candidate = Ranking.Candidate
+
+  let query: Query
+  let header: QueryImagesHeader
+  let condition: Condition
+  let view: CatalogueView
+  private let head: Head?
+  /// A picture of the stored query, whose patient or series is no result.
+  private var own: DescriptorSet.Entry?
+
+  /// Candidates beyond the requested results.
+  private static let spares = 32
+
+  private var user: ImageUser { view.access.user }
+  private var count: Int { Int(header.count) + Self.spares + header.exampleCount }
+
+  var encoded: Search.Encoded? {
+    guard let embedding = query.analysed.embedding, let encoder = user.models.encoder else {
+      return nil
+    }
+    let usual: Search.Weighting = encoder.embedded == nil ? .embeddings : .both
+    return Search.Encoded(
+      embedding, spread: encoder.spread,
+      weighting: head?.ranksByDescriptors == true ? .descriptors : usual)
+  }
+
+  init(
+    _ query: Query, _ header: QueryImagesHeader, _ condition: Condition, _ view: CatalogueView,
+    _ snapshot: IndexKeeper.Snapshot
+  ) async throws {
+    self.query = query
+    self.header = header
+    self.view = view
+    self.condition = try await view.narrowed(condition, to: header.filter?.ids ?? [])
+    head = try await Self.head(for: query, header, snapshot, at: view.access.user)
+    if let stored = query.stored { own = try await view.index.pictures(of: stored.object).first }
+  }
+
+  /// Adds the candidates, and says how they were ranked.
+  func completed(_ started: Ranking) async throws -> Ranking {
+    var ranking = started
+    let examples = try await QueryExamples(header, view, withEmbeddings: encoded != nil)
+    let search = try await search(condition, examples: examples.pictures)
+    let result = try await compute { search.nearest(count, oneFor: header.unit, encoded: encoded) }
+    let trusted = result.usesEmbeddings ? encoded : nil
+    var refined: [Match] = []
+    if !examples.pictures.isEmpty {
+      refined = try await compute {
+        search.refined(by: examples.pictures, units: count, of: header.unit, encoded: trusted)
+      }
+    }
+    var first: [Candidate] = []
+    if let region = query.analysed.region {
+      first = try await RegionRanking(
+        parent: self, region: region, encoded: trusted, refined: refined
+      )
+      .candidates(count, in: search)
+    } else if refined.isEmpty {
+      first = try await ownSeries(before: result.matches.first)
+    }
+    let nearest = try await candidates(header.unit.first(count, of: refined + result.matches))
+    // `CaseChoice` recognises the query's patient by a copy, so no other picture may replace that.
+    let copies = try await candidates(header.otherPatients ? result.matches.filter(\.isCopy) : [])
+    var seen = examples.units
+    ranking.candidates = (copies + first + nearest).filter {
+      seen.insert($0.match.map(header.unit.name) ?? 0).inserted
+    }
+    if let trusted {
+      ranking.summary.encoder = user.models.encoder?.name ?? ""
+      ranking.head = head
+      ranking.groups = try await groups(trusted)
+    }
+    let lacksEmbedding = encoded == nil && !header.robust
+    let remarks: [(Bool, PictureRemark)] = [
+      (header.region != nil && first.isEmpty, .regionIgnored),
+      (result.mayBeManipulated, .mayBeManipulated), (result.hasNothingAlike, .nothingAlike),
+      (lacksEmbedding, user.models.encoder == nil ? .noEncoder : .encoderFailed),
+      (examples.pictures.count < header.exampleCount, .exampleIgnored),
+    ]
+    ranking.summary.remarks += remarks.filter(\.0).map(\.1)
+    return ranking
+  }
+
+  /// The best picture of the nearest units that meet a narrower condition, without the guard.
+  func nearest(
+    _ count: Int, of unit: ResultUnit, meeting condition: Condition, _ encoded: Search.Encoded?
+  )
+    async throws -> [Match]
+  {
+    guard try await !view.index.series(meeting: condition, limit: 1).isEmpty else { return [] }
+    let search = try await search(condition)
+    return try await compute {
+      search.nearest(count, oneFor: unit, encoded: encoded, isGuarded: false).matches
+    }
+  }
+
+  func candidates(_ matches: [Match]) async throws -> [Candidate] {
+    zip(matches, try await view.index.objects(matches.map(\.object))).compactMap {
+      Candidate($0, in: $1)
+    }
+  }
+
+  private func search(_ condition: Condition, examples: [Feedback.Example] = []) async throws
+    -> Search
+  {
+    var pictures = try await view.index.pictures(meeting: condition)
+    if header.unit == .series {
+      pictures.scope.omittedSeries = own?.place.series
+    } else {
+      pictures.scope.omittedPatient = own?.patient
+    }
+    return try await pictures.search(
+      for: query.analysed.views, encoded?.embedding, count: count, of: header.unit,
+      examples: examples)
+  }
+
+  private func groups(_ encoded: Search.Encoded) async throws -> [Differential<Candidate>.Group] {
+    guard let head, !head.ranksByDescriptors else { return [] }
+    var groups: [Differential<Candidate>.Group] = []
+    for value in head.plausibleValues(for: encoded.embedding).prefix(
+      Differential<Candidate>.maximumGroups)
+    {
+      let labelled = condition.narrowed(to: Label(key: head.key, value: value))
+      let cases = try await candidates(nearest(count, of: header.unit, meeting: labelled, encoded))
+      // The nearest slice of a series may have a value of its own.
+      let agreeing = cases.filter {
+        let own = $0.file.entry.metadata?.labels.values(of: head.key) ?? []
+        return own.isEmpty || own.contains { $0.lowercased() == value.lowercased() }
+      }
+      groups.append((value, agreeing))
+    }
+    return groups
+  }
+
+  /// The nearest key slice of the query's own series, unless that is first. The query may be
+  /// no key slice, and then another series could be nearer.
+  private func ownSeries(before first: Match?) async throws -> [Candidate] {
+    guard query.stored == nil, let uid = query.metadata.dicom?.seriesUid, !uid.isEmpty,
+      case let own = condition.narrowed(toSeries: uid, at: user.site),
+      let series = try await view.index.series(meeting: own, limit: 1).first,
+      series.number != first?.series
+    else { return [] }
+    return try await candidates(nearest(1, of: .picture, meeting: own, encoded))
+  }
+
+  /// The head that the request names, or else the one that suits the query. A box or examples say
+  /// better what the reader wants.
+  private static func head(
+    for query: Query, _ header: QueryImagesHeader, _ snapshot: IndexKeeper.Snapshot,
+    at user: ImageUser
+  ) async throws -> Head? {
+    let embedding = query.analysed.embedding
+    guard !header.withoutHead, !header.robust, header.region == nil, header.exampleCount == 0,
+      embedding != nil || !header.head.isEmpty
+    else { return nil }
+    let (heads, statuses) = await user.heads(of: snapshot)
+    if header.head.isEmpty, let embedding {
+      return try await compute {
+        Head.choose(among: heads, for: embedding, preferring: Label.diagnosis)
+      }
+    }
+    if let named = heads.first(where: { $0.key == header.head && $0.isUsable }) { return named }
+    let obstacle =
+      statuses.first { $0.key == header.head }?.obstacle ?? "nothing was learned from this label"
+    throw RPCError(
+      .noSuchHead, "there is no head for '\(header.head.shortened(toBytes: 64))': \(obstacle)")
+  }
+}
+
+extension QueryImagesHeader {
+  var unit: ResultUnit { everySeries ? .series : .patient }
+  var exampleCount: Int { like.count + unlike.count }
+}

@@ -1,0 +1,66 @@
+import Base
+import Catalogue
+import ImagePipeline
+import Messages
+import RPC
+import Similarity
+
+/// The pictures that a reader has liked or rejected. It omits those that the call may not see.
+struct QueryExamples: Sendable {
+  private(set) var pictures: [Feedback.Example] = []
+  /// Their patients or series.
+  private(set) var units: Set<UInt64> = []
+
+  private let view: CatalogueView
+  private let unit: ResultUnit
+  private let withEmbeddings: Bool
+
+  init(_ header: QueryImagesHeader, _ view: CatalogueView, withEmbeddings: Bool) async throws {
+    self.view = view
+    self.withEmbeddings = withEmbeddings
+    unit = header.unit
+    for (number, example) in (header.like + header.unlike).enumerated() {
+      do {
+        let (descriptor, embedding) = try await picture(of: example)
+        if withEmbeddings, embedding == nil { continue }
+        pictures.append(
+          Feedback.Example(
+            descriptor: descriptor, embedding: embedding, isLiked: number < header.like.count))
+      } catch  where !ResultRelay.endsQuery(RPCError(answering: error)) {
+        // A link with examples must outlive one of its cases. The reply has a remark.
+      }
+    }
+  }
+
+  private mutating func picture(of example: QueryExample) async throws -> (Descriptor, Embedding?) {
+    let access = view.access
+    let options = QueryImagesHeader(frameNumber: example.frameNumber, robust: !withEmbeddings)
+    func analyse(_ file: PlainFile) async throws -> (Descriptor, Embedding?) {
+      let found = try await access.user.analyse(
+        file, options, previewSide: 0, for: access.context.caller)
+      return (found.views.descriptor, found.embedding)
+    }
+    guard example.id.count == FileID.byteCount else {
+      return try await access.user.withKeptQuery(example.id, access.context) {
+        try await analyse(.whole($0))
+      }
+    }
+    let id = try await CatalogueView.file(standingFor: example.id, access)
+    guard let file = try await view.file(id) else { throw CaseAccess.unavailable }
+    access.context.audit(files: [id.bytes])
+    let stored = try await view.index.pictures(of: file.object)
+    if let any = stored.first {
+      units.insert(unit == .patient ? any.patient : UInt64(any.place.series))
+    }
+    let frame = Label(frameNumber: example.frameNumber).frame(
+      of: file.entry.metadata ?? FileMetadata())
+    if let own = stored.first(where: { $0.file == file.number && $0.frame == frame }),
+      own.embedding != nil || !withEmbeddings
+    {
+      return (own.descriptor, own.embedding)
+    }
+    let opened = try await access.fetch(id, withContent: true)
+    defer { opened.memory?.leave() }
+    return try await analyse(opened.content)
+  }
+}

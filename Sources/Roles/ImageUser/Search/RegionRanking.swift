@@ -1,0 +1,155 @@
+import Base
+import Catalogue
+import ImageCipher
+import ImagePipeline
+import Messages
+import RPC
+import Similarity
+
+/// Orders pictures by a region of the query: first the findings that people have marked, then the
+/// best parts of the pictures that are nearest as a whole.
+struct RegionRanking: Sendable {
+  typealias Candidate = Ranking.Candidate
+
+  let parent: IndexSearch
+  let region: RegionQuery
+  /// Nil if the ranking may not use the encoder.
+  let encoded: Search.Encoded?
+  /// The ranking by the reader's examples, or empty.
+  let refined: [Match]
+
+  private var header: QueryImagesHeader { parent.header }
+  private var comparesLooks: Bool { encoded != nil && region.hasPatches }
+
+  /// Empty if there is nothing to compare the region with.
+  func candidates(_ count: Int, in search: Search) async throws -> [Candidate] {
+    let marked = try await markedFindings()
+    let units = Set(marked.compactMap(\.match).map(header.unit.name))
+    guard comparesLooks, units.count < count else { return marked }
+    return try await marked + parts(count, in: search)
+  }
+
+  private func markedFindings() async throws -> [Candidate] {
+    // A box on another kind of picture is no answer.
+    let series =
+      try await parent
+      .nearest(RegionQuery.candidates, of: .series, meeting: parent.condition.withFindings, encoded)
+      .filter { $0.likeness != .hardlyAlike }
+    let findings = zip(series, try await parent.view.index.findings(inSeries: series.map(\.series)))
+      .flatMap { match, findings in findings.map { (match: match, finding: $0) } }
+      .prefix(RegionQuery.candidates)
+    let cells = try await cells(of: comparesLooks ? Set(findings.map { Place($0.finding) }) : [])
+    let sorted = try await compute {
+      let distances = findings.map { _, finding in
+        region.distance(to: .init(finding.box), of: finding.file.size, in: cells[Place(finding)])
+      }
+      return zip(distances, findings).filter { $0.0 < RegionQuery.unrelatedFrom }.sorted {
+        $0.0 < $1.0
+      }.map(\.1)
+    }
+    return steered(sorted, by: \.match).map { match, finding in
+      var candidate = Candidate(match, at: finding.file, frame: finding.frame)
+      candidate.part = finding.label
+      return candidate
+    }
+  }
+
+  private func parts(_ count: Int, in search: Search) async throws -> [Candidate] {
+    let pictures = try await compute {
+      search.nearest(RegionQuery.candidates, oneFor: .picture, encoded: encoded, isGuarded: false)
+        .matches
+    }
+    let cells = try await cells(
+      of: Set(pictures.filter { $0.embeddingDistance != nil }.map(Place.init)))
+    let sorted = try await compute {
+      region.sorted(pictures.compactMap { match in cells[Place(match)].map { (match, $0) } })
+    }
+    return try await parent.candidates(header.unit.first(count, of: steered(sorted) { $0 })).map {
+      found in
+      guard let cells = found.match.flatMap({ cells[Place($0)] }) else { return found }
+      var found = found
+      found.part = Label(box: PictureRegion(region.bestPart(of: cells, in: found.file.size)))
+      return found
+    }
+  }
+
+  /// Adds the rank by the examples to the rank by the region.
+  private func steered<Item>(_ items: [Item], by match: (Item) -> Match) -> [Item] {
+    let series = Set(items.map { match($0).series })
+    let ranks = Dictionary(
+      zip(refined.map(\.series).filter(series.contains), 0...), uniquingKeysWith: min)
+    let sums = items.indices.map { $0 + ranks[match(items[$0]).series, default: items.count] }
+    return zip(sums, items).sorted { $0.0 < $1.0 }.map(\.1)
+  }
+
+  /// Fetches patch tokens from the masters. Omits those that are missing or damaged.
+  private func cells(of wanted: Set<Place>) async throws -> [Place: PatchCells] {
+    if wanted.isEmpty { return [:] }
+    let user = parent.view.access.user
+    let context = parent.view.access.context
+    let objects = Set(wanted.map(\.object))
+    let request = FetchRegionsRequest(
+      objectIDs: Array(objects), maximumAgeMilliseconds: header.maximumAgeMilliseconds)
+    let (sealed, keys) = try await user.reads.ask(
+      maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context
+    ) { master in
+      let call = try await master.open(
+        MasterCloudMethods.fetchRegions, CallOptions(within: context))
+      try await call.sendLast(request)
+      var sealed: [Place: DescribedRegions] = [:]
+      var keys: [[UInt8]: ObjectRecord] = [:]
+      while let message = try await call.receiveMessage() {
+        for regions in message.regions
+        where regions.sealedRegions.count == SealedDescriptor.Part.regions.sealedBytes {
+          if wanted.contains(Place(regions)) { sealed[Place(regions)] = regions }
+        }
+        for record in message.keys
+        where objects.contains(record.objectID) && record.encodedByteCount <= RowLimits.sealedBytes
+        {
+          keys[record.objectID] = record
+        }
+      }
+      return (sealed, keys)
+    }
+    let ring = await user.keys.ring(opening: Array(keys.values))
+    return try await compute {
+      let ciphers = keys.compactMapValues { try? PictureCipher(keysOf: $0, ring: ring) }
+      return sealed.filter { $1.encoder == user.models.encoder?.id }.compactMapValues {
+        ciphers[$0.objectID]?.regions($0).flatMap(PatchCells.init(bytes:))
+      }
+    }
+  }
+
+  private struct Place: Hashable {
+    let object: [UInt8]
+    let picture: PictureIndex
+
+    init(_ match: Match) {
+      object = match.object.bytes
+      picture = PictureIndex(file: UInt32(match.file), frame: match.frame)
+    }
+
+    init(_ finding: MarkedFinding) {
+      object = finding.file.object.bytes
+      picture = PictureIndex(file: finding.file.number, frame: finding.frame)
+    }
+
+    init(_ regions: DescribedRegions) {
+      object = regions.objectID
+      picture = PictureIndex(file: regions.file, frame: regions.frame)
+    }
+  }
+}
+
+extension CatalogueFile {
+  fileprivate var size: RegionQuery.Size {
+    (Int(entry.metadata?.width ?? 0), Int(entry.metadata?.height ?? 0))
+  }
+}
+
+extension PictureRegion {
+  fileprivate init(_ area: RegionQuery.Area) {
+    self.init(
+      x: UInt32(area.x), y: UInt32(area.y), width: UInt32(area.width), height: UInt32(area.height))
+  }
+}

@@ -1,0 +1,138 @@
+import TestScheduling
+import Testing
+
+@testable import Words
+
+@Suite(.computes) struct WordsTests {
+  private func finds(
+    _ text: String, in report: String, described: [String] = [], lists: WordLists = .builtIn
+  ) -> Bool {
+    let reader = WordReader(lists)
+    let query = reader.query(text)
+    let terms = reader.terms(descriptions: described, reports: [report])
+    return query.required.allSatisfy { $0.matches(terms) }
+      && !query.excluded.contains { $0.matches(terms) }
+  }
+
+  @Test(arguments: [
+    "Pneumothorax.", "No effusion, but a small pneumothorax.", "Pneumothorax without effusion",
+    "No significant change in the left pneumothorax.", "Pneumothorax cannot be excluded.",
+    "no effusion small left pneumothorax no fracture", "No effusion\nPneumothorax on the left",
+    "Indication: cough. There is a pneumothorax.", "The pneumothorax has not completely resolved.",
+    "Bilateral pneumothoraces", "Effusion: none\nPneumothorax: small", "Large (not tense) PTX",
+    "Kein Erguss, Pneumothorax rechts.", "Spannungspneumothorax links", "V. a. Pneumothorax",
+    "Ein Pneumothorax ist nicht sicher auszuschließen.", "Kein Erguss re. Pneumothorax li.",
+    "Effusion: no Pneumothorax: yes", "Removal of the tube with small pneumothorax.",
+    "Nicht raumfordernder Pneumothorax", "History: cough.\nA pneumothorax.\nImpression: as above.",
+  ])
+  func findsWhatAReportAffirms(report: String) {
+    #expect(finds("pneumothorax", in: report) && !finds("no pneumothorax", in: report))
+  }
+
+  @Test(arguments: [
+    "No pneumothorax.", "No consolidation, large effusion, or pneumothorax.", "Pneumothorax: none.",
+    "The pneumothorax is no longer seen.", "There is no evidence of\npneumothorax.",
+    "HISTORY: Fall. Pneumothorax? FINDINGS: Clear lungs.", "No 1.5 cm pneumothorax",
+    "small effusion no pneumothorax heart normal", "Pneumothorax, mass or edema is not identified.",
+    "INDICATION pneumothorax FINDINGS the lungs are clear", "Small pneumothorax, now resolved.",
+    "Kein Nachweis eines Pneumothorax.", "Ein Pneumothorax liegt nicht vor.",
+    "Kein Erguss, Infiltrat oder Pneumothorax.", "Pneumothorax nicht mehr nachweisbar",
+    "Fragestellung: Pneumothorax?\nBefund: unauffällig", "Weder Erguss noch Pneumothorax",
+    "The heart is normal and the lungs are clear.\n\nKein Pneumothorax.",
+    "Pneumothorax: No evidence.", "NO EVIDENCE OF APICAL\nPNEUMOTHORAX.", "Pneumothorax? No.",
+    "Kein Nachweis von Erguss, Pneumothorax.", "Kein frischer, relevanter Pneumothorax.",
+  ])
+  func omitsWhatAReportDeniesOrAsks(report: String) {
+    #expect(!finds("pneumothorax", in: report) && finds("no pneumothorax", in: report))
+    #expect(finds("\"pneumothorax\"", in: report))
+  }
+
+  @Test(arguments: [
+    ("left effusion", true), ("left pneumothorax", false), ("effusion, pneumothorax", true),
+    ("cardiomegaly without edema", true), ("cardiomegaly, no mass or effusion", false),
+    ("mass or effusion", true), ("mass and effusion", false), ("Pleuraerguss links", true),
+    ("\"no oedema\"", true), ("\"oedema no\"", false), ("no \"oedema\"", false), ("not", false),
+    ("CT effusion", true), ("MR effusion", false), ("contrast", false), ("C71.9", true),
+    ("C71.1", false), ("left or bilateral broken rib", true),
+  ])
+  func understandsAQuery(text: String, isFound: Bool) {
+    let report = """
+      Left pleural effusion and right pneumothorax. The heart is enlarged. No oedema. \
+      Bilateral rib fractures.
+      """
+    #expect(finds(text, in: report, described: ["CT without contrast", "C71.9", "1"]) == isFound)
+  }
+
+  @Test(arguments: [
+    ("右肺上叶见磨玻璃结节，边界清楚。", "结节", "节结"), ("右肺にｽﾘｶﾞﾗｽ結節を認める。", "ガラス", "カラス"),
+    ("우상엽에 결절이 있음", "결절", "골절"), ("พบก้อนเนื้อในปอดขวา", "ปอด", "ตับ"),
+    ("Очаг в правом ЛЁГКОМ", "легком", "левом"), ("Όζος στον πνεύμονα", "ΟΖΟΣ", "μάζα"),
+    ("عُقَيْدة في الرئة", "عقيدة", "كسر"), ("फेफड़े में गांठ", "गांठ", "गठ"),
+    ("Sağ kostada KIRIK", "kırık", "sol"), ("Pas de pneumothorax.", "pneumothorax", "nodule"),
+    ("No hay derrame pleural.", "derrame", "nódulo"),
+  ])
+  func searchesOtherLanguagesLiterallyAndSaysSo(report: String, word: String, absent: String) {
+    #expect(finds(word, in: report) && !finds(absent, in: report))
+    let reader = WordReader(.builtIn)
+    let evidence = reader.evidence(for: reader.query(word), descriptions: [], reports: [report])
+    #expect(evidence.isLiteral && evidence.clauses.count == 1)
+  }
+
+  @Test(arguments: [
+    ("hemorrhage", "Subarachnoidalblutung", true), ("Lebermetastasen", "Metastase der Leber", true),
+    ("small cell carcinoma", "Non-small cell carcinoma", false),
+    ("nondisplaced fracture", "Non-displaced fracture", true),
+    ("HER2 negative", "Carcinoma, HER2 negative.", true), ("embolism", "No embolism.", false),
+    ("type a dissection", "Type B dissection", false), ("cyst but no mass", "A cyst.", true),
+    ("liver cyst", "Liver: normal size. A cyst.", true),
+    ("liver cyst", "Liver: normal.\nA cyst.", false),
+    ("left or right cyst", "Left cyst", true), ("left or right cyst", "Left fracture", false),
+  ])
+  func knowsTheHabitsOfReports(text: String, report: String, isFound: Bool) {
+    #expect(finds(text, in: report, described: ["CT embolism protocol"]) == isFound)
+  }
+
+  @Test func quotesTheAffirmingClause() {
+    let reader = WordReader(.builtIn)
+    let evidence = reader.evidence(
+      for: reader.query("CT nodule, \"no left\""), descriptions: ["CT"],
+      reports: ["No left nodule. IMPRESSION: Two 1.5 cm nodules\nwithout fat. Old scar."])
+    #expect(evidence == .init(clauses: ["Two 1.5 cm nodules without fat", "No left nodule"]))
+  }
+
+  @Test func aSiteAddsALanguageAndSynonyms() throws {
+    var lists = WordLists.builtIn
+    try lists.add(
+      """
+      [language]
+      french
+      [denies following]
+      pas de, sans
+      [synonyms]
+      effusion = épanchement
+      [language]
+      german
+      [synonyms]
+      Raumforderung = RF
+      """, named: "site")
+    let report = "Épanchements, pas de pneumothorax."
+    #expect(finds("effusion, no pneumothorax", in: report, lists: lists))
+    #expect(finds("mass", in: "RF der Leber", lists: lists) && !finds("mass", in: "RF der Leber"))
+    for text in ["no", "[language]\nx\n[denials]", "[language]\nx\n[synonyms]\na, b"] {
+      #expect(throws: WordLists.Malformed.self) { try lists.add(text, named: "site") }
+    }
+  }
+
+  @Test func anySequenceOfWordsAndSignsIsRead() {
+    let pieces = "no |or |not seen|A.|kein |\n|,|\"|1.|结|\u{301}|(|)|findings:|left |mass |re. "
+      .split(separator: "|")
+    let reader = WordReader(.builtIn)
+    for number in 0..<5000 {
+      let digits = sequence(first: number * 2_654_435_761) { $0 / pieces.count }.prefix(number % 9)
+      let text = digits.map { pieces[$0 % pieces.count] }.joined()
+      let query = reader.query(text)
+      #expect((query.required + query.excluded).isEmpty == Word.all(in: text).isEmpty)
+      _ = reader.evidence(for: query, descriptions: [text], reports: [text])
+    }
+  }
+}

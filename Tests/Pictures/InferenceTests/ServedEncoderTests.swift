@@ -1,0 +1,72 @@
+import Base
+import Inference
+import Similarity
+import TestScheduling
+import Testing
+
+/// A model whose outputs are its inputs. `make check WHAT=search` has a real server.
+private final class EchoServer: Sendable {
+  /// Changes the text of each answer.
+  let spoil = Locked<@Sendable (String) -> String>({ $0 })
+  let lastInput = Locked<[String]>([])
+
+  func encoder(
+    input: String = "[-1,1,32,32]", type: String = "UINT8", output: String = "[1,1024]",
+    url: String = "http://gpu:8080/v2/models/echo"
+  ) throws -> ServedEncoder {
+    try ServedEncoder(url: url) { [self] _, body, _ in
+      guard let body,
+        case .array(let data) = JSONObject(parsing: body)?.objects("inputs")?[0]["data"]
+      else {
+        let tensor = #"{"name":"x","datatype":"\#(type)","shape":\#(input)}"#
+        return (200, Array(#"{"inputs":[\#(tensor)],"outputs":[{"name":"y"}]}"#.utf8))
+      }
+      lastInput.withLock { $0 = data.map(\.text) }
+      let text =
+        #"{"outputs":[{"name":"y","shape":\#(output),"data":\#(JSONValue.array(data).text)}]}"#
+      return (200, Array(spoil.withLock { $0 }(text).utf8))
+    }
+  }
+}
+
+@Suite(.computes) struct ServedEncoderTests {
+  private let server = EchoServer()
+  private let planes: [UInt8] = [0, 51, 255].flatMap { repeatElement($0, count: 1024) }
+
+  @Test func theInputHasTheLayoutOfTheModel() throws {
+    _ = try server.encoder(input: "[1,32,32,3]", type: "FP32", output: "[1,3072]").encode(
+      planes, seconds: 1)
+    #expect(server.lastInput.withLock { $0 }.prefix(4).map { Double($0) } == [0, 0.2, 1, 0])
+    _ = try server.encoder().encode(planes, seconds: 1)
+    #expect(server.lastInput.withLock { $0 } == Array(repeating: "51", count: 1024))
+    for input in ["[1,2,32,32]", "[1,3,32,64]", "[8,3,32,32]", "[1,3,9999,9999]", "[]"] {
+      #expect(throws: InferenceError.self) { try server.encoder(input: input) }
+    }
+  }
+
+  @Test(arguments: [("[1,1024]", false), ("[1,256,2,2]", true), ("[1,32,32]", true)])
+  func featureMapsAndTokensHavePatches(output: String, hasPatches: Bool) throws {
+    #expect(try server.encoder(output: output).encode(planes, seconds: 1).hasPatches == hasPatches)
+  }
+
+  @Test(arguments: [
+    #""data":[NaN,"#, #""data":[null,"#, #""data":[1e39,"#, #""data":["#, #""data":[9000,"#,
+    #""x":[0,"#,
+  ])
+  func aChangedOrBrokenModelIsNoticed(start: String) throws {
+    let encoder = try server.encoder()
+    server.spoil.withLock { $0 = { $0.replacing(/"data":\[\d+,/, with: start) } }
+    #expect(throws: InferenceError.self) { try encoder.verify(seconds: 1) }
+  }
+
+  @Test func theVersionNamesTheModelAndNotItsServer() throws {
+    let file = try server.encoder().file
+    #expect(
+      try ServedEncoder(file: file).version
+        == server.encoder(url: "https://b/v2/models/echo").version)
+    #expect(try ServedEncoder(file: file).version != server.encoder(output: "[1,256,2,2]").version)
+    #expect(throws: InferenceError.self) {
+      try server.encoder(url: "https://a:secret@b/v2/models/echo")
+    }
+  }
+}
