@@ -82,7 +82,7 @@ struct Sentences {
     return passage.isCapitalised(at) || !passage.isCapitalised(start) || passage.words[at].hasDigit
   }
 
-  /// Whether a denial has reached no finding at the end of its line, and a period ends the next one.
+  /// Whether a denial has reached no finding in its line, and the next line has a period.
   private func wrapsDenial(from start: Int, to next: Int) -> Bool {
     let last = passage.meanings[start..<next].last { $0.isFinding || $0.isIn(.excludes) }
     let ending = passage.gaps[(next + 1)...].first { !$0.isDisjoint(with: [.line, .period]) }

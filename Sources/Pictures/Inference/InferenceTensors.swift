@@ -14,7 +14,7 @@ public enum InferenceError: Error, Equatable, Sendable, CustomStringConvertible 
     case .unreachable(let reason): "the inference server does not answer: \(reason)"
     case .unusable(let reason): "the model of the inference server cannot be used: \(reason)"
     case .modelChanged:
-      "the inference server has another model now; restore it, or repeat 'sfmedir admin model fetch'"
+      "the inference server has another model; restore it, or repeat 'sfmedir admin model fetch'"
     }
   }
 }

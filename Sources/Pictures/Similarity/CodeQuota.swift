@@ -1,8 +1,8 @@
 /// Lets the hash network choose the classes of the first results, and the encoder the pictures
 /// within them (docs/design/search.md#the-guard).
 ///
-/// An attack on the encoder then cannot bring in another class that the hash network knows. Pictures
-/// of a kind that it does not know mostly share one code, so their order stays.
+/// An attack on the encoder then cannot bring in another class that the hash network knows.
+/// Pictures of a kind that it does not know mostly share one code, so their order stays.
 enum CodeQuota {
   /// The class that the hash network gives a picture.
   struct Code: Equatable, Sendable {

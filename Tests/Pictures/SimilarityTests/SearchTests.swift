@@ -178,7 +178,7 @@ extension DescriptorSet {
       return all.prefix(count).map { "\($0.group.uppercased())\($0.item)" }.joined(separator: " ")
     }
     #expect(places(5, "a1 a2 a3 a4 a5", "b6 b7 b8", "a1 a2 a3") == "Bb6 Bb7 Bb8 Aa1 Aa2")
-    #expect(places(6, "c1= c2! c3 ?4 ?5", "a1 a6 a7", "b6 b8") == "c1= Aa6 Aa7 Bb8 c2! ?4")
+    #expect(places(6, "c1= c2! c3 ?4 ?5 c9", "a1 a6 a7", "b6 b8") == "c1= Aa6 Aa7 Bb8 c2! ?4")
     #expect(places(3, "c1 a2 c3", "a2") == "Aa2 c1 c3")
     #expect(places(4, "a1 ?2 b3 a4 b5") == "Aa1 Aa4 Bb3 ?2")
   }

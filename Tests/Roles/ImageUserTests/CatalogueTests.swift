@@ -107,7 +107,7 @@ extension UserFixture {
       (.init(ages: .init()), ["ID-3"]),
       (.init(modalities: ["CT", ""], since: 20_240_301, until: 20_250_228), ["ID-1"]),
       (.init(until: 20_230_301), ["ID-3"]),
-      (.init(modalities: ["CT"], text: "nodule LASION"), ["ID-1"]),
+      (.init(modalities: ["CT"], text: "nodule, LASION"), ["ID-1"]),
       (.init(text: "nodule mass"), []),
       (.init(text: "knee"), ["png"]), (.init(text: "C71.1"), ["ID-3"]),
     ]
@@ -167,7 +167,7 @@ extension UserFixture {
     ] {
       #expect(try await fixture.patients(.init(text: text)) == [], "\(text)")
     }
-    for text in ["\"NEAR(", "-nodule", "^nodule * {hilum}", "(nodule"] {
+    for text in ["\"NEAR(", "-nodule", "^nodule *, {hilum}", "(nodule"] {
       #expect(
         try await fixture.patients(.init(modalities: ["CT"], text: text)) == ["ID-1"], "\(text)")
     }

@@ -42,7 +42,7 @@ public enum TestEncoder {
     let grey = Phantom.slice(seed: 5, index: index / 2 + 100 * (index % 2), side: 64).image
     let samples = grey.reducedTo8Bits.samples.flatMap { value in
       let base = min(value, 250)
-      return index % 2 == 0 ? [base + 2, base, base] : [base, base, base + 2]
+      return index % 2 == 0 ? [base + 5, base, base] : [base, base, base + 5]
     }
     return PngEncoder.encode(rgb: samples.map { UInt8($0) }, width: 64, height: 64)
   }

@@ -54,7 +54,8 @@ struct QueryCommand: ClusterCommand {
       with --by-code: distance), image_id, series_id, study_id, patient_id, site, frame (from 0), \
       slice (from 1), slices, modality, plane, patient, labels, file_name, format, width, height, \
       frames, file_bytes, dicom, group, with --region matched_box and matched_label, with --text \
-      clauses and searched_literally, with --out path, and error if the original is missing; then one \
+      clauses and searched_literally, with --out path, and error if the original is missing; \
+      then one \
       {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
       ranked_images, stored_images, images_to_recode, images_to_embed, unreadable_pictures, \
       index_problem, montage, seconds. With --open only one line {"type":"page"} with link, \
@@ -230,7 +231,7 @@ struct QueryCommand: ClusterCommand {
       output.print(QueryRemarks.note(querySummary))
       if region != nil, !querySummary.remarks.contains(.regionIgnored) {
         output.print(
-          "Ordered by the region, marked findings first. The comparison describes the whole pictures."
+          "Ordered by the region, marked findings first. The comparison is of whole pictures."
         )
       }
     }

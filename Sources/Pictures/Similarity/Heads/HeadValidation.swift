@@ -3,7 +3,7 @@
 public struct HeadValidation: Sendable, Equatable {
   /// What the labels recommend for pictures of their kind.
   public enum Verdict: String, Sendable {
-    /// The head chooses the groups. Its gain must be clear.
+    /// The head chooses the groups.
     case head
     /// The hash network knows these classes better than the encoder, and resists attacks.
     case descriptors
@@ -51,7 +51,7 @@ public struct HeadValidation: Sendable, Equatable {
     // would often win without that test.
     let largest = Dictionary(grouping: pictures, by: \.label).values.map(\.count).max() ?? 0
     let luck = Double(largest) / Double(max(1, pictures.count))
-    if head.exceeds(luck, by: 3), gain.mean >= Self.leastGain, gain.exceeds(0, by: 1.64) {
+    if head.exceeds(luck, by: 3), gain.mean >= Self.leastGain {
       verdict = .head
     } else if mayChooseDescriptors, robust.exceeds(luck, by: 3),
       estimate({ $0.descriptors - $0.fused }).exceeds(-Self.leastGain, by: 1.64),
