@@ -70,7 +70,10 @@ private struct ClauseScanner {
   }
 
   mutating func finish(at next: Int) {
-    if !affirmed.isEmpty { clauses.append(Clause(range: start..<next, affirmed: affirmed)) }
+    if !affirmed.isEmpty {
+      let dangles = next - start > 1 && passage.meanings[next - 1].isConjunction
+      clauses.append(Clause(range: start..<next - (dangles ? 1 : 0), affirmed: affirmed))
+    }
     start = next
     affirmed = []
     denial = nil
@@ -124,7 +127,10 @@ private struct ClauseScanner {
     // In "left effusion and right pneumothorax" each finding has its own side.
     let before = meanings[at - 1].isIn(.and) ? max(start, at - 2) : at - 1
     let isAnother = before < at - 1 || meanings[at..<end].prefix(6).contains(where: \.isFinding)
-    return meanings[before].isFinding && isAnother
+    let changesSide =
+      hasComma && meanings[at].isIn(.sides)
+      && affirmed.suffix(Self.reach).contains { meanings[$0].isIn(.sides) }
+    return meanings[before].isFinding && (isAnother || changesSide)
   }
 
   /// As in "keine frische, dislozierte Fraktur" and "kein Nachweis von Erguss, Infiltrat".

@@ -13,15 +13,15 @@ final class Language {
     fileprivate(set) var synonyms: [Synonym] = []
     /// Empty unless it is a compound.
     fileprivate(set) var parts: [Meaning] = []
+    /// A bit for each section that lists the word alone.
+    fileprivate var sections: UInt32 = 0
     fileprivate(set) var isFinding = false
     fileprivate(set) var isKnown = false
 
     /// With an empty stem, the word counts for nothing.
     init(stem: String) { self.stem = stem }
 
-    func isIn(_ section: Section) -> Bool {
-      phrases.contains { $0.section == section && $0.words.count == 1 }
-    }
+    func isIn(_ section: Section) -> Bool { sections & section.bit != 0 }
 
     /// The synonyms of the word alone.
     var ownSynonyms: [Synonym] { synonyms.filter { $0.stems.count == 1 } }
@@ -78,6 +78,9 @@ final class Language {
   func meaning(of word: String) -> Meaning {
     let meaning = Meaning(stem: stem(word))
     meaning.phrases = phrases[word] ?? []
+    for entry in meaning.phrases where entry.words.count == 1 {
+      meaning.sections |= entry.section.bit
+    }
     meaning.synonyms = synonyms[meaning.stem] ?? []
     let parts = grammar.contains(.compounds) ? parts(of: word) : []
     meaning.isFinding = findings.contains(meaning.stem) || !parts.isEmpty

@@ -1,3 +1,5 @@
+import Glibc
+
 /// What an index keeps of the texts of a series. A term has only letters, marks and digits.
 public struct Terms: Sendable {
   /// The first letter of a term says where its word stands.
@@ -11,15 +13,31 @@ public struct Terms: Sendable {
     /// Any word of a report in another language.
     case unlisted = "u"
 
+    func line(_ words: some Sequence<String>) -> String { Terms.line(words, prefix: rawValue) }
     func terms(_ words: some Sequence<String>) -> [String] { words.map { rawValue + $0 } }
   }
 
-  /// Terms in the order of their words.
-  public internal(set) var runs: [[String]] = []
-  /// Invariant: each has at most ``clauseTerms``.
-  public internal(set) var clauses: [[String]] = []
+  /// Each is a ``line(_:)`` with terms in the order of their words.
+  public internal(set) var runs: [String] = []
+  /// Invariant: each line has at most ``clauseTerms``.
+  public internal(set) var clauses: [String] = []
 
   public static let clauseTerms = 24
+
+  /// The terms with a space before and after each one, so that a phrase is a part of its line.
+  public static func line(_ terms: some Sequence<String>) -> String { line(terms, prefix: "") }
+
+  fileprivate static func line(_ words: some Sequence<String>, prefix: String) -> String {
+    var bytes = [UInt8(ascii: " ")]
+    bytes.reserveCapacity(10 * words.underestimatedCount)
+    let letter = prefix.utf8.first
+    for var word in words {
+      if let letter { bytes.append(letter) }
+      word.withUTF8 { bytes.append(contentsOf: $0) }
+      bytes.append(UInt8(ascii: " "))
+    }
+    return String(decoding: bytes, as: UTF8.self)
+  }
 }
 
 /// A condition on ``Terms``. Each engine translates it. Invariant: no list is empty.
@@ -31,17 +49,21 @@ public indirect enum TermQuery: Hashable, Sendable {
   case all([TermQuery])
   case any([TermQuery])
 
-  func matches(_ terms: Terms) -> Bool {
+  /// A test that is quick to repeat.
+  var matches: (Terms) -> Bool {
     switch self {
-    case .phrase(let phrase): terms.runs.contains { Self.has($0, phrase) }
+    case .phrase(let phrase):
+      let part = Terms.line(phrase)
+      return { $0.runs.contains { strstr($0, part) != nil } }
     case .clause(let phrases):
-      terms.clauses.contains { clause in phrases.allSatisfy { Self.has(clause, $0) } }
-    case .all(let parts): parts.allSatisfy { $0.matches(terms) }
-    case .any(let parts): parts.contains { $0.matches(terms) }
+      let parts = phrases.map { Terms.line($0) }
+      return { $0.clauses.contains { clause in parts.allSatisfy { strstr(clause, $0) != nil } } }
+    case .all(let parts):
+      let tests = parts.map(\.matches)
+      return { terms in tests.allSatisfy { $0(terms) } }
+    case .any(let parts):
+      let tests = parts.map(\.matches)
+      return { terms in tests.contains { $0(terms) } }
     }
-  }
-
-  private static func has(_ terms: [String], _ phrase: [String]) -> Bool {
-    terms.indices.contains { terms[$0] == phrase[0] && terms[$0...].starts(with: phrase) }
   }
 }

@@ -7,18 +7,17 @@ public struct WordLists: Sendable {
     public let description: String
   }
 
-  enum Section: String, CaseIterable {
+  enum Section: UInt32, CaseIterable {
     case language, grammar, spellings, headings, questions, asides, abbreviations, excludes
-    case deniesFollowing = "denies following"
-    case deniesPreceding = "denies preceding"
-    case deniesAtTheEnd = "denies at the end"
-    case deniesNothing = "denies nothing"
-    case endsDenial = "ends denial"
-    case takesALetter = "takes a letter"
-    case endsClause = "ends clause"
-    case beginsStatement = "begins statement"
-    case prefixes, supposes, qualifiers, and, or, fillers, findings, common, synonyms, includes
+    case deniesFollowing, deniesPreceding, deniesAtTheEnd, deniesNothing, endsDenial, takesALetter
+    case endsClause, beginsStatement, sides, prefixes, supposes, qualifiers, and, or, fillers
+    case findings, common, synonyms, includes
 
+    /// As a file writes it, such as "denies following".
+    var title: String {
+      "\(self)".map { $0.isUppercase ? " \($0.lowercased())" : "\($0)" }.joined()
+    }
+    var bit: UInt32 { 1 << rawValue }
     var hasNames: Bool { [.spellings, .synonyms, .includes].contains(self) }
   }
 
@@ -39,6 +38,8 @@ public struct WordLists: Sendable {
   private(set) var languages: [(name: String, entries: [Entry])] = []
   /// Changes with the lists.
   public private(set) var digest: [UInt8] = []
+
+  public var languageNames: [String] { languages.map(\.name).filter { $0 != Self.other } }
 
   /// The name of the list that marks reports in all other languages.
   static let other = "other"
@@ -82,10 +83,10 @@ public struct WordLists: Sendable {
       let title = Self.words(line).joined(separator: " ")
       if title.isEmpty { continue }
       if line.contains("[") {
-        section = Section(rawValue: title)
+        section = Section.allCases.first { $0.title == title }
         guard section == nil else { continue }
         throw malformed(
-          "the sections are \(Section.allCases.map(\.rawValue).joined(separator: ", "))")
+          "unknown section; known are \(Section.allCases.map(\.title).joined(separator: ", "))")
       }
       if section == .language {
         if !languages.contains(where: { $0.name == title }) { languages.append((title, [])) }

@@ -88,9 +88,15 @@ public struct WordQuery: Sendable {
   }
 
   private mutating func add(words range: [Int], _ readings: [Passage]) {
-    let stemmed = readings.flatMap { passage in
-      [true, false].map { Self.phrases(of: range, in: passage, withSynonyms: $0) }
-    }.filter { !$0.isEmpty }
+    // Descriptions have the stems of all languages, so one reading of the query suffices for them.
+    let known = readings.map { passage in range.count { passage.meanings[$0].isKnown } }
+    let likeliest = known.indices.first { known[$0] == known.max() }
+    let stemmed = readings.enumerated().flatMap { language, passage in
+      [true, false].map { Self.phrases(of: range, in: passage, withSynonyms: $0) }.filter {
+        !$0.isEmpty
+      }
+      .flatMap { Self.alternatives($0, inDescriptionsAlone: language == likeliest) }
+    }
     if stemmed.isEmpty { return }
     var written: [[String]] = []
     for at in range {
@@ -101,14 +107,15 @@ public struct WordQuery: Sendable {
       TermQuery.any([Terms.Source.unlisted, .described].map { .phrase($0.terms(words)) })
     }
     var seen: Set<TermQuery> = []
-    var alternatives = stemmed.flatMap(Self.alternatives).filter { seen.insert($0).inserted }
+    var alternatives = stemmed.filter { seen.insert($0).inserted }
     // "HER2 negative" asks for a denial.
     if readings.contains(where: { passage in
       range.contains { passage.meanings[$0].isIn(.deniesAtTheEnd) }
     }) {
       alternatives.append(.phrase(Terms.Source.literal.terms(written.joined())))
     }
-    add(.any(alternatives + [.all(anywhere)]))
+    let unlisted = TermQuery.any(written.map { .phrase(Terms.Source.unlisted.terms($0)) })
+    add(.any(alternatives + [written.count == 1 ? unlisted : .all([unlisted] + anywhere)]))
     dependsOnDenials = true
   }
 
@@ -139,10 +146,11 @@ public struct WordQuery: Sendable {
   }
 
   /// "CT nodule" finds a CT whose report affirms a nodule.
-  private static func alternatives(_ phrases: [[String]]) -> [TermQuery] {
+  private static func alternatives(_ phrases: [[String]], inDescriptionsAlone: Bool) -> [TermQuery]
+  {
     let affirmed = phrases.map(Terms.Source.affirmed.terms)
     let described = phrases.map { TermQuery.phrase(Terms.Source.described.terms($0)) }
-    var all: [TermQuery] = [.clause(affirmed), .all(described)]
+    var all: [TermQuery] = [.clause(affirmed)] + (inDescriptionsAlone ? [.all(described)] : [])
     for count in phrases.indices.dropFirst().prefix(describedWords) {
       all.append(.all(described.prefix(count) + [.clause(Array(affirmed.dropFirst(count)))]))
       all.append(.all(described.suffix(count) + [.clause(affirmed.dropLast(count))]))

@@ -12,7 +12,11 @@ public final class WordReader {
   private var foreignWords: Set<String> = []
   /// The meaning of a word in each language. Stemming takes longer than all else.
   private var meanings: [String: [Language.Meaning]] = [:]
+  private var recentReports: [String: Terms] = [:]
+  private var recentDescriptions: [[String]: [String]] = [:]
+  private var recentEvidence: [String: [Quotations]] = [:]
 
+  private static let maximumRecent = 1000
   private static let maximumMeanings = 50_000
   /// A longer clause is indexed in overlapping parts. The other terms are left for synonyms.
   private static let clauseWords = 16
@@ -38,14 +42,22 @@ public final class WordReader {
   /// - Parameter descriptions: first that of the examination, then the values of labels.
   public func terms(descriptions: [String], reports: [String]) -> Terms {
     var terms = Terms()
-    for report in reports.flatMap(parts) {
-      terms.runs.append(report.literal(report.passage.words.indices))
-      terms.clauses += report.clauses.flatMap { Self.terms(of: $0, in: report.passage) }
+    if recentReports.count + recentDescriptions.count > Self.maximumRecent { forgetTexts() }
+    for text in reports {
+      let own =
+        recentReports[text]
+        ?? parts(of: text).reduce(into: Terms()) { terms, report in
+          terms.runs.append(report.literal(report.passage.words.indices))
+          terms.clauses += report.clauses.flatMap { Self.terms(of: $0, in: report.passage) }
+        }
+      recentReports[text] = own
+      terms.runs += own.runs
+      terms.clauses += own.clauses
     }
     terms.runs += runs(of: descriptions, hasReport: !reports.isEmpty)
     var size = 0
-    func fits(_ terms: [String]) -> Bool {
-      size += terms.reduce(0) { $0 + $1.utf8.count + 1 }
+    func fits(_ line: String) -> Bool {
+      size += line.utf8.count
       return size <= Self.maximumTermBytes
     }
     return Terms(runs: terms.runs.filter(fits), clauses: terms.clauses.filter(fits))
@@ -53,30 +65,47 @@ public final class WordReader {
 
   public func evidence(for query: WordQuery, descriptions: [String], reports: [String]) -> Evidence
   {
-    let reports = reports.flatMap(parts)
-    var pieces: [(report: Report, range: Range<Int>, terms: Terms)] = []
-    for report in reports {
-      pieces += report.clauses.map {
-        (report, $0.range, Terms(clauses: Self.terms(of: $0, in: report.passage)))
-      }
-      pieces += Sentences(passage: report.passage).all().map {
-        (report, $0, Terms(runs: [report.literal($0)]))
-      }
-    }
     let described = runs(of: descriptions, hasReport: true)
-    var evidence = Evidence(isLiteral: query.dependsOnDenials && reports.contains { !$0.isListed })
-    for finding in query.required {
-      let context = finding.matches(Terms(runs: described)) ? [] : described
-      let piece = pieces.first {
-        finding.matches(Terms(runs: $0.terms.runs + context, clauses: $0.terms.clauses))
+    let parts = reports.flatMap { text in
+      let read = recentEvidence[text] ?? self.parts(of: text).map(Quotations.init)
+      recentEvidence[text] = read
+      return read
+    }
+    var evidence = Evidence(isLiteral: query.dependsOnDenials && parts.contains { !$0.isListed })
+    for matches in query.required.map(\.matches) {
+      let context = matches(Terms(runs: described)) ? [] : described
+      let piece = parts.lazy.flatMap(\.pieces).first {
+        matches(Terms(runs: $0.terms.runs + context, clauses: $0.terms.clauses))
       }
-      guard let piece else { continue }
-      let whole = piece.report.passage.text(of: piece.range).split(whereSeparator: \.isWhitespace)
-        .joined(separator: " ")
-      let text = String(whole.unicodeScalars.prefix(Self.quotedCharacters))
+      guard let words = piece?.text.split(whereSeparator: \.isWhitespace) else { continue }
+      let text = String(words.joined(separator: " ").unicodeScalars.prefix(Self.quotedCharacters))
       if !evidence.clauses.contains(text) { evidence.clauses.append(text) }
     }
     return evidence
+  }
+
+  /// Drops the texts that it has kept for the other series of their studies.
+  public func forgetTexts() {
+    recentReports = [:]
+    recentDescriptions = [:]
+    recentEvidence = [:]
+  }
+
+  /// The clauses of a report, and then its sentences as they are written.
+  private struct Quotations {
+    let isListed: Bool
+    var pieces: [(text: String, terms: Terms)]
+
+    init(_ report: Report) {
+      let passage = report.passage
+      isListed = report.isListed
+      pieces = report.clauses.map {
+        (passage.text(of: $0.range), Terms(clauses: WordReader.terms(of: $0, in: passage)))
+      }
+      pieces += Sentences(passage: passage).all().map {
+        (passage.text(of: $0), Terms(runs: [report.literal($0)]))
+      }
+    }
   }
 
   /// A text as each language reads it.
@@ -126,8 +155,8 @@ public final class WordReader {
       }
     }
 
-    func literal(_ range: Range<Int>) -> [String] {
-      (isListed ? Terms.Source.literal : .unlisted).terms(passage.words[range].lazy.map(\.text))
+    func literal(_ range: Range<Int>) -> String {
+      (isListed ? Terms.Source.literal : .unlisted).line(passage.words[range].lazy.map(\.text))
     }
   }
 
@@ -155,7 +184,9 @@ public final class WordReader {
     let best = scores.indices.first { scores[$0] == scores.max() } ?? 0
     let unknown = zip(readings[best].words, readings[best].meanings)
       .filter { !$1.isKnown && !$0.hasDigit }.map(\.0.text)
-    let foreign = unknown.count { foreignWords.contains($0) }
+    // The language of a site's list may be one of the others.
+    let isBuiltIn = best < WordLists.builtIn.languages.count - 1
+    let foreign = isBuiltIn ? unknown.count { foreignWords.contains($0) } : 0
     // Lists of Latin letters know nothing about the words of another script.
     let isLatin = zip(readings[best].words, readings[best].meanings)
       .allSatisfy { !$1.isKnown || $0.text.utf8.first ?? 0 < 0x80 }
@@ -169,12 +200,18 @@ public final class WordReader {
   }
 
   /// The name of an examination, such as "CT pulmonary embolism", asks what its report answers.
-  private func runs(of descriptions: [String], hasReport: Bool) -> [[String]] {
-    descriptions.enumerated().flatMap { runs(of: $1, withFindings: $0 > 0 || !hasReport) }
+  private func runs(of descriptions: [String], hasReport: Bool) -> [String] {
+    descriptions.enumerated().flatMap { number, text in
+      let withFindings = number > 0 || !hasReport
+      let key = [text, withFindings.description]
+      let found = recentDescriptions[key] ?? runs(of: text, withFindings: withFindings)
+      if recentDescriptions.count < Self.maximumRecent { recentDescriptions[key] = found }
+      return found
+    }
   }
 
   /// A description is too short to show its language, so the denials and stems of all count.
-  private func runs(of text: String, withFindings: Bool) -> [[String]] {
+  private func runs(of text: String, withFindings: Bool) -> [String] {
     let readings = readings(of: text)
     let words = readings[0].words
     var votes = words.map { _ in 0 }
@@ -186,18 +223,18 @@ public final class WordReader {
     // The value of "her2=negative" denies nothing.
     let affirmed = words.indices.filter { votes[$0] == readings.count || words.count == 1 }
       .filter { at in withFindings || !readings.contains { $0.meanings[at].isFinding } }
-    return readings.reduce(into: [Terms.Source.literal.terms(words.map(\.text))]) { runs, passage in
-      let run = Terms.Source.described.terms(passage.terms(of: passage.content(of: affirmed)[...]))
+    return readings.reduce(into: [Terms.Source.literal.line(words.map(\.text))]) { runs, passage in
+      let run = Terms.Source.described.line(passage.terms(of: passage.content(of: affirmed)[...]))
       if !runs.contains(run) { runs.append(run) }
     }
   }
 
-  private static func terms(of clause: Clause, in passage: Passage) -> [[String]] {
+  private static func terms(of clause: Clause, in passage: Passage) -> [String] {
     let content = passage.content(of: clause.affirmed)
     if content.isEmpty { return [] }
     return stride(from: 0, to: max(1, content.count - clauseWords / 2), by: clauseWords / 2).map {
       let terms = passage.terms(of: content[$0...].prefix(clauseWords))
-      return Terms.Source.affirmed.terms(terms.prefix(Terms.clauseTerms))
+      return Terms.Source.affirmed.line(terms.prefix(Terms.clauseTerms))
     }
   }
 }

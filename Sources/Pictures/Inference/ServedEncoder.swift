@@ -109,7 +109,7 @@ public struct ServedEncoder: Sendable {
   private static func checked(_ url: String) throws(InferenceError) -> (url: String, name: String) {
     let form = #/(https?://[\w.:\[\]\-/]+/v2/models/([\w.\-]{1,100})(?:/versions/[\w.\-]+)?)/?/#
     guard let match = url.wholeMatch(of: form.asciiOnlyWordCharacters()) else {
-      throw .unusable("its URL must be like https://HOST/v2/models/NAME, without a password")
+      throw .unusable("its URL must be like https://HOST/v2/models/NAME, with nothing more")
     }
     return (String(match.1), String(match.2))
   }

@@ -38,6 +38,11 @@ public struct Match: Sendable, Comparable {
   /// It is the query's picture, perhaps with another window, which only the encoder notices.
   public var isCopy: Bool { Likeness(distance: descriptorDistance) == .samePicture }
 
+  /// It probably shows another part of the body, so that its regions cannot be compared.
+  public var isOfAnotherKind: Bool {
+    isPostponed || embeddingDistance ?? 0 >= 2 * Likeness.nothingAlikeFrom
+  }
+
   /// 0 to 100.
   public var percent: Int {
     Likeness.percent(distance: descriptorDistance, embeddings: embeddingDistance)

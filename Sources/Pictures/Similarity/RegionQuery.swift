@@ -50,8 +50,8 @@ public struct RegionQuery: Sendable {
 
   /// The number of pictures, the nearest as a whole, whose regions are compared.
   public static let candidates = 1000
-  /// A marked finding at this distance has another look and another size, and is no match.
-  public static let unrelatedFrom: Float = 2.5
+  /// A marked finding at this distance has another look, and is several times larger or smaller.
+  public static let unrelatedFrom: Float = 3.5
   /// The number of best cells whose mean is the score. A single cell often matches by chance.
   private static let matchedCells = 3
   /// The weight of the whole picture beside the region, both in standard deviations.

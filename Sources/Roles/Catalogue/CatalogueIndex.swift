@@ -297,7 +297,9 @@ package actor CatalogueIndex {
   package func slices(of files: [CatalogueFile], quoting text: String = "") throws
     -> [CatalogueSlice?]
   {
-    let query = text.isEmpty ? nil : try engine.words.query(text)
+    let words = try engine.words
+    defer { words.forgetTexts() }
+    let query = text.isEmpty ? nil : words.query(text)
     return try files.map { try committed().slice(of: $0, quoting: query) }
   }
 

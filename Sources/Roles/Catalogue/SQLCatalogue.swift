@@ -165,6 +165,7 @@ final class SQLCatalogue {
       try engine.index(position) { try terms(at: position) }
     }
     try engine.run("DELETE FROM reports WHERE files = 0")
+    engine.words.forgetTexts()
     (changed, changedStudies) = ([], [])
     return true
   }
@@ -284,6 +285,7 @@ final class SQLCatalogue {
     let positions = try engine.all("\(sql) LIMIT ?", values + [.integer(Int64(max(1, limit)))]) {
       $0.integer(0)
     }
+    defer { engine.words.forgetTexts() }
     let query = condition.text.isEmpty ? nil : engine.words.query(condition.text)
     return try positions.compactMap { position in
       let number = SeriesPosition.number(at: position)

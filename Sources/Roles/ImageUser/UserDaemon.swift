@@ -42,7 +42,9 @@ extension NodeDaemon {
       let models = try ModelSet(
         modelPath: modelPath, encoderPath: encoderPath, headPaths: headPaths)
       try ReaderPool.check()
-      return ((models, try WordLists.reading(listPaths)), models.summary)
+      let lists = try WordLists.reading(listPaths)
+      let languages = ", word lists for \(lists.languageNames.joined(separator: " and "))"
+      return ((models, lists), models.summary + (listPaths.isEmpty ? "" : languages))
     }
     @Sendable func check() throws -> String? { try database?.check() }
     return NodeDaemon(.imageUser, settings, loading: load, checking: check) {

@@ -86,6 +86,7 @@ import Testing
     ("type a dissection", "Type B dissection", false), ("cyst but no mass", "A cyst.", true),
     ("liver cyst", "Liver: normal size. A cyst.", true),
     ("liver cyst", "Liver: normal.\nA cyst.", false),
+    ("left effusion", "Right effusion, left lung clear", false),
     ("left or right cyst", "Left cyst", true), ("left or right cyst", "Left fracture", false),
   ])
   func knowsTheHabitsOfReports(text: String, report: String, isFound: Bool) {
@@ -115,7 +116,7 @@ import Testing
       [synonyms]
       Raumforderung = RF
       """, named: "site")
-    let report = "Épanchements, pas de pneumothorax."
+    let report = "Épanchements à gauche. Pas de pneumothorax."
     #expect(finds("effusion, no pneumothorax", in: report, lists: lists))
     #expect(finds("mass", in: "RF der Leber", lists: lists) && !finds("mass", in: "RF der Leber"))
     for text in ["no", "[language]\nx\n[denials]", "[language]\nx\n[synonyms]\na, b"] {

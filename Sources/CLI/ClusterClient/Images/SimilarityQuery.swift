@@ -198,7 +198,9 @@ package struct QueryAnswer {
       let group =
         answer.result.group.isEmpty ? "(by appearance)" : shortened(answer.result.group, to: 32)
       let beginsGroup = exchange(&lastGroup, with: answer.result.group) != answer.result.group
-      let part = answer.result.part.map { "\($0.box?.text ?? "") \(shortened($0.value, to: 24))" }
+      let part = answer.result.part.map {
+        "\($0.box?.text ?? "") " + ($0.key.isEmpty ? "(unmarked)" : shortened($0.value, to: 24))
+      }
       let metadata = answer.metadata
       table.add([
         "\(answer.result.rank)", key != nil && beginsGroup ? group : "", answer.comparison,

@@ -136,6 +136,9 @@ struct QueryCommand: ClusterCommand {
     if byCode || head != nil, region != nil || !(like + unlike).isEmpty {
       throw ValidationError("--by-code and --head take no --region, --like or --unlike")
     }
+    if let both = like.first(where: unlike.contains) {
+      throw ValidationError("'\(both)' is given with both --like and --unlike")
+    }
     if robust, region != nil {
       throw ValidationError("--region needs the encoder, which --robust omits")
     }
@@ -231,7 +234,7 @@ struct QueryCommand: ClusterCommand {
       output.print(QueryRemarks.note(querySummary))
       if region != nil, !querySummary.remarks.contains(.regionIgnored) {
         output.print(
-          "Ordered by the region, marked findings first. The comparison is of whole pictures."
+          "Ordered by the region. Only the column 'comparison' describes the whole pictures."
         )
       }
     }

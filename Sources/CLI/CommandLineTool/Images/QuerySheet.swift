@@ -24,22 +24,33 @@ extension CaseSheet {
     }
     notes += QueryRemarks.note(summary).split(separator: "\n").map(String.init)
     if let note = QueryRemarks.ownKind(summary) { notes.append(note) }
-    self.init(query: query, cases: answers.prefix(Self.maximumCases).map(Self.card), notes: notes)
+    self.init(
+      query: query,
+      cases: answers.prefix(Self.maximumCases).map {
+        Self.card(of: $0, isGrouped: summary.head != nil)
+      }, notes: notes)
   }
 
-  private static func card(of answer: QueryAnswer) -> Card {
+  private static func card(of answer: QueryAnswer, isGrouped: Bool) -> Card {
     let diagnoses = answer.labels.filter { $0.key == Label.diagnosis }.map(\.value)
     let otherLabels = answer.labels.filter { $0.key != Label.diagnosis }.text
     let description = CaseLine.description(answer.metadata, files: answer.result.series?.files ?? 1)
+    var title = diagnoses.isEmpty && otherLabels.isEmpty ? [description] : diagnoses + [otherLabels]
+    if let part = answer.result.part {
+      title = [part.key.isEmpty ? "unmarked part" : "marked: \(part.value)"] + diagnoses
+    }
     let picture = ShownImage(answer.result.preview)
     var card = Card(
       image: picture,
-      title: caption(answer.labels.isEmpty ? [description] : diagnoses + [otherLabels]),
+      title: caption(title),
       note: answer.comparison,
       detail: caption([CaseLine.patient(answer.metadata)]))
     // Unlike the cases for a PACS, a result may belong to the query's patient.
     let slice = answer.slice.isEmpty ? "" : "slice \(answer.slice)"
-    card.band = "\(answer.result.rank).  " + caption([CaseLine.kind(answer.metadata), slice])
+    let group = answer.result.group.isEmpty ? "by appearance" : "group \(answer.result.group)"
+    card.band =
+      "\(answer.result.rank).  "
+      + caption([isGrouped ? group : CaseLine.kind(answer.metadata), slice])
     card.region = region(answer.result.part?.box, of: answer.metadata, in: picture)
     card.placeholder = "Not available"
     return card

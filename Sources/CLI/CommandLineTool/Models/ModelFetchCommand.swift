@@ -49,8 +49,12 @@ struct ModelFetchCommand: ToolCommand {
   var sha256: String?
 
   func validate() throws {
-    guard ServedEncoder.isURL(source), out == nil || sha256 != nil else { return }
-    throw ValidationError("a URL needs --out, and takes no --sha256")
+    guard ServedEncoder.isURL(source) else {
+      guard source.contains("://") || source.contains("/v2/models/") else { return }
+      throw ValidationError("the URL of a server begins with https:// or http://")
+    }
+    if out == nil { throw ValidationError("a URL needs --out") }
+    if sha256 != nil { throw ValidationError("a URL takes no --sha256") }
   }
 
   private func describeServer(in path: String, _ output: Output) async throws -> ExitStatus {
@@ -60,7 +64,7 @@ struct ModelFetchCommand: ToolCommand {
     } catch let error as InferenceError {
       guard case .unreachable = error else { throw CommandFailure(.badInput, "\(error)") }
       throw CommandFailure(
-        .unavailable, printable("\(error)"), advice: "check the URL and the server's log")
+        .unavailable, printable("\(error)"), advice: "check the URL, and whether the server runs")
     }
     let file = try AtomicFile(path, mode: 0o644)
     try file.write(server.file)

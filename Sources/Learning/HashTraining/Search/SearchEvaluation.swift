@@ -186,7 +186,7 @@ package struct SearchEvaluation: Sendable {
         in: database.scope(besides: row.patient, where: admits), isGuarded: false
       ).matches
     }
-    let marked = candidates { $0.box != nil }.filter { $0.likeness != .hardlyAlike }
+    let marked = candidates { $0.box != nil }.filter { !$0.isOfAnotherKind }
     func findings(withLooks: Bool) -> [Match] {
       let distances = marked.map { match in
         let other = database.stored[Int(match.frame)]
@@ -198,7 +198,7 @@ package struct SearchEvaluation: Sendable {
         \.1)
     }
     let hasLooks = whole.usesEmbeddings && region.hasPatches
-    let parts = candidates(where: nil).compactMap { match in
+    let parts = candidates(where: nil).filter { !$0.isOfAnotherKind }.compactMap { match in
       database.stored[Int(match.frame)].cells.map { (match, $0) }
     }
     return [

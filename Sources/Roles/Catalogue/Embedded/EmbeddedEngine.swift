@@ -58,8 +58,8 @@ final class EmbeddedEngine: IndexEngine {
   private func change(_ position: Int64, _ terms: (facets: String, words: Terms), command: String)
     throws
   {
-    let runs = terms.words.runs.map { $0.joined(separator: " ") }.joined(separator: " x ")
-    let clauses = terms.words.clauses.map { $0.joined(separator: " ") }.joined(separator: Self.gap)
+    let runs = terms.words.runs.joined(separator: "x")
+    let clauses = terms.words.clauses.joined(separator: Self.gap)
     try run(
       "INSERT INTO search (search, rowid, terms) VALUES (\(command), ?, ?)",
       [.integer(position), .text("\(terms.facets) \(runs) \(clauses)")])

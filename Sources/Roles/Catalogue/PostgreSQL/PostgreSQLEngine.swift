@@ -124,12 +124,12 @@ final class PostgreSQLEngine: IndexEngine {
     let lines = words.runs + words.clauses
     try run(
       """
-      UPDATE series SET terms = array_to_tsvector(string_to_array(?, ' ')), lines = ?
+      UPDATE series SET terms = array_to_tsvector(array_remove(string_to_array(?, ' '), '')), lines = ?
       WHERE number = ?
       """,
       [
-        .text(Set(lines.joined()).joined(separator: " ")),
-        .text(lines.map(TermRule.line).joined(separator: "|")),
+        .text(lines.joined()),
+        .text(lines.joined(separator: "|")),
         .integer(SeriesPosition.number(at: position)),
       ])
   }

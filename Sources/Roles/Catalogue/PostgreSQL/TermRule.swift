@@ -8,9 +8,6 @@ struct TermRule {
 
   var negated: TermRule { TermRule(sql: "NOT \(sql)", values: values) }
 
-  /// A run or a clause in the column `lines`, which has a bar between two of them.
-  static func line(_ terms: [String]) -> String { " \(terms.joined(separator: " ")) " }
-
   private static func tsquery(_ query: TermQuery) -> String {
     switch query {
     case .phrase(let terms): "(\(terms.map { "'\($0)'" }.joined(separator: " & ")))"
@@ -22,13 +19,14 @@ struct TermRule {
 
   private static func exact(_ query: TermQuery) -> TermRule {
     switch query {
-    case .phrase(let terms): return TermRule(sql: "strpos(lines, ?) > 0", values: [line(terms)])
+    case .phrase(let terms):
+      return TermRule(sql: "strpos(lines, ?) > 0", values: [Terms.line(terms)])
     case .clause(let phrases) where phrases.count == 1: return exact(.phrase(phrases[0]))
     case .clause(let phrases):
       let rules = phrases.map { _ in "strpos(line, ?) > 0" }.joined(separator: " AND ")
       return TermRule(
         sql: "EXISTS (SELECT FROM unnest(string_to_array(lines, '|')) line WHERE \(rules))",
-        values: phrases.map(line))
+        values: phrases.map { Terms.line($0) })
     case .all(let parts): return joined(parts.map(exact), by: " AND ")
     case .any(let parts): return joined(parts.map(exact), by: " OR ")
     }

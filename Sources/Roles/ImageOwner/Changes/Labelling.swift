@@ -73,10 +73,17 @@ struct Labelling {
     }
     try refuseRenaming(subject, by: changes, objects)
     guard subject.level == .file || !changes.contains(where: \.hasPlace) else {
-      throw PipelineError.unusableLabels("only the label of a file has a frame or a box")
+      throw PipelineError.unusableLabels(
+        "only the label of a file has a frame or a box; 'sfmedir ls ID --files' lists the files")
     }
     guard changes.allSatisfy({ $0.frameNumber <= object.common.frames }) else {
       throw RPCError(.noSuchFrame, "the file has \(object.common.frames) frames")
+    }
+    // Oblong pixels are displayed with a longer side than the stored one.
+    let side = max(object.common.width, object.common.height)
+    guard isVerbatim || changes.compactMap(\.box).allSatisfy({ max($0.x, $0.y) < side }) else {
+      throw PipelineError.unusableLabels(
+        "the box is outside the picture of \(object.common.width) x \(object.common.height) pixels")
     }
     let series = object.lineage.series
     // A concurrent correction would leave the label on a removed copy.

@@ -34,7 +34,7 @@ struct RegionRanking: Sendable {
     let series =
       try await parent
       .nearest(RegionQuery.candidates, of: .series, meeting: parent.condition.withFindings, encoded)
-      .filter { $0.likeness != .hardlyAlike }
+      .filter { !$0.isOfAnotherKind }
     let findings = zip(series, try await parent.view.index.findings(inSeries: series.map(\.series)))
       .flatMap { match, findings in findings.map { (match: match, finding: $0) } }
       .prefix(RegionQuery.candidates)
@@ -59,8 +59,9 @@ struct RegionRanking: Sendable {
       search.nearest(RegionQuery.candidates, oneFor: .picture, encoded: encoded, isGuarded: false)
         .matches
     }
-    let cells = try await cells(
-      of: Set(pictures.filter { $0.embeddingDistance != nil }.map(Place.init)))
+    let embedded = pictures.filter { $0.embeddingDistance != nil }
+    let alike = embedded.filter { !$0.isOfAnotherKind }
+    let cells = try await cells(of: Set((alike.isEmpty ? embedded : alike).map(Place.init)))
     let sorted = try await compute {
       region.sorted(pictures.compactMap { match in cells[Place(match)].map { (match, $0) } })
     }
