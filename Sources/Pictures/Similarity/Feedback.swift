@@ -20,6 +20,8 @@ public struct Feedback {
 
   public static let maximumExamples = 50
   private static let ridge = 0.3
+  /// Gives a certain code half the length of an embedding, so that its class counts too.
+  private static let contentWeight: Float = 0.5 / 192
 
   /// The examples whose neighbours are candidates too. Each costs a scan.
   public static func scanned(among examples: [Example]) -> [Example] {
@@ -28,16 +30,22 @@ public struct Feedback {
 
   /// A higher score is better.
   func scores(of candidates: [DescriptorSet.Entry]) -> [Float] {
-    let size = examples[0].embedding == nil ? Descriptor.byteCount : Embedding.count
+    let main = examples[0].embedding == nil ? Descriptor.byteCount : Embedding.count
+    let size = main + Descriptor.contentBytes
     func vector(_ descriptor: Descriptor, _ embedding: Embedding?) -> [Float] {
-      if size == Descriptor.byteCount { return descriptor.values.map(Float.init) }
-      return embedding?.unit ?? Array(repeating: 0, count: size)
+      let values = descriptor.values.map(Float.init)
+      let first =
+        main == values.count ? values : embedding?.unit ?? Array(repeating: 0, count: main)
+      return first + values[Descriptor.appearanceBytes...].map { $0 * Self.contentWeight }
     }
     let stored = candidates.map { vector($0.descriptor, $0.embedding) }
     // What all candidates have in common says nothing about the reader's choice.
     var mean = [Float](repeating: 0, count: size)
     for row in stored { cblas_saxpy(blasint(size), 1 / Float(stored.count), row, 1, &mean, 1) }
-    func centred(_ row: [Float]) -> [Float] { zip(row, mean).map(-).normalized }
+    func centred(_ row: [Float]) -> [Float] {
+      let all = zip(row, mean).map(-)
+      return Array(all[..<main]).normalized + all[main...]
+    }
     let rows = examples.flatMap { centred(vector($0.descriptor, $0.embedding)) }
     let count = examples.count
     var gram = Matrix.products(rows, rows, inner: size).map(Double.init)

@@ -108,24 +108,27 @@ extension DescriptorSet {
       guarded.mayBeManipulated && guarded.matches.allSatisfy { (14...26).contains($0.patient) })
   }
 
-  @Test(arguments: [(48, 10), (9, 0)] as [(Int8, Int)])
-  func theEncoderChoosesOnlyWithinCertainCodes(certainty: Int8, ofOwnCode: Int) {
+  /// Every fifth patient has another code, or an uncertain one. Two more show a second class.
+  @Test(arguments: [-48, 9] as [Int8])
+  func theEncoderChoosesOnlyWithinCertainCodes(otherContent: Int8) {
     var pictures = Pictures()
     var set = pictures.line()
     func descriptor(_ number: Int) -> Descriptor {
       Descriptor(
         appearance: (0..<48).map { _ in Int8.random(in: -4...4, using: &pictures.random) }[...],
-        content: Array(repeating: number % 2 == 0 ? certainty : -certainty, count: 16))
+        content: Array(
+          repeating: number % 5 == 1 ? otherContent : number > 97 ? -48 : 48, count: 16))
     }
     for number in 0..<100 {
       set[number].descriptor = descriptor(number)
-      set[number].embedding = pictures.embedding(at: 0, kind: number % 2)
+      set[number].embedding = pictures.embedding(at: 0, kind: number % 5 == 1 ? 1 : 0)
     }
     let forged = Search.Encoded(pictures.embedding(at: 0.2, kind: 1), spread: 1)
     let found = Search(set, for: DescriptorQuery(descriptor(0))).nearest(
       100, oneFor: .patient, encoded: forged, isGuarded: false)
     let first = CodeQuota.first(of: found.matches, .patient).prefix(10)
-    #expect(abs(first.count { $0.patient % 2 == 0 } - ofOwnCode) <= first.count(where: \.standsOut))
+    #expect(first.allSatisfy { $0.patient % 5 != 1 || $0.standsOut })
+    #expect(found.matches.prefix(10).allSatisfy { $0.patient % 5 == 1 })
   }
 
   @Test func anotherKindHasNothingAlike() {
