@@ -53,11 +53,15 @@ public indirect enum TermQuery: Hashable, Sendable {
   var matches: (Terms) -> Bool {
     switch self {
     case .phrase(let phrase):
-      let part = Terms.line(phrase)
-      return { $0.runs.contains { strstr($0, part) != nil } }
+      let part = Array(Terms.line(phrase).utf8CString)
+      return { $0.runs.contains { $0.withCString { strstr($0, part) != nil } } }
     case .clause(let phrases):
-      let parts = phrases.map { Terms.line($0) }
-      return { $0.clauses.contains { clause in parts.allSatisfy { strstr(clause, $0) != nil } } }
+      let parts = phrases.map { Array(Terms.line($0).utf8CString) }
+      return {
+        $0.clauses.contains {
+          $0.withCString { clause in parts.allSatisfy { strstr(clause, $0) != nil } }
+        }
+      }
     case .all(let parts):
       let tests = parts.map(\.matches)
       return { terms in tests.allSatisfy { $0(terms) } }

@@ -1,11 +1,14 @@
 /// What a person has typed, as conditions on terms (docs/search.md#words).
-public struct WordQuery: Sendable {
+public struct WordQuery {
   /// A series must meet all of these.
   public private(set) var required: [TermQuery] = []
   /// A series must meet none of these.
   public private(set) var excluded: [TermQuery] = []
   /// Whether it has words outside of quotation marks.
   private(set) var dependsOnDenials = false
+
+  /// One for each required condition.
+  private(set) var tests: [(Terms) -> Bool] = []
 
   private var isExcluding = false
   private var isAlternative = false
@@ -17,6 +20,7 @@ public struct WordQuery: Sendable {
   private static let describedWords = 2
 
   init(_ text: String, _ reader: WordReader) {
+    defer { tests = required.map(\.matches) }
     let pieces = text.split(
       omittingEmptySubsequences: false, whereSeparator: Self.quotationMarks.contains)
     for (number, piece) in pieces.enumerated() {

@@ -71,14 +71,14 @@ public final class WordReader {
       recentEvidence[text] = read
       return read
     }
-    var evidence = Evidence(isLiteral: query.dependsOnDenials && parts.contains { !$0.isListed })
-    for matches in query.required.map(\.matches) {
+    var evidence = Evidence(
+      isLiteral: query.dependsOnDenials && parts.contains { !$0.report.isListed })
+    for matches in query.tests {
       let context = matches(Terms(runs: described)) ? [] : described
-      let piece = parts.lazy.flatMap(\.pieces).first {
-        matches(Terms(runs: $0.terms.runs + context, clauses: $0.terms.clauses))
-      }
-      guard let words = piece?.text.split(whereSeparator: \.isWhitespace) else { continue }
-      let text = String(words.joined(separator: " ").unicodeScalars.prefix(Self.quotedCharacters))
+      let piece = parts.reduce(String?.none) { $0 ?? $1.first(in: context, that: matches) }
+      guard let words = piece?.utf8.split(whereSeparator: { $0 <= 0x20 }) else { continue }
+      let whole = String(decoding: Array(words.joined(separator: [0x20])), as: UTF8.self)
+      let text = String(whole.unicodeScalars.prefix(Self.quotedCharacters))
       if !evidence.clauses.contains(text) { evidence.clauses.append(text) }
     }
     return evidence
@@ -92,19 +92,23 @@ public final class WordReader {
   }
 
   /// The clauses of a report, and then its sentences as they are written.
-  private struct Quotations {
-    let isListed: Bool
-    var pieces: [(text: String, terms: Terms)]
+  private final class Quotations {
+    let report: Report
+    private lazy var clauses = report.clauses.map {
+      (range: $0.range, lines: WordReader.terms(of: $0, in: report.passage))
+    }
+    private lazy var sentences = Sentences(passage: report.passage).all().map {
+      (range: $0, line: report.literal($0))
+    }
 
-    init(_ report: Report) {
-      let passage = report.passage
-      isListed = report.isListed
-      pieces = report.clauses.map {
-        (passage.text(of: $0.range), Terms(clauses: WordReader.terms(of: $0, in: passage)))
-      }
-      pieces += Sentences(passage: passage).all().map {
-        (passage.text(of: $0), Terms(runs: [report.literal($0)]))
-      }
+    init(_ report: Report) { self.report = report }
+
+    /// - Parameter context: the runs of the descriptions.
+    func first(in context: [String], that matches: (Terms) -> Bool) -> String? {
+      let range =
+        clauses.first { matches(Terms(runs: context, clauses: $0.lines)) }?.range
+        ?? sentences.first { matches(Terms(runs: context + [$0.line])) }?.range
+      return range.map(report.passage.text)
     }
   }
 
