@@ -134,6 +134,7 @@ public final class WordReader {
   private struct Report {
     let passage: Passage
     let isListed: Bool
+    let isBuiltIn: Bool
 
     /// The sentences that state findings in this language.
     var sentences: [Range<Int>] = []
@@ -173,12 +174,12 @@ public final class WordReader {
       sentence.contains { at in
         !passage.meanings[at].isKnown
           && (passage.words[at].isCharacter != passage.words[0].isCharacter
-            || foreignWords.contains(passage.words[at].text)
+            || whole.isBuiltIn && foreignWords.contains(passage.words[at].text)
             || readings.contains { $0.meanings[at].isIn(.excludes) })
       } && !passage.meanings[sentence].contains { $0.isIn(.excludes) }
     }
     let others = whole.sentences.filter(isForeign)
-    if !others.isEmpty { whole.sentences.removeAll(where: isForeign) }
+    if !others.isEmpty { whole.sentences = whole.sentences.filter { !isForeign($0) } }
     return [whole] + others.map { report(self.readings(of: passage.text(of: $0))) }
   }
 
@@ -199,7 +200,7 @@ public final class WordReader {
       scores[best] > Self.knownForEachForeign * (foreign + otherScript)
       && scores[best] * Self.wordsForEachKnown >= scores[best] + unknown.count
     return Report(
-      passage: readings[best], isListed: isListed,
+      passage: readings[best], isListed: isListed, isBuiltIn: isBuiltIn,
       sentences: isListed ? Sentences(passage: readings[best]).stating() : [])
   }
 

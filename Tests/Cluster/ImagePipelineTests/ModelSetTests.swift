@@ -19,11 +19,13 @@ import Testing
     try folder.write("other", TestEncoder.model(seed: 2).file)
     let facts: JSONObject = [
       "key": "stain", "campaign": "c", "encoder": .string(encoder.version),
-      "pictures": JSONValue(9), "queries": JSONValue(9),
+      "pictures": JSONValue(9), "queries": JSONValue(9), "values": JSONValue(["a", "b"]),
     ]
     var head = SafetensorsWriter(metadata: ["head": facts.line])
     let rows = [2, Embedding.count]
-    for (name, shape) in [("weights", rows), ("means", rows), ("figures", [3])] {
+    for (name, shape) in [
+      ("weights", rows), ("means", rows), ("figures", [4]), ("intercepts", [2]),
+    ] {
       let values = [Float](repeating: 0.5, count: shape.reduce(1, *))
       head.add(Tensor(shape: shape, elements: values), named: name)
     }
