@@ -124,7 +124,8 @@ final class PostgreSQLEngine: IndexEngine {
     let lines = words.runs + words.clauses
     try run(
       """
-      UPDATE series SET terms = array_to_tsvector(array_remove(string_to_array(?, ' '), '')), lines = ?
+      UPDATE series
+      SET terms = array_to_tsvector(array_remove(string_to_array(?, ' '), '')), lines = ?
       WHERE number = ?
       """,
       [
