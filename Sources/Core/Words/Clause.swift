@@ -90,7 +90,7 @@ private struct ClauseScanner {
     affirmed.removeAll { $0 >= comma || isEnumeration || !hasSubject }
   }
 
-  /// As in "Hemorrhage: no acute hemorrhage".
+  /// Whether a value denies its field, as in "Hemorrhage: no acute hemorrhage".
   private func deniesField(_ at: Int) -> Bool {
     passage.gaps[at].contains(.colon) && passage.meanings[at].isIn(.deniesAtTheEnd)
       && passage.phrase(at: at, before: end, in: [.deniesNothing]) == nil
@@ -133,7 +133,7 @@ private struct ClauseScanner {
     return meanings[before].isFinding && (isAnother || changesSide)
   }
 
-  /// As in "keine frische, dislozierte Fraktur" and "kein Nachweis von Erguss, Infiltrat".
+  /// Whether a denial passes a comma, as in "keine frische, dislozierte Fraktur".
   private func continuesDenial(_ at: Int) -> Bool {
     guard let denial, at - denial < Self.reach, !passage.meanings[denial].isIn(.prefixes),
       passage.meanings[denial].isIn(.excludes)

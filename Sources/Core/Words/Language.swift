@@ -37,7 +37,7 @@ final class Language {
   }
 
   let grammar: Set<WordLists.Grammar>
-  /// Nil if Snowball does not know the language.
+  /// Snowball's stemmer, if it has one for the language.
   private let stemmer: OpaquePointer?
   private let spellings: [WordLists.Entry]
   private var phrases: [String: [WordLists.Entry]] = [:]

@@ -20,7 +20,7 @@ struct Passage {
   let words: [Word]
   /// Before each word, and after the last one.
   let gaps: [Gap]
-  /// One for each word.
+  /// The meaning of each word.
   var meanings: [Language.Meaning] = []
   var grammar: Set<WordLists.Grammar> = []
 

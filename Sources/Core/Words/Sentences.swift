@@ -89,7 +89,7 @@ struct Sentences {
     return last?.isFinding == false && ending?.contains(.period) == true
   }
 
-  /// As in "e.g." and "V. a.".
+  /// Whether the period after a word ends no sentence, as in "e.g." and "V. a.".
   private func endsAbbreviation(_ at: Int) -> Bool {
     func isInitial(_ at: Int) -> Bool {
       at >= 0 && passage.words[at].range.count == 1 && !passage.words[at].hasDigit

@@ -4,9 +4,9 @@ import Foundation
 public struct Word: Sendable {
   /// In Unicode's compatibility decomposition, with folded case, and without accents.
   public let text: String
-  /// Its bytes in the UTF-8 of the text.
+  /// The word's bytes in the UTF-8 of the text.
   let range: Range<Int>
-  /// It is one character of a script that puts no spaces between words.
+  /// Whether the word is one character of a script that puts no spaces between words.
   let isCharacter: Bool
 
   private static let maximumBytes = 64

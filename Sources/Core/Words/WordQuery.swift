@@ -7,7 +7,7 @@ public struct WordQuery {
   /// Whether it has words outside of quotation marks.
   private(set) var dependsOnDenials = false
 
-  /// One for each required condition.
+  /// A prepared test for each required condition.
   private(set) var tests: [(Terms) -> Bool] = []
 
   private var isExcluding = false

@@ -115,7 +115,7 @@ struct InferenceOutput {
 }
 
 extension JSONObject {
-  /// Of a tensor. Empty if it states none.
+  /// The shape of a tensor. Empty if it states none.
   var shape: [Int] {
     guard case .array(let sizes) = self["shape"] else { return [] }
     return sizes.prefix(8).map { Int($0.text) ?? 0 }

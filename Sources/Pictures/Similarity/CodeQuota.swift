@@ -16,7 +16,7 @@ enum CodeQuota {
     }
   }
 
-  /// Of at most 48.
+  /// The least magnitude of a certain content value. The largest is 48.
   private static let certainFrom: Int8 = 30
   private static let uncertainBits = 2
   private static let places = 20

@@ -15,9 +15,9 @@ public struct Match: Sendable, Comparable {
   public internal(set) var distance: Float
   /// The scope has put it behind all others.
   var isPostponed = false
-  /// Only for a picture with an embedding.
+  /// The hash network's class, if the picture has an embedding.
   var code: CodeQuota.Code?
-  /// It is much nearer than the other patients, as a changed copy of the query is.
+  /// Whether the picture is much nearer than the other patients, as a changed copy is.
   public internal(set) var standsOut = false
 
   /// Keep the product above 0 if one factor is 0, so that the other one still counts.
@@ -38,7 +38,7 @@ public struct Match: Sendable, Comparable {
   /// It is the query's picture, perhaps with another window, which only the encoder notices.
   public var isCopy: Bool { Likeness(distance: descriptorDistance) == .samePicture }
 
-  /// It probably shows another part of the body, so that its regions cannot be compared.
+  /// Whether the picture probably shows another part of the body.
   public var isOfAnotherKind: Bool {
     isPostponed || embeddingDistance ?? 0 >= 2 * Likeness.nothingAlikeFrom
   }

@@ -45,7 +45,7 @@ public struct RegionQuery: Sendable {
   /// The region as its stored cells would describe it.
   private var direction: [Float] = []
 
-  /// Otherwise it can compare only the place and the size of marked findings.
+  /// Whether looks can be compared, and not only the place and size of marked findings.
   public var hasPatches: Bool { !products.isEmpty }
 
   /// The number of pictures, the nearest as a whole, whose regions are compared.

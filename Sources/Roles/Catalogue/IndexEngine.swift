@@ -37,7 +37,7 @@ typealias CandidateSource = @Sendable (CandidateQuery) async throws -> Descripto
 
 struct CandidateQuery: Sendable {
   let descriptor: DescriptorQuery
-  /// Those of the query and of its examples.
+  /// The embeddings of the query and of its liked examples.
   let embeddings: [Embedding]
   let scope: SearchScope
   /// The search wants this many different units.

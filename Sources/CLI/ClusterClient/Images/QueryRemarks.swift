@@ -28,7 +28,7 @@ package enum QueryRemarks {
     }
   }
 
-  /// Nil unless a report was searched without its denials.
+  /// A warning if a report was searched without its denials.
   package static func literalWarning(_ series: [SeriesEntry]) -> String? {
     guard series.contains(where: \.searchedLiterally) else { return nil }
     return "reports marked (literal) are in a language without word lists; they may deny the words"

@@ -27,7 +27,7 @@ extension SeriesFilter {
 }
 
 extension PictureRemark {
-  /// Its name in JSON.
+  /// The remark's name in JSON.
   public var key: String {
     switch self {
     case .nothingAlike: "nothing_alike"

@@ -17,7 +17,7 @@ public final class PictureEncoder: Sendable {
   /// SHA-256 in hexadecimal.
   public let version: String
   public let spread: Double
-  /// Of its input, in pixels.
+  /// The side of the encoder's input, in pixels.
   public let side: Int
   private let engine: Engine
   /// The result of the last check of the server.
@@ -30,7 +30,7 @@ public final class PictureEncoder: Sendable {
 
   /// How records name this encoder. Never 0.
   public var id: UInt64 { max(1, UInt64(version.prefix(16), radix: 16) ?? 0) }
-  /// Nil for an inference server.
+  /// The network that readers run; nil for an inference server.
   public var embedded: EncoderModel? {
     if case .embedded(let model) = engine { model } else { nil }
   }

@@ -18,7 +18,7 @@ struct SearchAttack: Sendable {
   /// Larger pictures are scaled down first.
   private static let largestSide = 256
 
-  /// Nil without an embedded encoder.
+  /// Fails without an embedded encoder.
   init?(on database: SearchDatabase) throws {
     guard let encoder = database.networks.encoder?.model else { return nil }
     self.database = database

@@ -189,7 +189,7 @@ package struct SearchNetworks: Sendable {
     let side: Int
     let spread: Double
     let encode: @Sendable ([UInt8]) throws -> EncodedPicture?
-    /// Nil for an inference server.
+    /// The embedded network; nil for an inference server.
     package private(set) var model: EncoderModel?
 
     package init(

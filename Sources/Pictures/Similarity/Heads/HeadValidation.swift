@@ -72,7 +72,7 @@ public struct HeadValidation: Sendable, Equatable {
   /// The precision of one query by each ranking.
   private struct Trial {
     let patient: UInt64
-    /// Of the true class.
+    /// How far the true class's output lies below the highest one.
     let shortfall: Double
     let (fused, descriptors, embeddings): (Double, Double, Double)
 

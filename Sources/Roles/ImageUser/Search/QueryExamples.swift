@@ -8,7 +8,7 @@ import Similarity
 /// The pictures that a reader has liked or rejected. It omits those that the call may not see.
 struct QueryExamples: Sendable {
   private(set) var pictures: [Feedback.Example] = []
-  /// Their patients or series.
+  /// The patients or series of the examples.
   private(set) var units: Set<UInt64> = []
 
   private let view: CatalogueView

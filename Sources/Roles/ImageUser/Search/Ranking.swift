@@ -20,7 +20,7 @@ struct Ranking: Sendable {
     var percent = 0
     var isCopy = false
     var match: Match?
-    /// As in `QueryResult`.
+    /// The group and the matched part, as in `QueryResult`.
     var group = ""
     var part: Label?
   }

@@ -13,7 +13,7 @@ struct RegionRanking: Sendable {
 
   let parent: IndexSearch
   let region: RegionQuery
-  /// Nil if the ranking may not use the encoder.
+  /// The query's embedding, if the ranking may use the encoder.
   let encoded: Search.Encoded?
   /// The ranking by the reader's examples, or empty.
   let refined: [Match]
