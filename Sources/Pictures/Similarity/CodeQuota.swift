@@ -2,7 +2,7 @@
 /// within them (docs/design/search.md#the-guard).
 ///
 /// An attack on the encoder then cannot bring in another class that the hash network knows.
-/// Pictures of a kind that it does not know mostly share one code, so their order stays.
+/// The order stays for a kind of picture that the hash network does not know.
 enum CodeQuota {
   /// The class that the hash network gives a picture.
   struct Code: Equatable, Sendable {
@@ -20,6 +20,8 @@ enum CodeQuota {
   private static let certainFrom: Int8 = 30
   private static let uncertainBits = 2
   private static let places = 20
+  /// Stored pictures are of one kind if their e, divided by the spread, is below this.
+  private static let sameKindBelow = 3 * Likeness.nothingAlikeFrom
 
   /// Whether the network is certain about three quarters of the pictures, and tells classes apart.
   private static func knows(_ codes: [Code]) -> Bool {
@@ -28,19 +30,35 @@ enum CodeQuota {
     return 4 * certain.count >= 3 * codes.count && 100 * (certain.count - largest) >= codes.count
   }
 
-  /// The n-th result gets the code of the n-th nearest by descriptors.
-  /// - Parameter sorted: pictures, the nearest first.
-  static func first(of sorted: [Match], _ unit: ResultUnit) -> [Match] {
+  /// The pictures of the query's kind, or none unless the network knows that kind.
+  ///
+  /// An attacker controls the query's embedding, so the nearest stored descriptor stands for it.
+  static func knownKind(among pictures: [(match: Match, embedding: Embedding)], spread: Float)
+    -> [Match]
+  {
+    let pictures = pictures.filter { !$0.match.isPostponed }
+    guard
+      let nearest = pictures.min(by: { $0.match.descriptorDistance < $1.match.descriptorDistance })
+    else { return [] }
+    let kind = pictures.filter {
+      $0.embedding.distance(to: nearest.embedding) < sameKindBelow * spread
+    }.map(\.match)
+    return Set(kind.map(\.patient)).count >= 2 * places && knows(kind.compactMap(\.code))
+      ? kind : []
+  }
+
+  /// The n-th result gets the code of the n-th nearest of the kind by descriptors.
+  /// - Parameter sorted: pictures, the nearest first. They include the kind.
+  static func first(of sorted: [Match], like kind: [Match], _ unit: ResultUnit) -> [Match] {
     var rest = sorted.filter { !$0.isPostponed }
     let robust = unit.first(
-      places, of: rest.sorted { $0.descriptorDistance < $1.descriptorDistance })
-    let isKnownKind = knows(rest.compactMap(\.code))
+      places, of: kind.sorted().sorted { $0.descriptorDistance < $1.descriptorDistance })
     func fits(_ match: Match, _ model: Match) -> Bool {
       // The hash network may misjudge a changed copy.
       guard !match.standsOut, let code = match.code, let wanted = model.code else { return true }
       // An attacker would choose the pictures that the network has misjudged. Those are uncertain.
       let isTrusted =
-        code.isCertain || !isKnownKind || match.descriptorDistance <= model.descriptorDistance
+        code.isCertain || match.descriptorDistance <= model.descriptorDistance
       return isTrusted
         && (code.bits ^ wanted.bits).nonzeroBitCount <= (wanted.isCertain ? 0 : uncertainBits)
     }

@@ -83,7 +83,11 @@ public struct Search: Sendable {
     } else {
       if encoded.weighting == .descriptors { Self.rankByDescriptors(&matches, in: sample) }
       let all = Self.merged(others, into: matches)
-      let first = isGuarded && encoded.weighting == .both ? CodeQuota.first(of: all, unit) : []
+      let kind =
+        isGuarded && encoded.weighting == .both
+        ? CodeQuota.knownKind(
+          among: entries.map { ($0.match, $0.embedding) }, spread: encoded.spread) : []
+      let first = CodeQuota.first(of: all, like: kind, unit)
       result = Result(
         matches: unit.first(limit, of: first + all.filter { !first.contains($0) }),
         usesEmbeddings: true)

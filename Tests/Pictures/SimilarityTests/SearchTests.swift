@@ -126,9 +126,27 @@ extension DescriptorSet {
     let forged = Search.Encoded(pictures.embedding(at: 0.2, kind: 1), spread: 1)
     let found = Search(set, for: DescriptorQuery(descriptor(0))).nearest(
       100, oneFor: .patient, encoded: forged, isGuarded: false)
-    let first = CodeQuota.first(of: found.matches, .patient).prefix(10)
+    let first = CodeQuota.first(of: found.matches, like: found.matches, .patient).prefix(10)
     #expect(first.allSatisfy { $0.patient % 5 != 1 || $0.standsOut })
     #expect(found.matches.prefix(10).allSatisfy { $0.patient % 5 == 1 })
+  }
+
+  /// The first patients have the query's kind, and the others a second one. Both have two codes.
+  @Test(arguments: [(15, 48, 0), (60, 9, 0), (60, 48, 60)] as [(Int, Int8, Int)])
+  func codesCountOnlyInAKindThatTheNetworkKnows(patients: Int, content: Int8, known: Int) {
+    var pictures = Pictures()
+    var set = pictures.line()
+    for number in 0..<100 {
+      let value = (number < patients ? content : 48) * (number % 2 == 0 ? 1 : -1)
+      set[number].descriptor = Descriptor(
+        appearance: Array(repeating: Int8(number), count: 48)[...],
+        content: Array(repeating: value, count: 16))
+      set[number].embedding = pictures.embedding(at: 0, kind: number < patients ? 0 : 2)
+    }
+    let forged = Search.Encoded(pictures.embedding(at: 0, kind: 2), spread: 1)
+    let scan = Scan(set, DescriptorQuery(set[0].descriptor), forged, SearchScope())
+    let all = (0..<100).compactMap(scan.embeddedMatch).map { ($0.match, $0.embedding) }
+    #expect(CodeQuota.knownKind(among: all, spread: 1).map { Int($0.patient) } == Array(0..<known))
   }
 
   @Test func anotherKindHasNothingAlike() {
