@@ -49,6 +49,12 @@ public indirect enum TermQuery: Hashable, Sendable {
   case all([TermQuery])
   case any([TermQuery])
 
+  /// Which texts of a series can have the terms of a phrase.
+  public static func texts(with phrase: [String]) -> (descriptions: Bool, reports: Bool) {
+    let source = phrase.first?.unicodeScalars.first.flatMap { Terms.Source(rawValue: String($0)) }
+    return (source == .described || source == .literal, source != .described)
+  }
+
   /// A test that is quick to repeat.
   var matches: (Terms) -> Bool {
     switch self {

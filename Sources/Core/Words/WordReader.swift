@@ -39,8 +39,10 @@ public final class WordReader {
 
   public func query(_ text: String) -> WordQuery { WordQuery(text, self) }
 
-  /// - Parameter descriptions: first that of the examination, then the values of labels.
-  public func terms(descriptions: [String], reports: [String]) -> Terms {
+  /// - Parameters:
+  ///   - descriptions: first that of the examination, then the values of labels.
+  ///   - hasReport: the series has a report besides these.
+  public func terms(descriptions: [String], reports: [String], hasReport: Bool = false) -> Terms {
     var terms = Terms()
     if recentReports.count + recentDescriptions.count > Self.maximumRecent { forgetTexts() }
     for text in reports {
@@ -54,7 +56,7 @@ public final class WordReader {
       terms.runs += own.runs
       terms.clauses += own.clauses
     }
-    terms.runs += runs(of: descriptions, hasReport: !reports.isEmpty)
+    terms.runs += runs(of: descriptions, hasReport: hasReport || !reports.isEmpty)
     var size = 0
     func fits(_ line: String) -> Bool {
       size += line.utf8.count

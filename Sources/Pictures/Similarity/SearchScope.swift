@@ -34,6 +34,28 @@ public struct SeriesSet: Sendable {
     }
   }
 
+  package mutating func formUnion(_ other: SeriesSet) {
+    for at in other.words.indices.reversed() { insert(other.words[at], asWord: at) }
+  }
+
+  package mutating func subtract(_ other: SeriesSet) {
+    for at in 0..<min(words.count, other.words.count) { words[at] &= ~other.words[at] }
+  }
+
+  package func intersection(_ other: SeriesSet) -> SeriesSet {
+    var common = SeriesSet()
+    common.words = zip(words, other.words).map(&)
+    return common
+  }
+
+  /// The indices of the numbers that are members.
+  package func indices(in numbers: [UInt32]) -> SeriesSet {
+    var found = SeriesSet()
+    if words.isEmpty { return found }
+    for (at, number) in numbers.enumerated() where contains(number) { found.insert(UInt32(at)) }
+    return found
+  }
+
   /// The lowest bit of each byte comes first.
   package var bitmap: [UInt8] { words.map(\.littleEndian).withUnsafeBytes(Array.init) }
 

@@ -14,11 +14,11 @@ protocol IndexEngine: AnyObject {
 
   var words: WordReader { get }
   /// Makes a series findable under its position.
-  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws
-  /// - Parameter terms: those that it was indexed with.
-  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws
-  /// A query for the column `place`: the positions of the matching series, in ascending order.
-  func matching(_ condition: Condition, in positions: ClosedRange<Int64>) -> (
+  func index(_ position: Int64, _ texts: () throws -> SeriesTexts) throws
+  /// - Parameter texts: those that the series was indexed with.
+  func unindex(_ position: Int64, _ texts: () throws -> SeriesTexts) throws
+  /// A query for the column `place`: the positions of the first matching series, ascending.
+  func matching(_ condition: Condition, in positions: ClosedRange<Int64>, limit: Int) throws -> (
     sql: String, values: [DatabaseValue]
   )
   func numbers(meeting condition: Condition) throws -> SeriesSet
@@ -30,6 +30,16 @@ protocol IndexEngine: AnyObject {
   func pictures(of object: ObjectID) throws -> [DescriptorSet.Entry]
   /// Any task may call it later.
   var candidates: CandidateSource { get }
+}
+
+/// What filters and words can find of a series.
+struct SeriesTexts {
+  /// Tokens, separated by spaces.
+  var facets = ""
+  var descriptions: [String] = []
+  /// Equal for the series of a study that have the same reports. Empty without a report.
+  var reportsName = ""
+  var reports: () throws -> [String] = { [] }
 }
 
 /// Returns the pictures that a search must compare.

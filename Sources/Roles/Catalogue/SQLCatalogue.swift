@@ -160,9 +160,9 @@ final class SQLCatalogue {
         "SELECT position FROM series WHERE number = ? AND position > 0", [.integer(number)]
       ) { $0.integer(0) }
     }
-    for position in old.sorted() { try engine.unindex(position) { try terms(at: position) } }
+    for position in old.sorted() { try engine.unindex(position) { try texts(at: position) } }
     for position in try changed.compactMap(summarise).sorted() {
-      try engine.index(position) { try terms(at: position) }
+      try engine.index(position) { try texts(at: position) }
     }
     try engine.run("DELETE FROM reports WHERE files = 0")
     engine.words.forgetTexts()
@@ -191,16 +191,18 @@ final class SQLCatalogue {
       .prefix(Self.maximumReports).map(String.init)
   }
 
-  private func terms(at position: Int64) throws -> (facets: String, words: Terms) {
-    let texts = try engine.first(
+  private func texts(at position: Int64) throws -> SeriesTexts {
+    try engine.first(
       "SELECT facets, words, reports FROM series WHERE number = ?",
       [.integer(SeriesPosition.number(at: position))]
-    ) { (facets: $0.text(0), words: $0.text(1), reports: $0.text(2)) }
-    guard let texts else { return ("", engine.words.terms(descriptions: [], reports: [])) }
-    return (
-      texts.facets,
-      engine.words.terms(descriptions: Self.lines(texts.words), reports: try reports(texts.reports))
-    )
+    ) { row in
+      let hashes = row.text(2)
+      return SeriesTexts(
+        facets: row.text(0), descriptions: Self.lines(row.text(1)), reportsName: hashes
+      ) {
+        try self.reports(hashes)
+      }
+    } ?? SeriesTexts()
   }
 
   private static func lines(_ text: String) -> [String] {
@@ -281,10 +283,8 @@ final class SQLCatalogue {
   func series(meeting condition: Condition, after position: Int64, limit: Int) throws -> [SeriesRow]
   {
     guard let range = SeriesPosition.all(meeting: condition, after: position) else { return [] }
-    let (sql, values) = engine.matching(condition, in: range)
-    let positions = try engine.all("\(sql) LIMIT ?", values + [.integer(Int64(max(1, limit)))]) {
-      $0.integer(0)
-    }
+    let (sql, values) = try engine.matching(condition, in: range, limit: max(1, limit))
+    let positions = try engine.all(sql, values) { $0.integer(0) }
     defer { engine.words.forgetTexts() }
     let query = condition.text.isEmpty ? nil : engine.words.query(condition.text)
     return try positions.compactMap { position in
@@ -299,11 +299,12 @@ final class SQLCatalogue {
   }
 
   func counts(meeting condition: Condition) throws -> FilterCounts {
-    let (sql, values) = engine.matching(
-      condition, in: SeriesPosition.all(meeting: condition, after: 0) ?? 0...0)
+    let (sql, values) = try engine.matching(
+      condition, in: SeriesPosition.all(meeting: condition, after: 0) ?? 0...0,
+      limit: Int(FilterTally.maximumSeries))
     let groups = try engine.all(
       """
-      SELECT counted, count(*) FROM (\(sql) LIMIT \(FilterTally.maximumSeries)) found
+      SELECT counted, count(*) FROM (\(sql)) found
       JOIN series ON number = (~found.place) & \(UInt32.max) GROUP BY counted
       """, values
     ) { (values: $0.blob(0), series: $0.integer(1)) }
@@ -357,9 +358,9 @@ final class SQLCatalogue {
   /// The facet of a patient, study or series: that of the own site if it has any.
   func facet(of subject: Subject) throws -> Facet {
     let own = Facet(.ownID, subject.bytes.hex)
-    let (sql, values) = engine.matching(
-      try Condition(SeriesFilter()).narrowed(toAny: [own]), in: 1 ... .max)
-    let position = try engine.first("\(sql) LIMIT 1", values) { $0.integer(0) }
+    let (sql, values) = try engine.matching(
+      Condition(SeriesFilter()).narrowed(toAny: [own]), in: 1 ... .max, limit: 1)
+    let position = try engine.first(sql, values) { $0.integer(0) }
     return position == nil ? Facet(.foreignID, subject.bytes.hex) : own
   }
 

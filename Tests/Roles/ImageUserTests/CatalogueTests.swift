@@ -160,6 +160,33 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  /// Three patients share each date, and each study has an MR and a report.
+  @Test func pagesOfASearchByWordsHaveEachSeriesOnce() async throws {
+    let fixture = try UserFixture()
+    for patient in 0..<24 {
+      let date = "\(20_240_128 - patient / 3)"
+      try await fixture.store(scan(1, patient: patient, [.studyDate: date]))
+      try await fixture.store(
+        report(patient % 2 == 0 ? "Nodule." : "Nodule. Effusion.", patient: patient))
+    }
+    for (text, step) in [
+      ("MR nodule", 1), ("MR, no effusion", 2), ("MR nodule, no \"effusion\"", 2),
+    ] {
+      var request = ListSeriesRequest(filter: .init(text: text), limit: 5)
+      var found: [String] = []
+      repeat {
+        let call = try await fixture.client.open(ImageUserMethods.listSeries, fixture.options)
+        try await call.sendLast(request)
+        let reply = try #require(try await call.receiveMessage())
+        found += reply.items.compactMap(\.series?.central?.metadata?.shownPatient)
+        request.after = reply.next
+      } while request.after != 0
+      let expected = stride(from: 0, to: 24, by: step).sorted { ($0 / 3, $1) < ($1 / 3, $0) }
+      #expect(found == expected.map { "ID-\($0)" }, "\(text)")
+    }
+    await fixture.stop()
+  }
+
   @Test func theSyntaxOfTheEngineIsPlainText() async throws {
     let fixture = try await hospital()
     for text in [

@@ -6,17 +6,12 @@ import Words
 extension Database.Row: SQLRow {}
 
 /// An SQLite database and tables of descriptors, both in memory. After an error it is discarded.
-///
-/// One FTS5 index has the words and the facets of all series, and its row ids are their positions
-/// in a list. So any filter is an intersection of sorted lists, which ends when a page is full.
 final class EmbeddedEngine: IndexEngine {
   private let database: Database
+  private let texts: TextIndex
   private var table = DescriptorTable()
 
   let words: WordReader
-
-  /// Keeps the terms of two clauses too far apart for NEAR. No term is an x alone.
-  private static let gap = String(repeating: " x", count: Terms.clauseTerms - 1) + " "
 
   init(_ lists: WordLists) throws {
     words = WordReader(lists)
@@ -24,10 +19,8 @@ final class EmbeddedEngine: IndexEngine {
     try database.execute(
       IndexSchema.text(
         replacing: ["OBJECT_ROW": "rowid INTEGER PRIMARY KEY", "NO_ROW": "WITHOUT ROWID"])
-          + """
-          CREATE VIRTUAL TABLE search USING fts5 (
-            terms, content = '', columnsize = 0, tokenize = 'ascii');
-          """)
+    )
+    texts = try TextIndex(in: database, words: words)
     // Changes share one transaction, because a commit in memory visits every page.
     try database.begin()
   }
@@ -46,69 +39,34 @@ final class EmbeddedEngine: IndexEngine {
 
   // MARK: Series
 
-  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws {
-    try change(position, terms(), command: "NULL")
+  func index(_ position: Int64, _ texts: () throws -> SeriesTexts) throws {
+    try self.texts.insert(texts(), at: position)
   }
 
-  /// An index without content deletes a row by the same texts that have added it.
-  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws {
-    try change(position, terms(), command: "'delete'")
+  func unindex(_ position: Int64, _ texts: () throws -> SeriesTexts) throws {
+    try self.texts.remove(texts(), at: position)
   }
 
-  private func change(_ position: Int64, _ terms: (facets: String, words: Terms), command: String)
-    throws
-  {
-    let runs = terms.words.runs.joined(separator: "x")
-    let clauses = terms.words.clauses.joined(separator: Self.gap)
-    try run(
-      "INSERT INTO search (search, rowid, terms) VALUES (\(command), ?, ?)",
-      [.integer(position), .text("\(terms.facets) \(runs) \(clauses)")])
-  }
-
-  func matching(_ condition: Condition, in positions: ClosedRange<Int64>) -> (
+  func matching(_ condition: Condition, in positions: ClosedRange<Int64>, limit: Int) throws -> (
     sql: String, values: [DatabaseValue]
   ) {
-    let query = words.query(condition.text)
-    let hasTerms = !condition.groups.isEmpty || !query.required.isEmpty
-    let groups = (hasTerms ? condition.groups : [[Facet(.everything)]]).map { facets in
-      TermQuery.any(facets.map { .phrase([token($0)]) })
-    }
-    let expression = ([.all(groups + query.required)] + query.excluded).map(Self.expression)
-      .joined(separator: " NOT ")
+    let found = try search(for: condition).first(limit, in: positions)
     return (
-      """
-      SELECT rowid AS place FROM search WHERE search MATCH ?1 AND rowid BETWEEN ?2 AND ?3
-      AND (?4 = '[]' OR NOT EXISTS (
-        SELECT 1 FROM series, json_each(?4)
-        WHERE number = ~search.rowid & \(UInt32.max) AND NOT instr(names, value)))
-      ORDER BY rowid
-      """,
-      [
-        .text(expression), .integer(positions.lowerBound),
-        .integer(positions.upperBound), .text(JSONValue(condition.fragments).text),
-      ]
+      "SELECT value AS place FROM json_each(?)",
+      [.text("[\(found.map(String.init).joined(separator: ","))]")]
     )
   }
 
-  private static func expression(of query: TermQuery) -> String {
-    switch query {
-    case .phrase(let terms): return "\"\(terms.joined(separator: " "))\""
-    case .clause(let phrases):
-      let all = phrases.map { expression(of: .phrase($0)) }.joined(separator: " ")
-      return "NEAR(\(all), \(Terms.clauseTerms - 2))"
-    case .all(let parts): return "(\(parts.map(expression).joined(separator: " AND ")))"
-    case .any(let parts): return "(\(parts.map(expression).joined(separator: " OR ")))"
-    }
+  func numbers(meeting condition: Condition) throws -> SeriesSet {
+    try SeriesPosition.all(meeting: condition, after: 0).map(search(for: condition).all)
+      ?? SeriesSet()
   }
 
-  func numbers(meeting condition: Condition) throws -> SeriesSet {
-    var numbers = SeriesSet()
-    guard let all = SeriesPosition.all(meeting: condition, after: 0) else { return numbers }
-    let (sql, values) = matching(condition, in: all)
-    try database.query(sql, values) {
-      numbers.insert(UInt32(SeriesPosition.number(at: $0.integer(0))))
-    }
-    return numbers
+  private func search(for condition: Condition) -> TextSearch {
+    TextSearch(
+      in: texts, facets: condition.groups.map { $0.map(token) },
+      everything: token(Facet(.everything)),
+      fragments: condition.fragments, words: words.query(condition.text))
   }
 
   // MARK: Pictures

@@ -119,8 +119,9 @@ final class PostgreSQLEngine: IndexEngine {
     return Int64(bigEndian: sha256(bytes), at: 0) ?? 0
   }
 
-  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) throws {
-    let words = try terms().words
+  func index(_ position: Int64, _ texts: () throws -> SeriesTexts) throws {
+    let texts = try texts()
+    let words = words.terms(descriptions: texts.descriptions, reports: try texts.reports())
     let lines = words.runs + words.clauses
     try run(
       """
@@ -135,13 +136,15 @@ final class PostgreSQLEngine: IndexEngine {
       ])
   }
 
-  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: Terms)) {}
+  func unindex(_ position: Int64, _ texts: () throws -> SeriesTexts) {}
 
-  func matching(_ condition: Condition, in positions: ClosedRange<Int64>) -> (
+  func matching(_ condition: Condition, in positions: ClosedRange<Int64>, limit: Int) -> (
     sql: String, values: [DatabaseValue]
   ) {
     let (rules, values) = rules(of: condition, in: positions)
-    return ("SELECT position AS place FROM series WHERE \(rules) ORDER BY position", values)
+    return (
+      "SELECT position AS place FROM series WHERE \(rules) ORDER BY position LIMIT \(limit)", values
+    )
   }
 
   func numbers(meeting condition: Condition) throws -> SeriesSet {

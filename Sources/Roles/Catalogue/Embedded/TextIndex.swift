@@ -1,0 +1,142 @@
+import Base
+import SQLite
+import Similarity
+import Words
+
+/// Two FTS5 indexes: the facets and descriptions of each series, and the reports that several
+/// series of one date share (docs/design/catalogue.md#words).
+///
+/// The row id of a series is its ``SeriesPosition``. That of reports has the same upper half, so
+/// both indexes can be searched for a span of dates.
+final class TextIndex {
+  private let database: Database
+  private let words: WordReader
+  /// By the number of a series: its position and the number of its reports, or 0.
+  private(set) var positions: [Int64] = []
+  private var reportNumbers: [UInt32] = []
+
+  /// Keeps the terms of two clauses too far apart for NEAR. No term is an x alone.
+  private static let gap = String(repeating: " x", count: Terms.clauseTerms - 1) + " "
+
+  init(in database: Database, words: WordReader) throws {
+    self.database = database
+    self.words = words
+    let columns = "terms, content = '', columnsize = 0, tokenize = 'ascii'"
+    try database.execute(
+      """
+      CREATE VIRTUAL TABLE series_terms USING fts5 (\(columns));
+      CREATE VIRTUAL TABLE report_terms USING fts5 (\(columns));
+      CREATE TABLE shared_reports (number INTEGER PRIMARY KEY, name TEXT UNIQUE, series INTEGER);
+      """)
+  }
+
+  // MARK: Changes
+
+  func insert(_ texts: SeriesTexts, at position: Int64) throws {
+    let number = Int(SeriesPosition.number(at: position))
+    positions += repeatElement(0, count: max(0, number + 1 - positions.count))
+    reportNumbers += repeatElement(0, count: positions.count - reportNumbers.count)
+    positions[number] = position
+    reportNumbers[number] = try change(texts, at: position, by: 1)
+  }
+
+  /// An index without content deletes a row by the same texts that have added it.
+  func remove(_ texts: SeriesTexts, at position: Int64) throws {
+    _ = try change(texts, at: position, by: -1)
+    let number = Int(SeriesPosition.number(at: position))
+    positions[number] = 0
+    reportNumbers[number] = 0
+  }
+
+  /// Returns the number of the reports, or 0.
+  private func change(_ texts: SeriesTexts, at position: Int64, by step: Int64) throws -> UInt32 {
+    func write(_ terms: Terms, after facets: String = "", to table: String, row: Int64) throws {
+      let parts = [
+        facets, terms.runs.joined(separator: "x"), terms.clauses.joined(separator: Self.gap),
+      ]
+      try database.query(
+        "INSERT INTO \(table) (\(table), rowid, terms) VALUES (nullif(?, ''), ?, ?)",
+        [.text(step < 0 ? "delete" : ""), .integer(row), .text(parts.joined(separator: " "))])
+    }
+    let hasReport = !texts.reportsName.isEmpty
+    try write(
+      words.terms(descriptions: texts.descriptions, reports: [], hasReport: hasReport),
+      after: texts.facets, to: "series_terms", row: position)
+    guard hasReport else { return 0 }
+    let name = DatabaseValue.text("\(position >> 32) \(texts.reportsName)")
+    // RETURNING would open a savepoint, at which FTS5 writes a segment.
+    try database.query(
+      "INSERT INTO shared_reports VALUES (NULL, ?1, 1) ON CONFLICT (name) "
+        + "DO UPDATE SET series = series + ?2", [name, .integer(step)])
+    let shared = try database.first(
+      "SELECT number, series FROM shared_reports WHERE name = ?", [name]
+    ) {
+      (number: $0.integer(0), series: $0.integer(1))
+    }
+    guard let shared, let number = UInt32(exactly: shared.number) else {
+      throw DatabaseError(code: 0, description: "the numbers of reports are used up")
+    }
+    if shared.series == max(step, 0) {
+      try write(
+        words.terms(descriptions: [], reports: texts.reports()), to: "report_terms",
+        row: (position >> 32) << 32 + shared.number)
+    }
+    if shared.series == 0 {
+      try database.query("DELETE FROM shared_reports WHERE name = ?", [name])
+    }
+    return number
+  }
+
+  // MARK: Reads
+
+  /// The series whose reports match, on all dates that the span touches.
+  func series(reporting query: TermQuery, in span: ClosedRange<Int64>) throws -> SeriesSet {
+    var reports = SeriesSet()
+    let day = Int64(UInt32.max)
+    try database.query(
+      "SELECT rowid FROM report_terms WHERE report_terms MATCH ? AND rowid BETWEEN ? AND ?",
+      [
+        .text(Self.expression(of: query)), .integer(span.lowerBound & ~day),
+        .integer(span.upperBound | day),
+      ]
+    ) { reports.insert(UInt32(truncatingIfNeeded: $0.integer(0))) }
+    return reports.indices(in: reportNumbers)
+  }
+
+  /// Passes the positions of the series whose own terms match, ascending, until `take` returns false.
+  ///
+  /// - Parameter fragments: each must be a part of the names of a series.
+  func scan(
+    _ query: TermQuery, fragments: [String] = [], in spans: [ClosedRange<Int64>],
+    _ take: (Int64) -> Bool
+  ) throws {
+    var sql = "SELECT rowid FROM series_terms WHERE rowid BETWEEN ? AND ? AND series_terms MATCH ?"
+    var values = [DatabaseValue.text(Self.expression(of: query))]
+    if !fragments.isEmpty {
+      sql += """
+         AND NOT EXISTS (SELECT 1 FROM series, json_each(?)
+        WHERE number = ~series_terms.rowid & \(UInt32.max) AND NOT instr(names, value))
+        """
+      values.append(.text(JSONValue(fragments).text))
+    }
+    sql += " ORDER BY rowid"
+    var continues = true
+    for span in spans where continues {
+      try database.scan(sql, [.integer(span.lowerBound), .integer(span.upperBound)] + values) {
+        continues = take($0.integer(0))
+        return continues
+      }
+    }
+  }
+
+  private static func expression(of query: TermQuery) -> String {
+    switch query {
+    case .phrase(let terms): return "\"\(terms.joined(separator: " "))\""
+    case .clause(let phrases):
+      let all = phrases.map { expression(of: .phrase($0)) }.joined(separator: " ")
+      return "NEAR(\(all), \(Terms.clauseTerms - 2))"
+    case .all(let parts): return "(\(parts.map(expression).joined(separator: " AND ")))"
+    case .any(let parts): return "(\(parts.map(expression).joined(separator: " OR ")))"
+    }
+  }
+}

@@ -1,0 +1,165 @@
+import Similarity
+import Words
+
+/// Finds the series that meet a condition. FTS5 answers each part that needs only one of the two
+/// indexes of a ``TextIndex``, and the answers are combined as sets.
+struct TextSearch {
+  private indirect enum Plan {
+    case series(TermQuery)
+    case reports(TermQuery)
+    /// Invariant: at most one part is of `series`, and it is the last.
+    case all([Plan])
+    case any([Plan])
+  }
+
+  private let index: TextIndex
+  private let facets: TermQuery
+  private let hasFilter: Bool
+  private let fragments: [String]
+  private let required: Plan?
+  private let excluded: Plan?
+
+  /// Looking up one row takes as long as scanning this many.
+  private static let rowsForEachLookup = 500
+  /// The spans of dates are chosen from about this many series.
+  private static let sampleSize = 1024
+
+  /// - Parameters:
+  ///   - facets: a series must have a token of each list.
+  ///   - everything: the token that all series have.
+  init(
+    in index: TextIndex, facets: [[String]], everything: String, fragments: [String],
+    words: WordQuery
+  ) {
+    self.index = index
+    self.facets = .all(
+      (facets.isEmpty ? [[everything]] : facets).map { .any($0.map { .phrase([$0]) }) })
+    self.fragments = fragments
+    hasFilter = !facets.isEmpty || !fragments.isEmpty
+    required = words.required.isEmpty ? nil : Self.plan(.all(words.required))
+    excluded = words.excluded.isEmpty ? nil : Self.plan(.any(words.excluded))
+  }
+
+  /// The first positions. A frequent word fills a page from the latest dates, so spans grow.
+  func first(_ limit: Int, in range: ClosedRange<Int64>) throws -> [Int64] {
+    var found: [Int64] = []
+    for span in required == nil && excluded == nil ? [range] : growingSpans(of: range)
+    where found.count < limit {
+      try scan(span) {
+        found.append($0)
+        return found.count < limit
+      }
+    }
+    return found
+  }
+
+  /// - Parameter range: whole dates.
+  func all(in range: ClosedRange<Int64>) throws -> SeriesSet {
+    var found = SeriesSet()
+    if let required, excluded == nil, !hasFilter { return try series(required, in: range) }
+    try scan(range) {
+      found.insert(Self.number(at: $0))
+      return true
+    }
+    return found
+  }
+
+  private func growingSpans(of range: ClosedRange<Int64>) -> [ClosedRange<Int64>] {
+    let all = index.positions
+    let sample = stride(from: 0, to: all.count, by: 1 + all.count / Self.sampleSize).map { all[$0] }
+      .filter(range.contains).sorted()
+    let dates = [64, 16, 4, 2].compactMap { sample.dropFirst(sample.count / $0).first }
+    let ends = Set(dates.map { min($0 | Int64(UInt32.max), range.upperBound) } + [range.upperBound])
+      .sorted()
+    return zip([range.lowerBound - 1] + ends, ends).map { $0 + 1...$1 }
+  }
+
+  private func scan(_ span: ClosedRange<Int64>, _ take: (Int64) -> Bool) throws {
+    var wanted = try required.map { try series($0, in: span) }
+    let unwanted = try excluded.map { try series($0, in: span, among: wanted) } ?? SeriesSet()
+    wanted?.subtract(unwanted)
+    try index.scan(facets, fragments: fragments, in: parts(of: span, with: wanted)) {
+      let number = Self.number(at: $0)
+      return wanted?.contains(number) ?? !unwanted.contains(number) ? take($0) : true
+    }
+  }
+
+  /// The whole span, or the single positions if there are few candidates.
+  private func parts(of span: ClosedRange<Int64>, with candidates: SeriesSet?) -> [ClosedRange<
+    Int64
+  >] {
+    guard let candidates, candidates.count <= 2 + index.positions.count / Self.rowsForEachLookup
+    else { return [span] }
+    return candidates.members.map { index.positions[Int($0)] }.filter(span.contains).sorted().map {
+      $0...$0
+    }
+  }
+
+  /// The result may also have series of the span's first and last date that lie outside of it.
+  private func series(_ plan: Plan, in span: ClosedRange<Int64>, among candidates: SeriesSet? = nil)
+    throws -> SeriesSet
+  {
+    var found = SeriesSet()
+    if candidates?.count == 0 { return found }
+    switch plan {
+    case .series(let query):
+      guard try occurs(query, in: span) else { break }
+      try index.scan(query, in: parts(of: span, with: candidates)) {
+        found.insert(Self.number(at: $0))
+        return true
+      }
+    case .reports(let query): found = try index.series(reporting: query, in: span)
+    case .any(let parts):
+      for part in parts { found.formUnion(try series(part, in: span, among: candidates)) }
+    case .all(let parts):
+      // Most words of a query are in no description.
+      if case .series(let query) = parts.last, try !occurs(query, in: span) { break }
+      found = try parts.reduce(candidates) { try series($1, in: span, among: $0) } ?? found
+    }
+    return candidates?.intersection(found) ?? found
+  }
+
+  private func occurs(_ query: TermQuery, in span: ClosedRange<Int64>) throws -> Bool {
+    var occurs = false
+    try index.scan(query, in: [span]) { _ in
+      occurs = true
+      return false
+    }
+    return occurs
+  }
+
+  private static func number(at position: Int64) -> UInt32 {
+    UInt32(SeriesPosition.number(at: position))
+  }
+
+  private static func plan(_ query: TermQuery) -> Plan {
+    switch query {
+    case .clause: return .reports(query)
+    case .phrase(let phrase):
+      let texts = TermQuery.texts(with: phrase)
+      guard texts.reports else { return .series(query) }
+      return texts.descriptions ? .any([.reports(query), .series(query)]) : .reports(query)
+    case .all(let parts): return plan(parts, TermQuery.all, Plan.all)
+    case .any(let parts): return plan(parts, TermQuery.any, Plan.any)
+    }
+  }
+
+  /// Joins the parts for each index into one query.
+  private static func plan(
+    _ parts: [TermQuery], _ join: ([TermQuery]) -> TermQuery, _ combine: ([Plan]) -> Plan
+  ) -> Plan {
+    var ofSeries: [TermQuery] = []
+    var ofReports: [TermQuery] = []
+    var plans: [Plan] = []
+    for part in parts.map(plan) {
+      switch part {
+      case .series(let query): ofSeries.append(query)
+      case .reports(let query): ofReports.append(query)
+      case .all, .any: plans.append(part)
+      }
+    }
+    if !ofReports.isEmpty { plans.insert(.reports(join(ofReports)), at: 0) }
+    if !ofSeries.isEmpty { plans.append(.series(join(ofSeries))) }
+    return plans.count == 1 ? plans[0] : combine(plans)
+  }
+}
