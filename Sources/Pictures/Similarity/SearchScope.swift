@@ -48,14 +48,6 @@ public struct SeriesSet: Sendable {
     return common
   }
 
-  /// The indices of the numbers that are members.
-  package func indices(in numbers: [UInt32]) -> SeriesSet {
-    var found = SeriesSet()
-    if words.isEmpty { return found }
-    for (at, number) in numbers.enumerated() where contains(number) { found.insert(UInt32(at)) }
-    return found
-  }
-
   /// The lowest bit of each byte comes first.
   package var bitmap: [UInt8] { words.map(\.littleEndian).withUnsafeBytes(Array.init) }
 

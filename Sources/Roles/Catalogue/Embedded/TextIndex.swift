@@ -11,9 +11,10 @@ import Words
 final class TextIndex {
   private let database: Database
   private let words: WordReader
-  /// By the number of a series: its position and the number of its reports, or 0.
+  /// By the number of a series: its position, or 0.
   private(set) var positions: [Int64] = []
-  private var reportNumbers: [UInt32] = []
+  /// By the number of reports: the series that share them.
+  private var sharing: [[UInt32]] = []
 
   /// Keeps the terms of two clauses too far apart for NEAR. No term is an x alone.
   private static let gap = String(repeating: " x", count: Terms.clauseTerms - 1) + " "
@@ -35,21 +36,25 @@ final class TextIndex {
   func insert(_ texts: SeriesTexts, at position: Int64) throws {
     let number = Int(SeriesPosition.number(at: position))
     positions += repeatElement(0, count: max(0, number + 1 - positions.count))
-    reportNumbers += repeatElement(0, count: positions.count - reportNumbers.count)
+
     positions[number] = position
-    reportNumbers[number] = try change(texts, at: position, by: 1)
+    guard let reports = try change(texts, at: position, by: 1) else { return }
+    sharing += repeatElement([], count: max(0, reports + 1 - sharing.count))
+    sharing[reports].append(UInt32(number))
   }
 
   /// An index without content deletes a row by the same texts that have added it.
   func remove(_ texts: SeriesTexts, at position: Int64) throws {
-    _ = try change(texts, at: position, by: -1)
+
     let number = Int(SeriesPosition.number(at: position))
     positions[number] = 0
-    reportNumbers[number] = 0
+    if let reports = try change(texts, at: position, by: -1) {
+      sharing[reports].removeAll { $0 == number }
+    }
   }
 
-  /// Returns the number of the reports, or 0.
-  private func change(_ texts: SeriesTexts, at position: Int64, by step: Int64) throws -> UInt32 {
+  /// Returns the number of the reports, if there are any.
+  private func change(_ texts: SeriesTexts, at position: Int64, by step: Int64) throws -> Int? {
     func write(_ terms: Terms, after facets: String = "", to table: String, row: Int64) throws {
       let parts = [
         facets, terms.runs.joined(separator: "x"), terms.clauses.joined(separator: Self.gap),
@@ -62,7 +67,7 @@ final class TextIndex {
     try write(
       words.terms(descriptions: texts.descriptions, reports: [], hasReport: hasReport),
       after: texts.facets, to: "series_terms", row: position)
-    guard hasReport else { return 0 }
+    guard hasReport else { return nil }
     let name = DatabaseValue.text("\(position >> 32) \(texts.reportsName)")
     // RETURNING would open a savepoint, at which FTS5 writes a segment.
     try database.query(
@@ -84,26 +89,35 @@ final class TextIndex {
     if shared.series == 0 {
       try database.query("DELETE FROM shared_reports WHERE name = ?", [name])
     }
-    return number
+    return Int(number)
   }
 
   // MARK: Reads
 
-  /// The series whose reports match, on all dates that the span touches.
-  func series(reporting query: TermQuery, in span: ClosedRange<Int64>) throws -> SeriesSet {
-    var reports = SeriesSet()
+  /// The series whose reports match, on all dates that the span touches, and the first position of
+  /// the next date with a match. FTS5 finds that match in any case.
+  func series(reporting query: TermQuery, in span: ClosedRange<Int64>) throws -> (
+    found: SeriesSet, next: Int64
+  ) {
+    var found = SeriesSet()
+    var next = Int64.max
     let day = Int64(UInt32.max)
-    try database.query(
-      "SELECT rowid FROM report_terms WHERE report_terms MATCH ? AND rowid BETWEEN ? AND ?",
-      [
-        .text(Self.expression(of: query)), .integer(span.lowerBound & ~day),
-        .integer(span.upperBound | day),
-      ]
-    ) { reports.insert(UInt32(truncatingIfNeeded: $0.integer(0))) }
-    return reports.indices(in: reportNumbers)
+    try database.scan(
+      "SELECT rowid FROM report_terms WHERE report_terms MATCH ? AND rowid >= ? ORDER BY rowid",
+      [.text(Self.expression(of: query)), .integer(span.lowerBound & ~day)]
+    ) { [sharing] row in
+      let id = row.integer(0)
+      guard id & ~day <= span.upperBound else {
+        next = id & ~day
+        return false
+      }
+      for series in sharing[Int(id & day)] { found.insert(series) }
+      return true
+    }
+    return (found, next)
   }
 
-  /// Passes the positions of the series whose own terms match, ascending, until `take` returns false.
+  /// Passes on the ascending positions of the matching series, until `take` returns false.
   ///
   /// - Parameter fragments: each must be a part of the names of a series.
   func scan(

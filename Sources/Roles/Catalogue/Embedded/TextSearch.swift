@@ -3,7 +3,7 @@ import Words
 
 /// Finds the series that meet a condition. FTS5 answers each part that needs only one of the two
 /// indexes of a ``TextIndex``, and the answers are combined as sets.
-struct TextSearch {
+final class TextSearch {
   private indirect enum Plan {
     case series(TermQuery)
     case reports(TermQuery)
@@ -18,6 +18,10 @@ struct TextSearch {
   private let fragments: [String]
   private let required: Plan?
   private let excluded: Plan?
+  /// The last answer to each query of reports. Spans only ascend.
+  private var reported: [TermQuery: (span: ClosedRange<Int64>, found: SeriesSet, next: Int64)] = [:]
+  /// The next series that is known to match each query.
+  private var nextSeries: [TermQuery: Int64] = [:]
 
   /// Looking up one row takes as long as scanning this many.
   private static let rowsForEachLookup = 500
@@ -56,7 +60,7 @@ struct TextSearch {
   /// - Parameter range: whole dates.
   func all(in range: ClosedRange<Int64>) throws -> SeriesSet {
     var found = SeriesSet()
-    if let required, excluded == nil, !hasFilter { return try series(required, in: range) }
+    if required != nil, !hasFilter { return try byWords(in: range).wanted ?? found }
     try scan(range) {
       found.insert(Self.number(at: $0))
       return true
@@ -74,10 +78,18 @@ struct TextSearch {
     return zip([range.lowerBound - 1] + ends, ends).map { $0 + 1...$1 }
   }
 
-  private func scan(_ span: ClosedRange<Int64>, _ take: (Int64) -> Bool) throws {
+  private func byWords(in span: ClosedRange<Int64>) throws -> (
+    wanted: SeriesSet?, unwanted: SeriesSet
+  ) {
     var wanted = try required.map { try series($0, in: span) }
     let unwanted = try excluded.map { try series($0, in: span, among: wanted) } ?? SeriesSet()
     wanted?.subtract(unwanted)
+    return (wanted, unwanted)
+  }
+
+  private func scan(_ span: ClosedRange<Int64>, _ take: (Int64) -> Bool) throws {
+    guard try required == nil || occurs(facets, in: span) else { return }
+    let (wanted, unwanted) = try byWords(in: span)
     try index.scan(facets, fragments: fragments, in: parts(of: span, with: wanted)) {
       let number = Self.number(at: $0)
       return wanted?.contains(number) ?? !unwanted.contains(number) ? take($0) : true
@@ -108,7 +120,14 @@ struct TextSearch {
         found.insert(Self.number(at: $0))
         return true
       }
-    case .reports(let query): found = try index.series(reporting: query, in: span)
+    case .reports(let query):
+      if let last = reported[query], last.span == span || last.next > span.upperBound {
+        if last.span == span { found = last.found }
+        break
+      }
+      let answer = try index.series(reporting: query, in: span)
+      reported[query] = (span, answer.found, answer.next)
+      found = answer.found
     case .any(let parts):
       for part in parts { found.formUnion(try series(part, in: span, among: candidates)) }
     case .all(let parts):
@@ -120,12 +139,16 @@ struct TextSearch {
   }
 
   private func occurs(_ query: TermQuery, in span: ClosedRange<Int64>) throws -> Bool {
-    var occurs = false
-    try index.scan(query, in: [span]) { _ in
-      occurs = true
-      return false
+    var next = nextSeries[query] ?? .min
+    if next < span.lowerBound {
+      next = .max
+      try index.scan(query, in: [span.lowerBound ... .max]) {
+        next = $0
+        return false
+      }
+      nextSeries[query] = next
     }
-    return occurs
+    return next <= span.upperBound
   }
 
   private static func number(at position: Int64) -> UInt32 {
