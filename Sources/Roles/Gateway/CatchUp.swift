@@ -13,29 +13,39 @@ struct CatchUp {
   let archive: Archive
   let request: SyncDayRequest
 
+  private struct Series {
+    let study: String
+    let uid: String
+    /// The number of its instances, and the length at which the PACS cuts lists, if they are known.
+    let count: Int?
+    let limit: Int?
+    /// The instances that have arrived in an attempt that has failed.
+    var fetched: UInt32 = 0
+  }
+
   private static let batch = 200
+  private static let seriesAtOnce = 4
+  private static let seriesInRound = 64
+  private static let syntaxes = [Syntax(SOPClass.find), Syntax(SOPClass.move)]
 
   func run(_ report: (SyncedInstances) async throws -> Void) async throws {
     guard request.date.utf8.count == 8, UInt32(request.date) != nil else {
       throw RPCError(.invalidArgument, "the date must be YYYYMMDD")
     }
-    let syntaxes = [Syntax(SOPClass.find), Syntax(SOPClass.move)]
+
     var day = StudiesOfDay(date: request.date)
-    try await context.call(archive, proposing: syntaxes) { try await day.find(over: $0) }
+    try await context.call(archive, proposing: Self.syntaxes) { try await day.find(over: $0) }
     if day.isCut {
       try await report(
         SyncedInstances(
           problem: "the PACS may have more studies than it lists; raise its limit for C-FIND",
           isCut: true))
     }
+    var lanes = Self.seriesAtOnce
+    var waiting: [Series] = []
     for (study, match) in day.studies.sorted(by: { $0.key < $1.key }) {
-      // Leave half of the spool to new studies.
-      while !request.compare, context.spool.usedBytes > context.spool.quotaBytes / 2,
-        !forwarder.isIdle
-      {
-        try await Runtime.clock.sleep(for: .seconds(1))
-      }
-      try await context.call(archive, proposing: syntaxes) { peer in
+      try await waitForSpool()
+      try await context.call(archive, proposing: Self.syntaxes) { peer in
         let keys = DataSet([
           .level: "SERIES", .studyUID: study, .seriesDescription: "", .relatedInstances: "",
         ])
@@ -43,12 +53,76 @@ struct CatchUp {
         let isCut = list.isCut(of: match.integer(.relatedSeries), limit: day.limit)
         if isCut { try await report(fetchAll(study, series: nil, listed: [], peer)) }
         // Answers are never stored, so they would be missing every time.
-        for (series, match) in list.found.sorted(by: { $0.key < $1.key })
+        for (uid, match) in list.found.sorted(by: { $0.key < $1.key })
         where match.string(.seriesDescription) != DataSet.answerDescription {
-          try await fetch(study, series, match.integer(.relatedInstances), day.limit, peer, report)
+          waiting.append(
+            Series(
+              study: study, uid: uid, count: match.integer(.relatedInstances), limit: day.limit))
+        }
+      }
+      if waiting.count >= Self.seriesInRound {
+        try await fetch(exchange(&waiting, with: []), &lanes, report)
+      }
+    }
+    try await fetch(waiting, &lanes, report)
+  }
+
+  /// Leaves half of the spool to new studies.
+  private func waitForSpool() async throws {
+    while !request.compare, context.spool.usedBytes > context.spool.quotaBytes / 2,
+      !forwarder.isIdle
+    {
+      try await Runtime.clock.sleep(for: .seconds(1))
+    }
+  }
+
+  /// Fetches each series over an association of its own.
+  ///
+  /// - Parameter lanes: becomes 1 after a failure, because a PACS may allow only one move.
+  private func fetch(
+    _ all: [Series], _ lanes: inout Int, _ report: (SyncedInstances) async throws -> Void
+  ) async throws {
+    var rest = all[...]
+    var failed: [Series] = []
+    if lanes > 1, all.count > 1 {
+      try await withThrowingTaskGroup(of: (Series, [SyncedInstances]?).self) { group in
+        var running = 0
+        while true {
+          while running < lanes, failed.isEmpty, let series = rest.popFirst() {
+            running += 1
+            group.addTask { (series, try? await fetch(series)) }
+          }
+          guard case (var series, let results)? = try await group.next() else { return }
+          running -= 1
+          guard let results, results.allSatisfy({ $0.problem.isEmpty || request.compare }) else {
+            series.fetched = results?.reduce(0) { $0 + $1.fetched } ?? 0
+            failed.append(series)
+            continue
+          }
+          for result in results { try await report(result) }
         }
       }
     }
+    if !failed.isEmpty { lanes = 1 }
+    for series in failed + rest {
+      try Task.checkCancellation()
+      if series.fetched > 0 {
+        try await report(
+          SyncedInstances(studyUid: series.study, missing: series.fetched, fetched: series.fetched))
+      }
+      for result in try await fetch(series) { try await report(result) }
+    }
+  }
+
+  private func fetch(_ series: Series) async throws -> [SyncedInstances] {
+    try await waitForSpool()
+    var results: [SyncedInstances] = []
+    try await context.call(archive, proposing: Self.syntaxes) { peer in
+      try await fetch(series.study, series.uid, series.count, series.limit, peer) {
+        results.append($0)
+      }
+    }
+    return results
   }
 
   /// - Parameter count: the number of its instances, if the PACS states it.
