@@ -47,6 +47,9 @@ class Template:
     def __init__(self, programs, folder, slaves, options=()):
         self.programs = programs
         self.folder = pathlib.Path(folder)
+        # A fetch must prove that the slaves have the file.
+        (self.folder / "config").mkdir(parents=True)
+        (self.folder / "config/mu.add.toml").write_text("cache_bytes = 0\n")
         programs.run("sfmedir", "dev", "up", "--dir", self.folder, "--no-web", "--slaves", slaves,
                      *options)
         programs.run("sfmedir", "dev", "down", "--dir", self.folder)

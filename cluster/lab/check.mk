@@ -69,6 +69,11 @@ dicom: python ## test DICOM's rules, and DICOMweb with real clients; DATA= SERIE
 	@$(PROGRAMS)
 	@$(PYTEST) cluster/lab/dicom
 
+viewing: python ## test the cache and a lost link, and measure beside Orthanc; SERIES= STEPS=short
+	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/viewing
+
 archive: python ## test undo, alarms, leaving and all doors; ARGUMENTS=--vendors=DIR STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES) $(if $(filter short,$(STEPS)),,nftables)
 	@$(PROGRAMS)

@@ -12,6 +12,9 @@ import pytest
 from cluster.chaos import isolation
 from cluster.lab.harness import COMMAND_SECONDS, ROOT, Lab
 
+# In these folders a fetch must prove that the slaves have the file.
+WITHOUT_CACHE = ("alerts", "archive", "buckets", "restore")
+
 
 def absolute(text):
     return Path(text).resolve()
@@ -26,7 +29,7 @@ def existing(text):
 def pytest_addoption(parser):
     add = parser.getgroup("SFMedIR").addoption
     add("--data", type=existing, help="a folder with real files; docs/lab.md says which")
-    add("--series", type=existing, help="dicom, page: a folder with a CT of over 60 slices")
+    add("--series", type=existing, help="dicom, page, viewing: a CT of over 60 slices")
     add("--out", type=absolute, default=ROOT / ".build-lab/out", help="for screenshots and results")
     add("--vendors", type=existing, help="archive, dicom: a folder with whole exports of scanners")
     add("--blood", type=existing, help="page: a data set with manifest.csv")
@@ -77,7 +80,8 @@ def open_lab(request):
     root = Path(tempfile.mkdtemp(prefix="sfmedir-", dir=os.environ.get("TMPDIR", "/var/tmp")))
     root.chmod(0o711)
     failures = request.session.testsfailed
-    with Lab(root) as opened:
+    first_test = request.session.items[0] if request.scope == "session" else request.node
+    with Lab(root, caches=first_test.path.parent.name not in WITHOUT_CACHE) as opened:
         yield opened
         has_failed = request.session.testsfailed > failures
         if has_failed:
@@ -104,6 +108,15 @@ def options(pytestconfig):
 def data(options):
     """The folder with real files, for a test that cannot do without."""
     return options.data or pytest.skip("needs real files: set DATA")
+
+
+@pytest.fixture(scope="session")
+def encoder():
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    file = cache / "sfmedir/encoder.safetensors"
+    if not file.exists():
+        pytest.skip("needs the encoder: 'make demo' fetches it")
+    return file
 
 
 @pytest.fixture(scope="session")

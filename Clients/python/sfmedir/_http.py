@@ -2,6 +2,7 @@
 
 import ssl
 import time
+import warnings
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
@@ -21,7 +22,7 @@ class Error(Exception):
 
     @property
     def is_temporary(self) -> bool:
-        return self.status in (0, 429, 503)
+        return self.status in (0, 429, 503) and self.reason != "MastersUnreachable"
 
 
 class Connection:
@@ -64,6 +65,9 @@ class Connection:
 
 def checked(response: httpx.Response) -> httpx.Response:
     if response.is_success:
+        if as_of := response.headers.get("As-Of"):
+            warnings.warn("The link to the archive is down. This answer has only your site's own "
+                          f"cases, as they were at {as_of}.", RuntimeWarning, stacklevel=2)
         return response
     response.read()
     if response.headers.get("Content-Type") == "application/problem+json":

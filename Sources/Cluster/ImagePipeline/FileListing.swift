@@ -12,6 +12,9 @@ public struct FileListing: Sendable {
   /// Keeps a reply well below the maximum frame size, even with many labels.
   private static let maximumReplyBytes = 512 << 10
 
+  /// Above the largest descriptions of all files of an object.
+  public static let maximumObjectBytes = 96 << 20
+
   public init(masters: MasterReads, keys: KeySource) {
     self.masters = masters
     self.keys = keys
@@ -57,30 +60,30 @@ public struct FileListing: Sendable {
     return reply
   }
 
-  /// The files of an object that are not removed, in anatomical order.
-  public func entries(of id: ObjectID, maximumAgeMilliseconds: UInt64 = 0, _ context: CallContext)
-    async throws -> [FileEntry]
+  /// Pages with the files of an object that are not removed, in anatomical order.
+  ///
+  /// - Parameter request: its age and whether it wants remainders count.
+  public func records(of id: ObjectID, _ request: ListFilesRequest, _ context: CallContext)
+    async throws -> [ObjectRecord]
   {
-    var files: [FileEntry] = []
-    let request = ListFilesRequest(maximumAgeMilliseconds: maximumAgeMilliseconds)
-    try await forEachPage(of: id, request, context) { files += try await entries(of: $0) }
-    return files
-  }
-
-  /// The same files, with what ``OpenedFile/header(from:)`` needs. Those that cannot be opened are
-  /// missing. Throws `NotEnoughShadows`.
-  public func files(of id: ObjectID, _ context: CallContext) async throws -> [OpenedFile] {
-    var files: [OpenedFile] = []
-    try await forEachPage(of: id, ListFilesRequest(withRemainders: true), context) { record in
-      guard record.files.allSatisfy({ $0.sealed != nil }) else {
-        throw PipelineError.objectUnreadable.rpcError
-      }
-      let view = try await CaseView(record, keys: keys)
-      files += try await compute {
-        record.files.filter { !view.hidden.contains($0.number) }.compactMap { try? view.open($0) }
-      }
+    var question = request
+    question.names = [id.bytes]
+    var records: [ObjectRecord] = []
+    var count = 0
+    var room = Self.maximumObjectBytes
+    while count < ObjectLimits.files {
+      let page = try await ask(question, context)
+      guard let record = page.records.first, record.objectID == id.bytes,
+        let last = record.files.last
+      else { break }
+      room -= record.encodedByteCount
+      guard room >= 0 else { throw PipelineError.malformedRecord("its descriptions are too large") }
+      records.append(record)
+      guard page.more else { break }
+      question.after = record.listPosition(ofFile: last.number)
+      count += record.files.count
     }
-    return files
+    return records
   }
 
   /// Returns nil if the file is removed, or if its description does not prove the id.
@@ -109,7 +112,7 @@ public struct FileListing: Sendable {
   }
 
   /// A record that does not open costs only its own entries.
-  private func entries(of record: ObjectRecord, withStoredLabels: Bool = false) async throws
+  public func entries(of record: ObjectRecord, withStoredLabels: Bool = false) async throws
     -> [FileEntry]
   {
     let view: CaseView
@@ -124,25 +127,6 @@ public struct FileListing: Sendable {
         }
         return entry
       }
-    }
-  }
-
-  private func forEachPage(
-    of id: ObjectID, _ request: ListFilesRequest, _ context: CallContext,
-    _ take: (ObjectRecord) async throws -> Void
-  ) async throws {
-    var question = request
-    question.names = [id.bytes]
-    var count = 0
-    while count < ObjectLimits.files {
-      let page = try await ask(question, context)
-      guard let record = page.records.first, record.objectID == id.bytes,
-        let last = record.files.last
-      else { return }
-      try await take(record)
-      guard page.more else { return }
-      question.after = record.listPosition(ofFile: last.number)
-      count += record.files.count
     }
   }
 

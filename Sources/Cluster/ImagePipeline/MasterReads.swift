@@ -7,9 +7,11 @@ import RPC
 public struct MasterReads: Sendable {
   private let leader: ServiceClient
   private let any: ServiceClient?
+  private let link: MasterLink
 
   /// - Parameter any: a client for whichever master answers. Nil uses only the leader.
-  public init(leader: ServiceClient, any: ServiceClient? = nil) {
+  public init(leader: ServiceClient, any: ServiceClient? = nil, link: MasterLink = MasterLink()) {
+    self.link = link
     self.leader = leader
     self.any = any
   }
@@ -23,10 +25,16 @@ public struct MasterReads: Sendable {
   ///   - body: must be safe to repeat.
   public func ask<Answer: Sendable>(
     maximumAgeMilliseconds: UInt64, within context: CallContext,
-    _ body: @Sendable (ServiceClient) async throws -> Answer
+    _ body: @escaping @Sendable (ServiceClient) async throws -> Answer
   ) async throws -> Answer {
     guard maximumAgeMilliseconds > 0, let any else {
-      return try await context.retrying(attempts: 4) { try await body(leader) }
+      try await link.require(context)
+      return try await link.run {
+        try await context.retrying(attempts: 4) { try await body(leader) }
+      }
+    }
+    if let outage = link.outage, await !reachesAnyMaster(within: context) {
+      throw outage
     }
     do {
       return try await context.retrying(attempts: 2) { try await body(any) }
@@ -78,10 +86,33 @@ public struct MasterReads: Sendable {
     }
   }
 
+  /// A follower may still answer while there is no leader.
+  public func reachesAnyMaster(within context: CallContext) async -> Bool {
+    guard let master = any else { return false }
+    let request = CompletionRequest(
+      digits: String(repeating: "0", count: 32),
+      maximumAgeMilliseconds: MasterLink.longestOutage.wholeNanoseconds / 1_000_000)
+    do {
+      _ = try await master.unary(
+        MasterCloudMethods.completeID, request, CallOptions(within: context, atMost: .seconds(1)))
+      return true
+    } catch { return error.isAnswer }
+  }
+
   private static func mayBeOtherwiseNow(_ error: RPCError) -> Bool {
     switch error.code {
     case .cancelled, .deadlineExceeded, .invalidArgument, .permissionDenied, .unauthenticated: false
     default: true
     }
+  }
+}
+
+extension CallContext {
+  /// For a step of work that no client waits for.
+  public static func background(seconds: Int = 120) -> CallContext {
+    CallContext(
+      method: "background", caller: nil,
+      deadlineNanoseconds: Runtime.clock.monotonicNanoseconds()
+        + Duration.seconds(seconds).wholeNanoseconds)
   }
 }

@@ -43,7 +43,7 @@ public struct NodeStatus: Sendable {
   }
 
   /// Never fails. If no master answers, the status reports that as a problem.
-  public func reply(_ context: CallContext) async -> NodeStatusReply {
+  public func reply(_ context: CallContext, link: MasterLink) async -> NodeStatusReply {
     let ring = keys.ring
     let model = models.model
     var reply = NodeStatusReply(
@@ -58,6 +58,7 @@ public struct NodeStatus: Sendable {
       reply.encoderProblem = encoder.problem?.description ?? ""
     }
     do throws(RPCError) {
+      try await link.require(context)
       let status = try await master.unary(
         MasterCloudMethods.clusterStatus, Empty(),
         CallOptions(within: context, atMost: Self.masterTimeout))

@@ -91,6 +91,10 @@ public struct CollectionAccess: Sendable {
     collection.site == site || granted.contains("\(collection)")
   }
 
+  public func opensAny(of other: String) -> Bool {
+    other == site || granted.contains { $0.hasPrefix(other + ":") }
+  }
+
   /// Changes with the grants; empty without any.
   public var digest: [UInt8] {
     granted.isEmpty ? [] : sha256(Array(granted.sorted().joined(separator: " ").utf8))

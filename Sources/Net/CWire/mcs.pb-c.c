@@ -1569,7 +1569,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_position__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__change_position__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__stream_changes_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__stream_changes_request__field_descriptors[4] =
 {
   {
     "position",
@@ -1595,15 +1595,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__stream_changes_request__field
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "ids_only",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StreamChangesRequest, ids_only),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "waits",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StreamChangesRequest, waits),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__stream_changes_request__field_indices_by_name[] = {
+  2,   /* field[2] = ids_only */
   1,   /* field[1] = maximum_age_milliseconds */
   0,   /* field[0] = position */
+  3,   /* field[3] = waits */
 };
 static const ProtobufCIntRange sfmedir__v1__stream_changes_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__stream_changes_request__descriptor =
 {
@@ -1613,7 +1639,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stream_changes_request__descriptor
   "Sfmedir__V1__StreamChangesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StreamChangesRequest),
-  2,
+  4,
   sfmedir__v1__stream_changes_request__field_descriptors,
   sfmedir__v1__stream_changes_request__field_indices_by_name,
   1,  sfmedir__v1__stream_changes_request__number_ranges,
@@ -1799,7 +1825,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_regions_request__descriptor 
   (ProtobufCMessageInit) sfmedir__v1__fetch_regions_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__report_results_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__report_results_request__field_descriptors[2] =
 {
   {
     "file_ids",
@@ -1813,14 +1839,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__report_results_request__field
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "from_cache",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportResultsRequest, from_cache),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__report_results_request__field_indices_by_name[] = {
   0,   /* field[0] = file_ids */
+  1,   /* field[1] = from_cache */
 };
 static const ProtobufCIntRange sfmedir__v1__report_results_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__report_results_request__descriptor =
 {
@@ -1830,7 +1869,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_results_request__descriptor
   "Sfmedir__V1__ReportResultsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReportResultsRequest),
-  1,
+  2,
   sfmedir__v1__report_results_request__field_descriptors,
   sfmedir__v1__report_results_request__field_indices_by_name,
   1,  sfmedir__v1__report_results_request__number_ranges,

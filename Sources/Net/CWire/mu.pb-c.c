@@ -741,7 +741,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[8] =
 {
   {
     "filter",
@@ -827,6 +827,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "recent",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, recent),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
@@ -834,13 +846,14 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   6,   /* field[6] = ids */
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
+  7,   /* field[7] = recent */
   5,   /* field[5] = with_counts */
   2,   /* field[2] = with_files */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -850,7 +863,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  7,
+  8,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
   1,  sfmedir__v1__list_series_request__number_ranges,
@@ -908,7 +921,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[6] =
 {
   {
     "items",
@@ -958,17 +971,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "as_of_milliseconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, as_of_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "omitted_files",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, omitted_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
+  4,   /* field[4] = as_of_milliseconds */
   2,   /* field[2] = counts */
   0,   /* field[0] = items */
   3,   /* field[3] = listed */
   1,   /* field[1] = next */
+  5,   /* field[5] = omitted_files */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -978,7 +1017,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  4,
+  6,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
   1,  sfmedir__v1__list_series_reply__number_ranges,
@@ -1385,7 +1424,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[15] =
 {
   {
     "by_code",
@@ -1555,8 +1594,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "as_of_milliseconds",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, as_of_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
+  14,   /* field[14] = as_of_milliseconds */
   0,   /* field[0] = by_code */
   11,   /* field[11] = encoder */
   12,   /* field[12] = file_id */
@@ -1575,7 +1627,7 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 14 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -1585,7 +1637,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  14,
+  15,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
   1,  sfmedir__v1__query_summary__number_ranges,
@@ -1915,7 +1967,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[5] =
 {
   {
     "file_id",
@@ -1965,17 +2017,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "recent",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFileRequest, recent),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_file_request__field_indices_by_name[] = {
   0,   /* field[0] = file_id */
   2,   /* field[2] = further_ids */
   1,   /* field[1] = maximum_age_milliseconds */
+  4,   /* field[4] = recent */
   3,   /* field[3] = uncompressed */
 };
 static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
 {
@@ -1985,7 +2050,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
   "Sfmedir__V1__GetFileRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFileRequest),
-  4,
+  5,
   sfmedir__v1__get_file_request__field_descriptors,
   sfmedir__v1__get_file_request__field_indices_by_name,
   1,  sfmedir__v1__get_file_request__number_ranges,
@@ -2043,7 +2108,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_headers_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_headers_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_pixels_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_pixels_request__field_descriptors[4] =
 {
   {
     "file_id",
@@ -2081,16 +2146,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_pixels_request__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "uids",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__GetPixelsRequest, n_uids),
+    offsetof(Sfmedir__V1__GetPixelsRequest, uids),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_pixels_request__field_indices_by_name[] = {
   0,   /* field[0] = file_id */
   1,   /* field[1] = frame_numbers */
+  3,   /* field[3] = uids */
   2,   /* field[2] = uncompressed */
 };
 static const ProtobufCIntRange sfmedir__v1__get_pixels_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_pixels_request__descriptor =
 {
@@ -2100,7 +2178,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_pixels_request__descriptor =
   "Sfmedir__V1__GetPixelsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetPixelsRequest),
-  3,
+  4,
   sfmedir__v1__get_pixels_request__field_descriptors,
   sfmedir__v1__get_pixels_request__field_indices_by_name,
   1,  sfmedir__v1__get_pixels_request__number_ranges,
@@ -2158,7 +2236,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__pixels_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pixels_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_file_header__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_header__field_descriptors[5] =
 {
   {
     "file_id",
@@ -2208,8 +2286,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_file_header__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "as_of_milliseconds",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFileHeader, as_of_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_file_header__field_indices_by_name[] = {
+  4,   /* field[4] = as_of_milliseconds */
   3,   /* field[3] = file_bytes */
   0,   /* field[0] = file_id */
   2,   /* field[2] = metadata */
@@ -2218,7 +2309,7 @@ static const unsigned sfmedir__v1__get_file_header__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__get_file_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_file_header__descriptor =
 {
@@ -2228,7 +2319,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_file_header__descriptor =
   "Sfmedir__V1__GetFileHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFileHeader),
-  4,
+  5,
   sfmedir__v1__get_file_header__field_descriptors,
   sfmedir__v1__get_file_header__field_indices_by_name,
   1,  sfmedir__v1__get_file_header__number_ranges,

@@ -8,9 +8,16 @@ public struct FrameLocator: Sendable {
   private static let maximumFragments = 1 << 20
   private static let itemTag: [UInt8] = [0xFE, 0xFF, 0x00, 0xE0]
 
+  /// The functional groups, and the extended tables of offsets and lengths.
+  private static let tagsOfEachFrame = [
+    DicomTag(0x5200, 0x9230, .sq), DicomTag(0x7FE0, 0x0001, .ob), DicomTag(0x7FE0, 0x0002, .ob),
+  ]
+
   public let frameCount: Int
   /// The file up to the length of the pixel data.
   private let header: [UInt8]
+  /// The same for one frame, without the attributes that grow with the number of frames.
+  private var shortHeader: [UInt8] = []
   private let fileBytes: Int
   private let isBigEndian: Bool
   /// Nil if the frames are not compressed.
@@ -66,6 +73,23 @@ public struct FrameLocator: Sendable {
   ///
   /// Without a table of offsets it reads all compressed frames before this one, once.
   public mutating func excerpt(ofFrame index: Int, read: Read) async throws -> [UInt8]? {
+    try await pixels(ofFrame: index, after: header, read)
+  }
+
+  /// Like ``excerpt(ofFrame:read:)``, but a valid file of one frame, without functional groups.
+  public mutating func file(ofFrame index: Int, read: Read) async throws -> [UInt8]? {
+    if shortHeader.isEmpty {
+      guard let object = try? DicomObject(header + [0, 0, 0, 0]) else { return nil }
+      var set = object.withOneFrame.dataSet
+      for tag in Self.tagsOfEachFrame { set[tag] = nil }
+      shortHeader = set.file(transferSyntax: object.transferSyntax).dropLast(4)
+    }
+    return try await pixels(ofFrame: index, after: shortHeader, read)
+  }
+
+  private mutating func pixels(ofFrame index: Int, after header: [UInt8], _ read: Read) async throws
+    -> [UInt8]?
+  {
     guard (0..<frameCount).contains(index) else { return nil }
     var file = header
     if codec == nil {

@@ -5,7 +5,7 @@ public enum Remainder {
   /// A range of the original that the other file has at this offset.
   package typealias Shared = (range: Range<Int>, offset: Int)
 
-  private static let version: UInt8 = 1
+  private static let version: UInt8 = 3
   private static let stepBytes = 24
 
   /// Returns nil if the result would be too large to apply.
@@ -22,10 +22,10 @@ public enum Remainder {
       steps += original[position..<range.lowerBound]
       position = range.upperBound
     }
-    return [version] + sha256(original) + Deflate.compress(steps)
+    return [version] + Deflate.compress(steps)
   }
 
-  /// Rebuilds the original. Nil unless it has the right digest.
+  /// Rebuilds the original. The caller must verify its digest.
   public static func apply(_ remainder: [UInt8], to file: [UInt8]) -> [UInt8]? {
     guard let steps = steps(of: remainder) else { return nil }
     var (original, position, copied) = ([UInt8](), 0, 0)
@@ -41,7 +41,7 @@ public enum Remainder {
       original += steps[position - own..<position]
       original += file[offset..<offset + count]
     }
-    return sha256(original)[...] == remainder[1..<33] ? original : nil
+    return original
   }
 
   /// The original up to its first shared byte. For DICOM, that is the first pixel.
@@ -53,8 +53,8 @@ public enum Remainder {
   }
 
   private static func steps(of remainder: [UInt8]) -> [UInt8]? {
-    guard remainder.count > 33, remainder[0] == version else { return nil }
-    let (steps, failure) = Deflate.expand(remainder[33...], limit: Deflate.maximumBytes)
+    guard remainder.count > 1, remainder[0] == version else { return nil }
+    let (steps, failure) = Deflate.expand(remainder[1...], limit: Deflate.maximumBytes)
     return failure == nil ? steps : nil
   }
 }

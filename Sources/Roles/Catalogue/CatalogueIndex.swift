@@ -293,6 +293,10 @@ package actor CatalogueIndex {
   /// Finds only the files that records name, and prefers those of the own site.
   package func files(_ ids: [FileID]) throws -> [CatalogueFile?] { try ids.map(catalogue.file) }
 
+  package func ownIDs(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
+    try catalogue.ownIDs(startingWith: prefix)
+  }
+
   /// - Parameter text: the searched words, whose clauses the entries quote.
   package func slices(of files: [CatalogueFile], quoting text: String = "") throws
     -> [CatalogueSlice?]

@@ -48,6 +48,10 @@ package struct CatalogueObject: Sendable {
 
   package var visibleFiles: Int { layout.visibleCount }
 
+  package var hasAllFiles: Bool { visibleFiles == layout.instanceNumbers.count }
+
+  package func isVisible(_ number: UInt32) -> Bool { layout.isVisible(number) }
+
   /// Returns nil unless the record names the file, and it is not removed.
   package func namedFile(_ number: UInt32) -> CatalogueFile? {
     layout.id(of: number) == nil ? nil : file(number)
@@ -151,6 +155,10 @@ struct ObjectLayout: Sendable {
   var instanceNumbers: [UInt32] { summary.instanceNumbers }
   var named: [ObjectFile] { files.filter { !$0.isGone } }
   var visibleCount: Int { instanceNumbers.count - files.count(where: \.isGone) }
+
+  func isVisible(_ number: UInt32) -> Bool {
+    number < instanceNumbers.count && !files.contains { $0.number == number && $0.isGone }
+  }
 
   func id(of number: UInt32) -> [UInt8]? {
     files.first { $0.number == number && !$0.isGone }?.fileID

@@ -82,6 +82,8 @@ package struct Condition: Sendable {
     return condition
   }
 
+  package func narrowed(toSite site: String) -> Condition { narrowed(toAny: [Facet(.site, site)]) }
+
   /// Admits only the series with this label.
   package func narrowed(to label: Label) -> Condition { narrowed(toAny: [Facet(label)]) }
 

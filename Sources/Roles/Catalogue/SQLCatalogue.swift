@@ -355,6 +355,25 @@ final class SQLCatalogue {
     return CatalogueSlice(seriesNumber: UInt32(found.series), series: series, slicesBefore: before)
   }
 
+  /// Some ids of the own site. This reads all rows, so it is only for an outage of the masters.
+  func ownIDs(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
+    if FileID(prefix.first) != nil {
+      return try engine.all(
+        """
+        SELECT named.id FROM named JOIN objects ON object = objects.rowid
+        WHERE own = 1 AND named.id BETWEEN ? AND ? LIMIT 2
+        """, [.blob(prefix.first), .blob(prefix.last)]
+      ) { $0.blob(0) }
+    }
+    let place = engine is EmbeddedEngine ? "instr(entry, ?)" : "position(? IN entry)"
+    let entries = try engine.all(
+      "SELECT entry FROM objects WHERE own = 1 AND \(place) > 0 LIMIT 1000",
+      [.blob(Array(prefix.first.prefix(prefix.digits.count / 2)))]
+    ) { try? FileEntry(decoding: $0.blob(0)) }
+    return entries.compactMap { $0 }.flatMap { [$0.patientID, $0.studyID, $0.seriesID] }.filter(
+      prefix.matches)
+  }
+
   /// The facet of a patient, study or series: that of the own site if it has any.
   func facet(of subject: Subject) throws -> Facet {
     let own = Facet(.ownID, subject.bytes.hex)

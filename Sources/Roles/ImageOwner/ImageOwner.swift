@@ -25,6 +25,7 @@ public final class ImageOwner: Sendable {
   let rows: SiteRows
   let alarms: ChangeAlarms
   let damage: DamageAlarm
+  private let link = MasterLink()
   /// Limits the files that arrive or are prepared.
   let filesInWork: AdmissionGate
   /// Limits the deflated files that are sealed at the same time.
@@ -90,7 +91,8 @@ public final class ImageOwner: Sendable {
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
       models: models, keys: keys, master: master)
-    listing = FileListing(masters: MasterReads(leader: master, any: anyMaster), keys: keys)
+    listing = FileListing(
+      masters: MasterReads(leader: master, any: anyMaster, link: link), keys: keys)
   }
 
   /// Metadata for the log message at the start of the daemon.
@@ -102,13 +104,19 @@ public final class ImageOwner: Sendable {
   /// Rewraps rows under closed keys and re-codes objects in the background.
   public func start(on workers: Workers) {
     damage.start(on: workers)
+    link.start(on: workers, every: .seconds(2)) { [master] timeout, _ in
+      _ = try await master.unary(
+        MasterCloudMethods.listMasters, Empty(), CallOptions(timeout: timeout))
+    }
     Rewrapping(owner: self).start(on: workers)
     Rewriting(owner: self).start(on: workers)
     startRecoding(on: workers)
   }
 
   public func register(on router: inout Router) {
-    router.streaming(ImageOwnerMethods.store) { [self] in try await StoreStream.answer($0, at: self)
+    router.streaming(ImageOwnerMethods.store) { [self] in
+      try await link.require($0.context)
+      try await StoreStream.answer($0, at: self)
     }
     router.unary(ImageOwnerMethods.checkFiles) { [self] request, context in
       try await admitted(context) { try await StoredCheck(at: self, context).files(request) }
@@ -121,7 +129,7 @@ public final class ImageOwner: Sendable {
     router.unary(ImageOwnerMethods.listEntries) { [self] in try await listEntries($0, $1) }
     router.unary(ImageOwnerMethods.completeID) { [self] in try await listing.complete($0, $1) }
     router.unary(ImageOwnerMethods.ownerStatus) { [self] _, context in
-      var reply = await status.reply(context)
+      var reply = await status.reply(context, link: link)
       // 'upload --wait' needs a count from after its uploads.
       if !reply.master.isEmpty {
         let counts = try? await master.unary(
@@ -150,6 +158,7 @@ public final class ImageOwner: Sendable {
     }
     router.streaming(ImageOwnerMethods.listObjections) { [self] call in
       _ = try await call.receiveMessage()
+      try await link.require(call.context)
       for patients in try await Withholding.objections(at: self, call.context).parts(of: 500) {
         try await call.send(Objections(patients: patients))
       }
@@ -166,12 +175,14 @@ public final class ImageOwner: Sendable {
   private func admitted<Value: Sendable>(
     _ context: CallContext, _ body: @Sendable () async throws -> Value
   ) async throws -> Value {
-    try await changes.run(for: context.caller) { try await computeStream(body) }
+    try await link.require(context)
+    return try await changes.run(for: context.caller) { try await computeStream(body) }
   }
 
   private func listEntries(_ request: ListEntriesRequest, _ context: CallContext) async throws
     -> ListEntriesReply
   {
+    if request.target != nil { try await link.require(context) }
     if request.onlySubjects {
       let resolver = try TargetResolver(Draft(at: self, context))
       return ListEntriesReply(

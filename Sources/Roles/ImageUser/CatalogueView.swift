@@ -67,12 +67,13 @@ struct CatalogueView: Sendable {
         unreadable.append(id.bytes)
       }
     }
+    try access.requireOnline()
     return (entries.filter(access.admits), unreadable)
   }
 
   private func fetch(_ id: FileID) async throws -> (CaseView, ObjectFile)? {
     do {
-      let fetched = try await SealedBatch([id], withContents: false, access).files[0]
+      let fetched = try await access.reader.batch([id], withContents: false).files[0]
       return (try await access.admit(fetched), fetched.file)
     } catch let error as RPCError where error.code == .notFound { return nil }
   }
@@ -113,14 +114,21 @@ struct CatalogueView: Sendable {
     }
   }
 
-  /// In anatomical order, without their reports.
-  func files(ofSeries number: UInt32) async throws -> [FileEntry] {
+  /// In anatomical order, without their reports. During an outage only the cached ones.
+  ///
+  /// - Parameter isBrief: the files will hardly be opened, so the cache does not get them.
+  func files(ofSeries number: UInt32, isBrief: Bool = true) async throws -> [FileEntry] {
     var files: [FileEntry] = []
     var seen: Set<[UInt8]> = []
     try await forEachObject(ofSeries: number) { object in
-      let found =
-        object.isPartial
-        ? try await descriptions(in: object.id).map(object.entry) : [object.file(0).entry]
+      var found = [object.file(0).entry]
+      do {
+        if object.isPartial {
+          found = try await descriptions(in: object.id, isBrief: isBrief).map(object.entry)
+        }
+      } catch let error as RPCError where error.reason == .mastersUnreachable && access.isOffline {
+        return object.visibleFiles
+      }
       files += found.filter { seen.insert($0.fileID).inserted }
       return found.count
     }
@@ -128,9 +136,12 @@ struct CatalogueView: Sendable {
     return SeriesGeometry(places).order.map { files[$0] }
   }
 
-  func descriptions(in object: ObjectID) async throws -> [FileEntry] {
-    try await access.user.listing.entries(
-      of: object, maximumAgeMilliseconds: access.maximumAgeMilliseconds, access.context)
+  func descriptions(in object: ObjectID, isBrief: Bool = true) async throws -> [FileEntry] {
+    var entries: [FileEntry] = []
+    for record in try await access.reader.records(of: object, isBrief: isBrief) {
+      entries += try await access.user.listing.entries(of: record)
+    }
+    return entries
   }
 
   /// Passes on the series of an id, the latest first. A named file comes as the central one.
@@ -159,6 +170,7 @@ struct CatalogueView: Sendable {
 
   /// Adds the ids of a filter to its condition.
   func narrowed(_ condition: Condition, to ids: [[UInt8]]) async throws -> Condition {
+    let condition = access.isOffline ? condition.narrowed(toSite: access.user.site) : condition
     if ids.isEmpty { return condition }
     var subjects: [Subject?] = []
     for subject in try Self.subjects(ids) {
@@ -185,16 +197,53 @@ struct CatalogueView: Sendable {
       let isOfStudy = best.slices == 0 || series.central?.studyID == best.central?.studyID
       if best.central == nil || isOfStudy && series.slices > best.slices { best = series }
     }
-    guard let file = FileID(best.central?.fileID ?? []) else { throw unknown }
-    return file
+    if let file = FileID(best.central?.fileID ?? []) { return file }
+    try access.requireOnline()
+    guard access.use != .exact else { throw unknown }
+    // The series may have been stored a moment ago.
+    var exact = access
+    exact.use = .exact
+    return try await file(standingFor: id, exact)
   }
 }
 
 extension CatalogueView {
-  /// The catalogue with all changes from before the call. Throws `CatalogueBehind`.
+  /// The catalogue with all changes that the call must know, or as it was before an outage.
+  /// Throws `CatalogueBehind`.
   init(current access: CaseAccess) async throws {
-    let index = try await access.user.currentCatalogue(
-      access.context, maximumAgeMilliseconds: access.maximumAgeMilliseconds)
-    self.init(index: index, access: access)
+    do { self.init(index: try await Self.current(access), access: access) } catch let error
+      as RPCError where error.reason == .mastersUnreachable
+    {
+      self.init(index: try await access.offlineIndex().index, access: access)
+    }
+  }
+
+  private static func current(_ access: CaseAccess) async throws -> CatalogueIndex {
+    let user = access.user
+    let age = access.maximumAgeMilliseconds
+    let timeout = Duration.seconds(20)
+    let isSettled = access.use != .exact && access.isCoveredByWatch && user.indexHasKnownChanges
+    var snapshot = await isSettled ? user.index.snapshot : user.currentIndex(timeout: timeout)
+    if age == 0, let outage = user.link.outage { throw outage }
+    if snapshot.problem.isEmpty, snapshot.isComplete { return snapshot.index }
+    if case let outage = await user.index.outage, !outage.isEmpty {
+      throw RPCError(.indexDatabaseFailed, outage)
+    }
+    // Wait for an election like any other read, or for a master whose state is young enough.
+    _ = try await user.reads.ask(maximumAgeMilliseconds: age, within: access.context) {
+      try await $0.unary(
+        MasterCloudMethods.listFiles, ListFilesRequest(limit: 1, maximumAgeMilliseconds: age),
+        CallOptions(within: access.context))
+    }
+    if age == 0 || user.link.outage != nil {
+      snapshot = await user.index.caughtUp(timeout: timeout)
+    }
+    guard snapshot.isComplete, age > 0 || snapshot.problem.isEmpty else {
+      throw RPCError(
+        .catalogueBehind,
+        "the catalogue is not up to date (\(snapshot.files) of \(snapshot.storedFiles) "
+          + "files): \(snapshot.problem)")
+    }
+    return snapshot.index
   }
 }

@@ -34,7 +34,7 @@ struct CentralFiles: Sendable {
       if ids.count > Self.maximumIDs { ids = [:] }
       return places.filter { ids[$0] == nil }
     }
-    if !unknown.isEmpty, pausedUntil.withLock({ $0 <= .now }) {
+    if !unknown.isEmpty, !access.isOffline, pausedUntil.withLock({ $0 <= .now }) {
       await withTaskGroup(of: Void.self) { group in
         group.addTask { await learn(unknown, access) }
         group.addTask {

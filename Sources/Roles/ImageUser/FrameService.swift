@@ -10,6 +10,7 @@ struct FrameService {
   let user: ImageUser
 
   private static let sides: ClosedRange<UInt32> = 16...4096
+  private static let largestThumbnail: UInt32 = 511
   private static let jpegQuality = 82
 
   func serve(_ call: ServerCall<GetFrameRequest, FrameReply>) async throws {
@@ -18,32 +19,95 @@ struct FrameService {
       throw RPCError(
         .invalidArgument, "the side must be \(Self.sides.lowerBound) to \(Self.sides.upperBound)")
     }
+    let frame: Frame
+    switch request.picture {
+    case .queryID(let id):
+      frame = try await user.withKeptQuery(id, context) { file in
+        try await render(request, context) {
+          try await user.readers.read(file, $0, for: context.caller)
+        }
+      }
+    case .id(let id): frame = try await stored(id, request, context)
+    case nil: throw RPCError(.invalidArgument, "name an id or a kept query")
+    }
+    defer { frame.memory?.leave() }
+    try await call.send(frame.header)
+    try await call.send(bulk: frame.bytes)
+  }
+
+  /// Refuses withheld patients.
+  private func stored(_ subject: [UInt8], _ request: GetFrameRequest, _ context: CallContext)
+    async throws -> Frame
+  {
+    let isThumbnail =
+      !request.withValues && request.windowWidth == 0 && request.side <= Self.largestThumbnail
+    let access = CaseAccess(
+      user: user, context: context, showsWithheld: false, use: isThumbnail ? .glance : .viewer)
+    let id = try await CatalogueView.file(standingFor: subject, access)
+    context.audit(files: [id.bytes])
+    let cache = user.cache
+    let revision = cache.revision
+    func name(in object: ObjectID) -> CacheFolder.Name {
+      .init(
+        object: object, file: id,
+        part:
+          "\(request.frameNumber)-\(request.side)-\(request.asPng ? "png" : "\(request.quality)")")
+    }
+    if isThumbnail, let object = cache.folder.object(of: id), cache.folder.has(name(in: object)),
+      case let file = try await access.fetch(id, withContent: false),
+      let frame = await cache.folder.read(name(in: file.view.id), key: file.description.cacheKey)
+        .flatMap(Frame.init)
+    {
+      try await user.sightings.note([id.bytes], of: file.view, access)
+      return frame
+    }
+    let (file, frames) = try await user.openFrames.open(id, access)
+    defer { file.memory?.leave() }
+    let frame = try await render(request, context) { job in
+      guard let frames else {
+        return try await user.readers.read(file.content, job, for: context.caller)
+      }
+      return try await user.readers.read(frames, job, for: context.caller)
+    }
+    if isThumbnail {
+      await cache.write(
+        [.init(name: name(in: file.view.id), key: file.description.cacheKey, bytes: frame.encoded)],
+        askedAt: revision)
+    }
+    return frame
+  }
+
+  private func render(
+    _ request: GetFrameRequest, _ context: CallContext, _ read: (ReadJob) async throws -> Reading
+  ) async throws -> Frame {
     let place = try await user.decoding.enter(for: context.caller)
     defer { place.leave() }
-    let reading = try await read(request, context)
+    let reading = try await read(
+      ReadJob(
+        request.frameNumber == 0 ? .middle : .listed,
+        frames: request.frameNumber == 0 ? [] : [request.frameNumber - 1],
+        previewSide: Int(request.side), withValues: request.withValues || request.windowWidth != 0))
     if request.frameNumber > reading.frameCount, reading.frameCount > 0 {
       throw RPCError(.noSuchFrame, "the file has no frame \(request.frameNumber)")
     }
     let picture = try reading.picture
     guard let image = reading.preview else { throw Unreadable.crashed }
     // A frame can be much larger than its file.
-    let memory = try await user.filesInMemory.enter(
+    let memory = try await user.framesInMemory.enter(
       sizeBytes: 4 * image.samples.count, for: context.caller)
-    defer { memory.leave() }
     place.leave()
     let bytes = try await compute {
       guard request.withValues else { return Self.file(of: image, reading.display, request) }
       return image.bitsPerSample == 8
         ? image.eightBitSamples : image.samples.withUnsafeBytes { [UInt8]($0) }
     }
-    try await call.send(
-      FrameReply(
-        sizeBytes: UInt64(bytes.count), width: UInt32(image.width), height: UInt32(image.height),
-        channels: UInt32(image.channels),
-        bits: request.withValues ? UInt32(image.bitsPerSample) : 8,
-        displayWidth: UInt32(picture.size.width), displayHeight: UInt32(picture.size.height),
-        frameNumber: picture.frame + 1, frames: reading.frameCount, display: reading.display))
-    try await call.send(bulk: bytes)
+    let header = FrameReply(
+      sizeBytes: UInt64(bytes.count), width: UInt32(image.width), height: UInt32(image.height),
+      channels: UInt32(image.channels),
+      bits: request.withValues ? UInt32(image.bitsPerSample) : 8,
+      displayWidth: UInt32(picture.size.width), displayHeight: UInt32(picture.size.height),
+      frameNumber: picture.frame + 1, frames: reading.frameCount, display: reading.display)
+    return Frame(header: header, bytes: bytes, memory: memory)
   }
 
   private static func file(
@@ -78,81 +142,26 @@ struct FrameService {
         samples: image.eightBitSamples.map(UInt16.init)))
   }
 
-  private func read(_ request: GetFrameRequest, _ context: CallContext) async throws -> Reading {
-    let job = ReadJob(
-      request.frameNumber == 0 ? .middle : .listed,
-      frames: request.frameNumber == 0 ? [] : [request.frameNumber - 1],
-      previewSide: Int(request.side), withValues: request.withValues || request.windowWidth != 0)
-    switch request.picture {
-    case .queryID(let id):
-      return try await user.withKeptQuery(id, context) {
-        try await user.readers.read($0, job, for: context.caller)
-      }
-    case .id(let bytes):
-      let id = try await CatalogueView.file(standingFor: bytes, access(context))
-      context.audit(files: [id.bytes])
-      let opened = try await open(id, context)
-      defer { opened.memory?.leave() }
-      return try await user.readers.read(opened.content, job, for: context.caller)
-    case nil: break
-    }
-    throw RPCError(.invalidArgument, "name an id or a kept query")
-  }
-
-  private func access(_ context: CallContext) -> CaseAccess {
-    CaseAccess(user: user, context: context, showsWithheld: false)
-  }
-
-  /// Refuses withheld patients.
-  func open(_ id: FileID, _ context: CallContext) async throws -> CaseFile {
-    let recent = user.recentFiles.withLock { $0.file(id) }
-    // The masters check grants and consent for each frame, also if the file is here.
-    let isHere = if case .whole = recent?.file { true } else { false }
-    var opened = try await access(context).fetch(id, withContent: !isHere)
-    if let copy = recent?.object, copy != opened.view.id {
-      // The id names another copy now, perhaps of another site.
-      opened.memory?.leave()
-      user.recentFiles.withLock { $0.remove(id) }
-      return try await access(context).fetch(id, withContent: true)
-    }
-    if case .large(let earlier) = recent?.file, case .large(let file) = opened.content {
-      let outline = earlier.outline.withLock { $0 }
-      file.outline.withLock { $0 = outline }
-    }
-    if let recent, isHere {
-      opened.content = recent.file
-    } else if opened.metadata.frames > 1 {
-      user.recentFiles.withLock { $0.keep(opened.content, as: id, in: opened.view.id) }
-    }
-    return opened
-  }
 }
 
-/// Files with several frames that were opened a moment ago. A viewer asks for one frame at a time.
-struct RecentFiles {
-  private static let (maximumFiles, maximumBytes) = (16, 256 << 20)
-  private static let life = Duration.seconds(120)
+private struct Frame: Sendable {
+  let header: FrameReply
+  let bytes: [UInt8]
+  var memory: AdmissionPass?
+}
 
-  /// The oldest first.
-  private var entries: [(id: FileID, object: ObjectID, file: PlainFile, end: Instant)] = []
-
-  func file(_ id: FileID) -> (object: ObjectID, file: PlainFile)? {
-    entries.first { $0.id == id }.map { ($0.object, $0.file) }
+extension Frame {
+  /// For the cache: the length of the header in four bytes, the header and the picture.
+  var encoded: [UInt8] {
+    var all: [UInt8] = []
+    all.append(bigEndian: UInt32(header.encodedByteCount))
+    return all + header.encoded() + bytes
   }
 
-  mutating func keep(_ file: PlainFile, as id: FileID, in object: ObjectID) {
-    remove(id)
-    entries.append((id, object, file, .now + Self.life))
-    while entries.count > Self.maximumFiles
-      || entries.reduce(0, { $0 + Self.memoryBytes($1.file) }) > Self.maximumBytes
-    { entries.removeFirst() }
+  init?(decoding all: [UInt8]) {
+    guard let count = UInt32(bigEndian: all, at: 0).map(Int.init),
+      let header = try? FrameReply(decoding: Array(all.dropFirst(4).prefix(count)))
+    else { return nil }
+    self.init(header: header, bytes: Array(all.dropFirst(4 + count)))
   }
-
-  private static func memoryBytes(_ file: PlainFile) -> Int {
-    if case .whole(let bytes) = file { bytes.count } else { LargeFile.memoryBytes }
-  }
-
-  mutating func remove(_ id: FileID) { entries.removeAll { $0.id == id } }
-
-  mutating func removeExpired() { entries.removeAll { $0.end <= .now } }
 }

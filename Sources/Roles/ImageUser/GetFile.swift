@@ -21,12 +21,13 @@ extension ImageUser {
     var rest = ([fileID] + further.compactMap { $0 })[...]
     // An objection stops research and sharing, not the care of the patient.
     let access = CaseAccess(
-      user: self, context: call.context, showsWithheld: true,
-      maximumAgeMilliseconds: request.maximumAgeMilliseconds)
+      user: self, context: call.context, showsWithheld: !request.recent,
+      maximumAgeMilliseconds: request.maximumAgeMilliseconds, use: request.recent ? .export : .exact
+    )
     while !rest.isEmpty {
       let batch: SealedBatch
       do {
-        batch = try await SealedBatch(Array(rest), withContents: true, access)
+        batch = try await access.reader.batch(Array(rest), withContents: true)
       } catch  where rest.startIndex > 0 { return }
       defer { batch.memory?.leave() }
       for fetched in batch.files {
@@ -52,7 +53,7 @@ extension ImageUser {
         try await call.send(
           GetFileHeader(
             fileID: fetched.file.fileID, site: opened.view.record.site, metadata: metadata,
-            fileBytes: UInt64(opened.content.byteCount)))
+            fileBytes: UInt64(opened.content.byteCount), asOfMilliseconds: access.asOfMilliseconds))
         try await opened.content.forEachPiece { try await call.send(bulk: $0) }
       }
     }

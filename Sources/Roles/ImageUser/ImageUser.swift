@@ -28,8 +28,11 @@ public final class ImageUser: Sendable {
   let readers: ReaderPool
   /// Limits the summary pictures that are drawn at the same time.
   let computing: AdmissionGate
-  /// Limits the frames that are decoded, but not yet counted in `filesInMemory`.
+  /// Limits the frames that are decoded, but not yet counted in `framesInMemory`.
   let decoding: AdmissionGate
+  /// Limits the decoded frames that are being sent.
+  let framesInMemory = AdmissionGate(
+    name: "frames in memory", places: 256, bytes: 512 << 20, queueLimit: 256)
   /// Limits the files of all calls in memory.
   let filesInMemory: AdmissionGate
   /// Limits the decompressed pixels of DICOM files.
@@ -41,7 +44,14 @@ public final class ImageUser: Sendable {
   let opener: ObjectOpener
   private let valueRows: [ValueRows]
   private let headKeeper = HeadKeeper()
-  let recentFiles = Locked(RecentFiles())
+  let link = MasterLink()
+  let cache: ObjectCache
+  let watch: ChangeWatch
+  let readAhead = ReadAhead()
+  let sightings = Sightings()
+  let openFrames = OpenFrames()
+  /// The index has the changes up to this revision of the cache.
+  private let indexedRevision = Locked<UInt64>(0)
   let queries: KeptQueries
   let lists: CaseLists
   private let settings: SettingRows
@@ -53,10 +63,10 @@ public final class ImageUser: Sendable {
 
   /// - Parameter indexPath: file that keeps the sealed index over restarts. Nil keeps it only in
   ///   memory.
-  public init(
+  init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
     models: ModelSet, readers: ReaderPool, keys: KeySource, master: ServiceClient,
-    anyMaster: ServiceClient? = nil, queries: KeptQueries,
+    anyMaster: ServiceClient? = nil, queries: KeptQueries, cache folder: CacheFolder,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     database: IndexDatabase? = nil, wordLists: WordLists = .builtIn,
     summaryLabels: Set<String> = [], pageURL: String? = nil,
@@ -67,7 +77,9 @@ public final class ImageUser: Sendable {
     self.readers = readers
     self.keys = keys
     self.master = master
-    reads = MasterReads(leader: master, any: anyMaster)
+    reads = MasterReads(leader: master, any: anyMaster, link: link)
+    cache = ObjectCache(folder, site: identity.site, keys: keys)
+    watch = ChangeWatch(forget: cache.noteChanges)
     (self.limits, self.summaryLabels) = (limits, summaryLabels)
     self.queries = queries
     self.pageURL = pageURL
@@ -98,17 +110,23 @@ public final class ImageUser: Sendable {
     index = IndexKeeper(
       models: models, lists: wordLists, keys: keys, path: indexPath, database: database,
       sources: Self.sources(leader: master, any: anyMaster), alarms: alarms, opener: opener,
+      link: link,
       logger: logger)
   }
 
   /// Reads the index from disk, and keeps it and the heads up to date between queries.
   public func start(on workers: Workers) {
-    workers.start(Worker("index", every: .seconds(5))) { [self] in
-      recentFiles.withLock { $0.removeExpired() }
-      _ = await heads(of: index.current(timeout: .seconds(3600)))
+    workers.start(Worker("index", every: .seconds(5), wakeOn: cache.doubts)) { [self] in
+      openFrames.removeExpired()
+      _ = try await heads(of: followMasters())
       try await raiseAlarms()
       return .idle
     }
+    // The pause bounds the calls while changes keep coming.
+    link.start(on: workers, every: .milliseconds(20)) { [self] in
+      try await watch.listen(to: master, within: $0, waits: $1)
+    }
+    sightings.start(on: workers, to: master)
     damage.start(on: workers)
     opener.start(on: workers)
     models.encoder?.watch(on: workers)
@@ -132,29 +150,69 @@ public final class ImageUser: Sendable {
     }
   }
 
+  /// Updates the index, and removes from the cache what may no longer be shown.
+  func followMasters() async throws -> IndexKeeper.Snapshot {
+    let revision = cache.revision
+    let snapshot = await index.caughtUp(timeout: .seconds(3600))
+    if note(snapshot, at: revision) {
+      try await cache.review(by: snapshot.index, through: revision)
+    }
+    return snapshot
+  }
+
+  func currentIndex(timeout: Duration) async -> IndexKeeper.Snapshot {
+    let revision = cache.revision
+    let snapshot = await index.current(timeout: timeout)
+    _ = note(snapshot, at: revision)
+    return snapshot
+  }
+
+  /// Returns whether the update has succeeded.
+  private func note(_ snapshot: IndexKeeper.Snapshot, at revision: UInt64) -> Bool {
+    guard snapshot.isComplete, snapshot.problem.isEmpty else { return false }
+    indexedRevision.withLock { $0 = max($0, revision) }
+    return true
+  }
+
+  /// Whether the index has all changes that the watch has reported.
+  var indexHasKnownChanges: Bool { indexedRevision.withLock { $0 } == cache.revision }
+
+  private func completeID(_ request: CompletionRequest, _ context: CallContext) async throws
+    -> CompletionReply
+  {
+    if link.outage != nil, request.maximumAgeMilliseconds == 0,
+      let prefix = IDPrefix(request.digits)
+    {
+      let index = try await CaseAccess(user: self, context: context, showsWithheld: true)
+        .offlineIndex().index
+      let ids = Set(
+        try await index.ownIDs(startingWith: prefix)
+          + cache.folder.files.map(\.bytes).filter(prefix.matches))
+      if !ids.isEmpty { return CompletionReply(ids: Array(ids.prefix(2))) }
+    }
+    return try await listing.complete(request, context)
+  }
+
   /// Opens lists and settings, which no object's record has.
   func openValueRows() async throws {
-    let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(30).wholeNanoseconds
-    let context = CallContext(method: "health", caller: nil, deadlineNanoseconds: deadline)
-    for rows in valueRows { _ = try await rows.all(context) }
+    for rows in valueRows { _ = try await rows.all(.background(seconds: 30)) }
   }
 
   func raiseAlarms() async throws { try await alarms.raise(unopened: index.unopenedText(of: site)) }
 
-  /// Removes erased files and retired keys from the index, the lists and the kept queries.
+  /// Removes erased files and retired keys from the index, the cache, the lists and the queries.
   public func purge(through logIndex: UInt64) async throws -> [String] {
     let remarks = try await index.purge()
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot)
-    recentFiles.withLock { $0 = RecentFiles() }
+    try await cache.removeAll()
+    openFrames.removeAll()
     guard snapshot.isComplete else {
       throw RPCError(.catalogueBehind, "the catalogue is being filled")
     }
-    let deadline = Runtime.clock.monotonicNanoseconds() + Duration.seconds(600).wholeNanoseconds
-    let context = CallContext(method: "purge", caller: nil, deadlineNanoseconds: deadline)
     // Any kept query may be an erased picture.
     if logIndex > 0 { try await queries.removeAll() }
-    let access = CaseAccess(user: self, context: context, showsWithheld: true)
+    let access = CaseAccess(user: self, context: .background(seconds: 600), showsWithheld: true)
     try await lists.purge(keeping: CatalogueView(index: snapshot.index, access: access))
     return remarks.map { "\(identity.node): \($0)" }
   }
@@ -167,9 +225,6 @@ public final class ImageUser: Sendable {
     return await headKeeper.current(of: snapshot.index, models, waits: waits)
   }
 
-  /// Age limit for reads from any master while there is no leader.
-  private static let maximumAgeMilliseconds: UInt64 = 24 * 3_600_000
-
   private static func sources(leader: ServiceClient, any: ServiceClient?) -> [IndexKeeper.Source] {
     let first: IndexKeeper.Source = {
       try await changes(from: leader, since: $0, within: $1, take: $2)
@@ -179,7 +234,7 @@ public final class ImageUser: Sendable {
       first,
       { request, timeout, take in
         var request = request
-        request.maximumAgeMilliseconds = maximumAgeMilliseconds
+        request.maximumAgeMilliseconds = ImageUserLimits.outageMilliseconds
         try await changes(from: any, since: request, within: timeout, take: take)
       },
     ]
@@ -201,7 +256,10 @@ public final class ImageUser: Sendable {
   public func register(on router: inout Router) {
     ListService(user: self).register(on: &router)
     router.streaming(ImageUserMethods.keepQuery) { [self] in try await keepQuery($0) }
-    router.streaming(ImageUserMethods.syncSettings) { [self] in try await settings.serve($0) }
+    router.streaming(ImageUserMethods.syncSettings) { [self] call in
+      try await link.require(call.context)
+      try await link.run { try await self.settings.serve(call) }
+    }
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
     router.streaming(ImageUserMethods.getFrame) { [self] in
       try await FrameService(user: self).serve($0)
@@ -210,22 +268,22 @@ public final class ImageUser: Sendable {
       try await InstanceService(user: self, context: $0.context).headers($0)
     }
     router.streaming(ImageUserMethods.getPixels) { [self] in
-      try await InstanceService(user: self, context: $0.context).pixels($0)
+      try await InstanceService(user: self, context: $0.context, use: .viewer).pixels($0)
     }
     router.streaming(ImageUserMethods.queryImages) { [self] in try await queryImages($0) }
     router.streaming(ImageUserMethods.getFile) { [self] in try await getFile($0) }
     router.streaming(ImageUserMethods.listSeries) { [self] in
       try await SeriesListing.run($0, at: self)
     }
-    router.unary(ImageUserMethods.completeID) { [self] in try await listing.complete($0, $1) }
+    router.unary(ImageUserMethods.completeID) { [self] in try await completeID($0, $1) }
     router.unary(ImageUserMethods.masterStatus) { [self] _, context in
-      try await context.retrying(attempts: 4) {
-        try await master.unary(
+      try await reads.ask(maximumAgeMilliseconds: 0, within: context) {
+        try await $0.unary(
           MasterCloudMethods.clusterStatus, Empty(), CallOptions(within: context))
       }
     }
     router.unary(ImageUserMethods.userStatus) { [self] _, context in
-      var reply = await status.reply(context)
+      var reply = await status.reply(context, link: link)
       // The status should not lag behind an upload that has just ended.
       if !reply.master.isEmpty {
         let snapshot = await index.current(timeout: .seconds(1))

@@ -1,9 +1,13 @@
+import Base
 import Glibc
+import ImagePipeline
 
 /// Limits on the work of a user's daemon.
 public struct ImageUserLimits: Sendable {
   /// Size of the largest query, and of the largest file that is opened as a whole, in bytes.
   public var wholeFileBytes = 256 << 20
+  /// Size of the cache on disk. 0 turns it off.
+  public var cacheBytes = 10 << 30
   /// Number of processors. The places for readers follow from it.
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   /// Number of calls that may wait. Further calls are refused.
@@ -18,6 +22,8 @@ public struct ImageUserLimits: Sendable {
 
   /// Number of results of a query that are decrypted or sent at the same time.
   static let resultsInWork = 3
+  /// How long the index serves without a leading master.
+  static let outageMilliseconds = MasterLink.longestOutage.wholeNanoseconds / 1_000_000
   /// Largest number of results in a request.
   static let maximumCount: UInt32 = 1000
 

@@ -10,16 +10,21 @@ import RPC
 struct InstanceService {
   let user: ImageUser
   let context: CallContext
+  private let access: CaseAccess
 
   private static let maximumFrames = 1000
   /// For fewer files, reading all descriptions of their object costs more than it saves.
   private static let fewestFromObject = 8
 
+  init(user: ImageUser, context: CallContext, use: CaseAccess.Use = .exact) {
+    self.user = user
+    self.context = context
+    access = CaseAccess(user: user, context: context, showsWithheld: false, use: use)
+  }
+
   // MARK: Attributes
 
   typealias HeadersCall = ServerCall<GetHeadersRequest, GetFileHeader>
-
-  private var access: CaseAccess { CaseAccess(user: user, context: context, showsWithheld: false) }
 
   func headers(_ call: HeadersCall) async throws {
     let request = try await call.receiveMessage()
@@ -42,9 +47,9 @@ struct InstanceService {
         var seen: Set<FileID> = []
         try await view.forEachObject(ofSeries: number) { object in
           guard object.common.metadata?.dicom != nil else { return object.visibleFiles }
-          let files = try await user.listing.files(of: object.id, context)
-          for file in files where seen.insert(file.id).inserted {
-            try await sendHeader(of: file, in: object.id, to: call)
+          let files = try await self.files(of: object.id)
+          for file in files where seen.insert(file.description.id).inserted {
+            try await sendHeader(of: file, to: call)
           }
           return files.count
         }
@@ -53,29 +58,46 @@ struct InstanceService {
   }
 
   private func sendHeaders(of ids: [FileID], to call: HeadersCall) async throws {
-    var last: (object: ObjectID, files: [OpenedFile])?
+    var last: [CaseFile] = []
     for (at, id) in ids.enumerated() {
-      if let last, let file = last.files.first(where: { $0.id == id }) {
-        try await sendHeader(of: file, in: last.object, to: call)
+      if let file = last.first(where: { $0.description.id == id }) {
+        try await sendHeader(of: file, to: call)
       } else if let opened = try await described(id) {
-        let object = opened.view.id
-        try await sendHeader(of: opened.description, in: object, to: call)
+
+        try await sendHeader(of: opened, to: call)
         if min(opened.view.visibleFiles, ids.count - at) >= Self.fewestFromObject {
-          last = (object, try await user.listing.files(of: object, context))
+          last = try await files(of: opened.view.id)
         }
       }
     }
   }
 
-  private func sendHeader(of file: OpenedFile, in object: ObjectID, to call: HeadersCall)
-    async throws
-  {
+  /// Omits the files that cannot be opened. Throws `NotEnoughShadows`.
+  private func files(of object: ObjectID) async throws -> [CaseFile] {
+    var files: [CaseFile] = []
+    for record in try await access.reader.records(of: object) {
+      guard record.files.allSatisfy({ $0.sealed != nil }) else {
+        throw PipelineError.objectUnreadable.rpcError
+      }
+      let view = try await CaseView(record, keys: user.keys)
+      files += try await compute {
+        record.files.filter { !view.hidden.contains($0.number) }.compactMap {
+          try? CaseFile(view: view, description: view.open($0))
+        }
+      }
+    }
+    return files
+  }
+
+  private func sendHeader(of opened: CaseFile, to call: HeadersCall) async throws {
+    let file = opened.description
     guard file.metadata.dicom != nil else { return }
     let limit = OpenedFile.maximumHeaderBytes
     let memory = try await user.filesInMemory.enter(
       sizeBytes: 2 * min(Int(file.metadata.fileBytes), limit), for: context.caller)
     defer { memory.leave() }
-    let header = try await file.header(from: access.source(of: file.id, in: object)).prefix(limit)
+    let header = try await file.header(from: access.reader.source(of: file, in: opened.view))
+      .prefix(limit)
     context.audit(files: [file.id.bytes])
     try await call.send(GetFileHeader(fileID: file.id.bytes, fileBytes: UInt64(header.count)))
     try await call.send(bulk: Array(header))
@@ -100,11 +122,17 @@ struct InstanceService {
       (1...Self.maximumFrames).contains(request.frameNumbers.count)
     else { throw RPCError(.invalidArgument, "name a file, and 1 to \(Self.maximumFrames) frames") }
     context.audit(files: [id.bytes])
-    let opened = try await FrameService(user: user).open(id, context)
+    let (opened, source) = try await user.openFrames.open(id, access)
     defer { opened.memory?.leave() }
+    let uids = opened.metadata.dicom.map { [$0.studyUid, $0.seriesUid, $0.instanceUid] }
+    guard request.uids.isEmpty || request.uids == uids else { throw CaseAccess.unavailable }
     for number in request.frameNumbers {
       let missing = RPCError(.noSuchFrame, "the file has no frame \(number)")
-      guard let (file, index) = try await opened.content.excerpt(ofFrame: Int(number) - 1),
+      var excerpt = try await source?.file(ofFrame: Int(number) - 1).map { ($0, 0) }
+      if source == nil, case .whole(let bytes) = opened.content {
+        excerpt = (bytes, Int(number) - 1)
+      }
+      guard let (file, index) = excerpt,
         let frames = try await compute(
           sizeBytes: file.count, { (try? DicomObject(file)).flatMap(Frames.init) }),
         let stored = frames.stored(index)

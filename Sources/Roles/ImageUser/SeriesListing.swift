@@ -16,6 +16,7 @@ struct SeriesListing {
   private var patients: Set<PatientID> = []
   private var studies: Set<StudyID> = []
   private var files: UInt64 = 0
+  private var omittedFiles: UInt64 = 0
 
   /// With one more item, a message still fits into a frame.
   private static let maximumReplyBytes = 256 << 10
@@ -38,7 +39,8 @@ struct SeriesListing {
     let subjects = try CatalogueView.subjects(request.ids)
     let access = CaseAccess(
       user: user, context: call.context, showsWithheld: request.filter?.consented != true,
-      maximumAgeMilliseconds: request.maximumAgeMilliseconds)
+      maximumAgeMilliseconds: request.maximumAgeMilliseconds, use: request.recent ? .glance : .exact
+    )
     let view = try await CatalogueView(current: access)
     var listing = SeriesListing(call: call, request: request, view: view)
     if request.ids.isEmpty {
@@ -49,6 +51,8 @@ struct SeriesListing {
     listing.reply.listed = SubjectCounts(
       patients: UInt64(listing.patients.count), studies: UInt64(listing.studies.count),
       series: UInt64(listing.numbers.count), files: listing.files)
+    listing.reply.asOfMilliseconds = access.asOfMilliseconds
+    listing.reply.omittedFiles = listing.omittedFiles
     try await call.send(listing.reply)
   }
 
@@ -89,7 +93,10 @@ struct SeriesListing {
     if let study = StudyID(entry.central?.studyID ?? []) { studies.insert(study) }
     try await add(.series(entry), naming: request.withFiles ? nil : entry.central)
     guard request.withFiles else { return }
-    for file in try await view.files(ofSeries: number) { try await add(.file(file), naming: file) }
+    let isNamed = !request.ids.isEmpty || request.filter?.names.isEmpty == false
+    let found = try await view.files(ofSeries: number, isBrief: !isNamed)
+    if view.access.isOffline { omittedFiles += entry.files - min(entry.files, UInt64(found.count)) }
+    for file in found { try await add(.file(file), naming: file) }
   }
 
   private mutating func add(_ item: ListedItem.Item, naming file: FileEntry?) async throws {
@@ -101,35 +108,5 @@ struct SeriesListing {
     reply.items.append(listed)
     replyBytes += listed.encodedByteCount
     if let file { call.context.audit(files: [file.fileID]) }
-  }
-}
-
-extension ImageUser {
-  /// The catalogue with all changes from before the call. Throws `CatalogueBehind`.
-  ///
-  /// - Parameter age: not 0: it may be this old.
-  func currentCatalogue(_ context: CallContext, maximumAgeMilliseconds age: UInt64 = 0) async throws
-    -> CatalogueIndex
-  {
-    let timeout = Duration.seconds(20)
-    var snapshot = await index.current(timeout: timeout)
-    if snapshot.problem.isEmpty, snapshot.isComplete { return snapshot.index }
-    if case let outage = await index.outage, !outage.isEmpty {
-      throw RPCError(.indexDatabaseFailed, outage)
-    }
-    // Wait for an election like any other read, or for a master whose state is young enough.
-    _ = try await reads.ask(maximumAgeMilliseconds: age, within: context) {
-      try await $0.unary(
-        MasterCloudMethods.listFiles, ListFilesRequest(limit: 1, maximumAgeMilliseconds: age),
-        CallOptions(within: context))
-    }
-    if age == 0 { snapshot = await index.current(timeout: timeout) }
-    guard snapshot.isComplete, age > 0 || snapshot.problem.isEmpty else {
-      throw RPCError(
-        .catalogueBehind,
-        "the catalogue is not up to date (\(snapshot.files) of \(snapshot.storedFiles) "
-          + "files): \(snapshot.problem)")
-    }
-    return snapshot.index
   }
 }

@@ -58,12 +58,15 @@ extension NodeDaemon {
       let queries = try await blocking {
         try KeptQueries(stateDirectory: settings.stateDirectory, keys: keys)
       }
+      let cache = await blocking {
+        CacheFolder(path: settings.stateDirectory + "/cache", capacityBytes: limits.cacheBytes)
+      }
       let user = ImageUser(
         identity: node.identity,
         certificateExpiresAtMilliseconds: {
           node.certificates.identity.expiresAtMilliseconds
         }, models: models, readers: readers, keys: keys, master: leader,
-        anyMaster: anyMaster, queries: queries, limits: limits,
+        anyMaster: anyMaster, queries: queries, cache: cache, limits: limits,
         indexPath: settings.stateDirectory + "/pictures.index", database: database,
         wordLists: wordLists,
         summaryLabels: summaryLabels,
@@ -86,7 +89,20 @@ private struct UserService: NodeService {
     user.start(on: workers)
   }
 
-  func collect(into metrics: inout MetricsPage) { readers.collect(into: &metrics) }
+  func stop() async {
+    _ = try? await user.link.run { try await user.sightings.send(to: user.master) }
+  }
+
+  func collect(into metrics: inout MetricsPage) {
+    readers.collect(into: &metrics)
+    let usage = user.cache.folder.usage
+    metrics.gauge("sfmedir_cache_bytes", "Size of the cache on disk.", UInt64(usage.bytes))
+    for (outcome, count) in [("hit", usage.hits), ("miss", usage.misses)] {
+      metrics.counter(
+        "sfmedir_cache_reads_total", "Entries that the cache had, or had to get.", count,
+        [("outcome", outcome)])
+    }
+  }
 
   func purge(through logIndex: UInt64) async throws -> [String] {
     try await user.purge(through: logIndex)
@@ -96,6 +112,7 @@ private struct UserService: NodeService {
 extension ImageUserLimits {
   fileprivate init(_ file: ConfigurationFile) throws(ConfigurationError) {
     self.init()
+    cacheBytes = try file.integer("cache_bytes", default: cacheBytes, in: 0...(1 << 40))
     wholeFileBytes = try file.integer(
       "whole_file_bytes", default: wholeFileBytes, in: (1 << 20)...(448 << 20))
   }

@@ -27,6 +27,8 @@ package actor ClusterState: ReplicatedStateMachine {
 
   private static let markInterval: UInt64 = 64
   private static let maximumMarks = 128
+  /// Signalled when objects have changed.
+  package nonisolated let news = Broadcast()
   private var index = SearchIndex()
   /// Changes when another state is installed, which ends the filling of the old index.
   private var indexGeneration = 0
@@ -157,6 +159,7 @@ package actor ClusterState: ReplicatedStateMachine {
         index.remove(try RecordRules.objectID(id))
         if let entry = try machine.objectTable.entry(id) { try addToIndex(entry) }
       }
+      if !applied.changed.isEmpty { news.signal() }
       return applied.outcome
     }
   }

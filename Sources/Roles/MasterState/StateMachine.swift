@@ -32,7 +32,7 @@ package struct StateMachine: StateTable {
     try requireSupport(of: level())
   }
 
-  var changeLog: ChangeLog { ChangeLog(database: database, keptChanges: keptChanges) }
+  package var changeLog: ChangeLog { ChangeLog(database: database, keptChanges: keptChanges) }
 
   // MARK: Applying entries
 

@@ -49,6 +49,8 @@ struct SiteClient: Sendable {
   let channels: SiteChannels.Pair
   let person: Identity
   let purpose: String?
+  /// Not 0: a reply had the own cases as of this time, because the masters do not answer.
+  let asOfMilliseconds = Locked<UInt64>(0)
 
   /// Long enough for a restart of a daemon, or an election.
   private static let patience = Duration.seconds(15)
@@ -111,13 +113,24 @@ struct SiteClient: Sendable {
       while let reply = try await call.receiveMessage() {
         all.items += reply.items
         all.next = reply.next
+
         all.counts = reply.counts
         all.listed = reply.listed
+        // A viewer must not take a part of a series for the whole.
+        if reply.omittedFiles > 0 { throw reply.outage }
+        asOfMilliseconds.withLock { $0 = max($0, reply.asOfMilliseconds) }
         guard all.items.count <= Self.maximumItems else {
           throw Problem(413, "The request covers more than \(Self.maximumItems) series or files.")
         }
       }
       return all
+    }
+  }
+
+  /// Throws if a list of this request was from before an outage, and so may lack a case.
+  func requireCurrent() throws(RPCError) {
+    if case let time = asOfMilliseconds.withLock({ $0 }), time > 0 {
+      throw ListSeriesReply(asOfMilliseconds: time).outage
     }
   }
 
@@ -164,7 +177,8 @@ struct SiteClient: Sendable {
     return try await Backoff(first: .milliseconds(100), longest: .seconds(1)).run(body) {
       guard let error = $0 as? RPCError, Instant.now < deadline else { return false }
       if [.queueFull, .overloaded, .tooManyCalls].contains(error.reason) { return true }
-      return error.code == .unavailable && error.reason != .notEnoughShadows
+      return error.code == .unavailable
+        && ![.notEnoughShadows, .mastersUnreachable].contains(error.reason)
     }
   }
 }

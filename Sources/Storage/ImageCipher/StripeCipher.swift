@@ -39,15 +39,17 @@ public struct StripeCipher: Sendable {
     stripe * Self.stripeBytes..<min(fileBytes, (stripe + 1) * Self.stripeBytes)
   }
 
-  public func seal(_ bytes: ArraySlice<UInt8>, stripe: Int, entropy: any Entropy) -> [UInt8] {
+  public func seal(
+    _ bytes: ArraySlice<UInt8>, stripe: Int, digest: [UInt8]? = nil, entropy: any Entropy
+  ) -> [UInt8] {
     precondition(bytes.count == fileRange(of: stripe).count, "\(bytes.count) bytes in \(stripe)")
-    return seal(packed: Packing.pack(bytes), stripe: stripe, entropy: entropy)
+    return seal(packed: Packing.pack(bytes), stripe: stripe, digest: digest, entropy: entropy)
   }
 
-  func seal(packed: [UInt8], stripe: Int, entropy: any Entropy) -> [UInt8] {
+  func seal(packed: [UInt8], stripe: Int, digest: [UInt8]? = nil, entropy: any Entropy) -> [UInt8] {
     QMS1.encrypt(
       plaintext: packed, key: key(of: stripe), width: 0, height: 0, channels: 0, bitsPerSample: 0,
-      entropy: entropy, cores: 1)
+      digest: digest, entropy: entropy, cores: 1)
   }
 
   public func open(_ sealed: [UInt8], stripe: Int) throws(ImageCipherError) -> [UInt8] {
@@ -78,8 +80,11 @@ public struct StripeCipher: Sendable {
   }
 
   /// Encrypts a whole file.
-  public func seal(_ file: [UInt8], entropy: any Entropy) -> [UInt8] {
-    let sealed = stripes.map { seal(file[fileRange(of: $0)], stripe: $0, entropy: entropy) }
+  /// - Parameter digest: the SHA-256 of the file. The nonces then need no digest of each stripe.
+  public func seal(_ file: [UInt8], digest: [UInt8]? = nil, entropy: any Entropy) -> [UInt8] {
+    let sealed = stripes.map {
+      seal(file[fileRange(of: $0)], stripe: $0, digest: digest, entropy: entropy)
+    }
     var image = table(of: sealed.map(\.count))
     image.reserveCapacity(sealed.reduce(image.count) { $0 + $1.count })
     for stripe in sealed { image += stripe }

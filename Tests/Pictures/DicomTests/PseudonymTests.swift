@@ -82,15 +82,16 @@ import Testing
     #expect(try !checked(slice()).summary.isHead)
   }
 
-  @Test func aWrongRemainderIsRefused() throws {
-    let result = try pseudonymiser.pseudonymise(slice())
-    let steps = Deflate.expand(result.remainder[33...], limit: 1 << 16).bytes
+  @Test func aWrongRemainderDoesNotGiveTheOriginal() throws {
+    let original = slice()
+    let result = try pseudonymiser.pseudonymise(original)
+    let steps = Deflate.expand(result.remainder[1...], limit: 1 << 16).bytes
     for index in 0..<25 {
       for byte: UInt8 in [0x7F, 0xFF] {
         var wrong = steps
         wrong[index] ^= byte
-        let remainder = Array(result.remainder[..<33]) + Deflate.compress(wrong)
-        #expect(Remainder.apply(remainder, to: result.file) == nil)
+        let remainder = Array(result.remainder[..<1]) + Deflate.compress(wrong)
+        #expect(Remainder.apply(remainder, to: result.file) != original)
       }
     }
   }

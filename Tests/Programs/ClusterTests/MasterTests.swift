@@ -46,7 +46,8 @@ extension InspectionTests {
       // In the other order, the remaining master could be elected in between.
       try await cluster.kill("witness-1")
       try await cluster.kill(leading)
-      #expect(try await cluster.run(["ls", "--all", "--timeout", "3"]).status != 0)
+      let old = try await cluster.run(["ls", "--all"])
+      #expect(old.status == 0 && old.lines.last?["as_of_milliseconds"] != nil, "\(old.errors)")
       let listed = try await cluster.run(["ls", "--all", "--max-age", "600"])
       #expect(listed.status == 0, "\(left): \(listed.errors)")
       #expect(listed.lines.filter { $0["type"]?.text == "image" }.count == ids.count)

@@ -44,6 +44,8 @@ final class TestCluster: Sendable {
     if !options.contains(Self.withWeb) { arguments.append("--no-web") }
     self.arguments = arguments
     try Runtime.disk.createDirectories(directory.path("dev/config"), mode: 0o755)
+    // A fetch must prove that the slaves have the file.
+    try directory.write("dev/config/mu.add.toml", text: "cache_bytes = 0\n")
     for role in ["mcs", "witness"] {
       try directory.write("dev/config/\(role).add.toml", text: Self.electionTimeout)
     }

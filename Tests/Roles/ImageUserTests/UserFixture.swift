@@ -42,6 +42,8 @@ final class UserFixture: Sendable {
     self.network = try network ?? TestNetwork()
     var limits = ImageUserLimits()
     limits.wholeFileBytes = 4 << 20
+    // Most tests falsify or count what the master sends.
+    limits.cacheBytes = 0
     // The results of a test must not depend on the speed of the machine.
     limits.catchUpTimeout = Wait.standardLimit
     change(&limits)
@@ -55,6 +57,7 @@ final class UserFixture: Sendable {
         over: [try self.network.masterChannel(as: .imageUser, node)],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
       queries: try KeptQueries(stateDirectory: self.folder.path, keys: source),
+      cache: CacheFolder(path: self.folder.path + "/cache", capacityBytes: limits.cacheBytes),
       limits: limits, indexPath: indexPath,
       database: indexPath == nil ? Self.database(site: self.folder.path) : nil,
       pageURL: "https://cases.example",

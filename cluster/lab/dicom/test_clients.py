@@ -101,11 +101,12 @@ def test_metadata_costs_no_more_than_in_orthanc(sites, orthanc, files, options):
     url = "studies/{}/series/{}/metadata".format(*web.uids(pydicom.dcmread(files[0])))
     client, meters = web.http(*sites.home), [Meter(nodes(sites.cluster)), Meter({"orthanc": pid})]
     works = [lambda: len(client.get(url).json()), lambda: len(peer.get(f"dicom-web/{url}").json())]
-    assert [work() for work in works] == [len(files), stored]
+    # Only the first request reads the slaves.
     before = _slave_bytes(sites)
+    assert [work() for work in works] == [len(files), stored]
     rounds = [[sum(meter.by_role(work, 1).values()) for meter, work in zip(meters, works)]
               for _ in range(5)]
-    read, size = (_slave_bytes(sites) - before) / 5, sum(file.stat().st_size for file in files)
+    read, size = _slave_bytes(sites) - before, sum(file.stat().st_size for file in files)
     ours, theirs = map(statistics.median, zip(*rounds))
     print(f"  metadata of {len(files)} slices: {ours:.0f} ms of processor time, Orthanc"
           f" {theirs:.0f} ms; the slaves have read {read / 1e6:.2f} MB for {size / 1e6:.0f} MB")

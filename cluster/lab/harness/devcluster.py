@@ -41,6 +41,14 @@ class DevCluster:
     def __exit__(self, *_):
         self.dev("down", "--wipe", check=False)
 
+    def without_cache(self):
+        """Makes each fetch read the slaves. Call it before the start."""
+        (self.folder / "config").mkdir(parents=True, exist_ok=True)
+        file = self.folder / "config/mu.add.toml"
+        if "cache_bytes" not in (text := file.read_text() if file.exists() else ""):
+            file.write_text("cache_bytes = 0\n" + text)
+        return self
+
     def up(self, **options):
         return self.dev("up", *self._options, **options)
 

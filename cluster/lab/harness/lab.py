@@ -18,9 +18,10 @@ START_SECONDS = 300
 class Lab(contextlib.ExitStack):
     """Starts clusters and other servers below the folder `root`, and ends them when it closes."""
 
-    def __init__(self, root):
+    def __init__(self, root, caches=True):
         super().__init__()
         self.root = root
+        self._caches = caches
 
     def folder(self):
         """Returns a new, empty folder."""
@@ -35,6 +36,8 @@ class Lab(contextlib.ExitStack):
         for role, text in tables.items():
             (cluster.folder / "config").mkdir(parents=True, exist_ok=True)
             (cluster.folder / f"config/{role}.add.toml").write_text(text)
+        if not self._caches:
+            cluster.without_cache()
         self.callback(cluster.dev, "down", check=False)
         cluster.up()
         return cluster

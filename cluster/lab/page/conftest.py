@@ -1,18 +1,6 @@
-import os
-from pathlib import Path
-
 import pytest
 
 from cluster.lab.page.hospital import Hospital
-
-
-@pytest.fixture(scope="session")
-def encoder():
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    file = cache / "sfmedir/encoder.safetensors"
-    if not file.exists():
-        pytest.skip("needs the encoder: 'make demo' fetches it")
-    return file
 
 
 @pytest.fixture(scope="session")

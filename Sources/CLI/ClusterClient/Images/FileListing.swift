@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Messages
 import RPC
 
@@ -21,10 +22,14 @@ extension Remote {
 
   /// Lists series through a user's daemon.
   ///
-  /// - Parameter wholeSeries: the id of a file also selects the other files of its series.
+  /// - Parameters:
+  ///   - wholeSeries: the id of a file also selects the other files of its series.
+  ///   - ifOld: gets the last message if the masters do not answer. By default that is an error.
   /// - Returns: whether the limit has cut the list.
   @discardableResult package func listSeries(
-    _ request: ListSeriesRequest, wholeSeries: Bool = false, _ handle: (ListedItem.Item) -> Void
+    _ request: ListSeriesRequest, wholeSeries: Bool = false,
+    ifOld: (ListSeriesReply) throws -> Void = { throw $0.outage },
+    _ handle: (ListedItem.Item) -> Void
   ) async throws -> Bool {
     let named = Set(wholeSeries ? [] : request.ids)
     // A complete list of a large archive takes minutes.
@@ -35,6 +40,7 @@ extension Remote {
       var hasMore = false
       while let reply = try await call.receiveMessage() {
         hasMore = reply.next != 0
+        if reply.asOfMilliseconds > 0 { try ifOld(reply) }
         for item in reply.items.compactMap(\.item) {
           // A file whose record does not open has no series, and must be reported.
           if case .file(let file) = item, !named.isEmpty, !file.seriesID.isEmpty,

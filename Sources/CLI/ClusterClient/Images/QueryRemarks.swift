@@ -62,6 +62,9 @@ package enum QueryRemarks {
           + "descriptors cannot be decrypted"
       )
     }
+    if summary.asOfMilliseconds > 0 {
+      lines.append(MasterLink.warning(asOf: summary.asOfMilliseconds))
+    }
     if !summary.problem.isEmpty {
       lines.append("recently stored files may be missing: \(printable(summary.problem))")
     }

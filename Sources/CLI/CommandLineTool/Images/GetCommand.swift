@@ -1,6 +1,7 @@
 import ArgumentParser
 import Base
 import ClusterClient
+import ImagePipeline
 import Messages
 import RPC
 import Terminal
@@ -62,7 +63,7 @@ struct GetCommand: ClusterCommand {
     var only: Subject?
     if !isFolder, named.count == 1, case .id(let id) = named[0].target.name { only = Subject(id) }
     if case .file(let id) = only { return try await write(id.bytes, from: user, output) }
-    let files = try await files(of: named, at: user)
+    let files = try await files(of: named, at: user, output)
     if files.count == 1, only?.level == .series || path == "-" {
       return try await write(files[0].fileID, from: user, output)
     }
@@ -74,7 +75,15 @@ struct GetCommand: ClusterCommand {
     return try await write(files, from: user, output)
   }
 
-  private func files(of targets: [Targets.Named], at user: Remote) async throws -> [FileEntry] {
+  private func files(of targets: [Targets.Named], at user: Remote, _ output: Output) async throws
+    -> [FileEntry]
+  {
+    var outage: RPCError?
+    func accept(_ old: ListSeriesReply) throws {
+      if old.omittedFiles > 0 { throw old.outage }
+      outage = old.outage
+      output.remark(MasterLink.warning(asOf: old.asOfMilliseconds))
+    }
     var files: [FileEntry] = []
     for named in targets {
       var request = ListSeriesRequest(withFiles: true, maximumAgeMilliseconds: age.milliseconds)
@@ -84,7 +93,10 @@ struct GetCommand: ClusterCommand {
       default: request.filter = SeriesFilter(names: [named.text])
       }
       let before = files.count
-      try await user.listSeries(request) { if case .file(let file) = $0 { files.append(file) } }
+      try await user.listSeries(request, ifOld: accept) {
+        if case .file(let file) = $0 { files.append(file) }
+      }
+      if files.count == before, let outage { throw outage }
       guard files.count > before else { throw CommandFailure.unknown(named.text) }
     }
     var seen: Set<[UInt8]> = []
@@ -97,6 +109,9 @@ struct GetCommand: ClusterCommand {
       let request = GetFileRequest(fileID: id, maximumAgeMilliseconds: age.milliseconds)
       let header = try await user.download(
         request, to: path == "-" ? .standardOutput : .file(path, replacing: force))
+      if header.asOfMilliseconds > 0 {
+        output.remark(MasterLink.warning(asOf: header.asOfMilliseconds))
+      }
       output.emit(
         Self.line(of: FileEntry(fileID: id, site: header.site, metadata: header.metadata), at: path)
       )

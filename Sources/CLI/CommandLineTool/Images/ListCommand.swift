@@ -36,7 +36,8 @@ struct ListCommand: ClusterCommand {
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
       cannot be decrypted; places (labels with a frame or a box), dicom, pseudonymised, \
       stays_at_site, damage and no_case if they apply; at last one {"type":"summary"} with \
-      patients, studies, series, images (the number of files), bytes.
+      patients, studies, series, images (the number of files), bytes, and while the masters do \
+      not answer as_of_milliseconds and omitted_images.
 
       Exit codes: 0, also if no filter matches; 1 some records cannot be read; 66 an id is unknown.
       """)
@@ -71,6 +72,9 @@ struct ListCommand: ClusterCommand {
     var furtherFiles: UInt64 = 0
     var bytes: UInt64 = 0
     var hasMore = false
+    /// As in `ListSeriesReply`.
+    var asOfMilliseconds: UInt64 = 0
+    var omittedFiles: UInt64 = 0
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -90,6 +94,15 @@ struct ListCommand: ClusterCommand {
       "type": "summary", "images": JSONValue(counts.files), "bytes": JSONValue(listed.bytes),
     ]
     counts.add(to: &summary)
+    if listed.asOfMilliseconds > 0 {
+      summary["as_of_milliseconds"] = JSONValue(listed.asOfMilliseconds)
+      summary["omitted_images"] = JSONValue(listed.omittedFiles)
+      let omitted =
+        "; \(Units.count(listed.omittedFiles, "file")) outside the cache cannot be listed"
+      output.remark(
+        MasterLink.warning(asOf: listed.asOfMilliseconds) + (listed.omittedFiles > 0 ? omitted : "")
+      )
+    }
     output.emit(summary)
     if !listed.files.isEmpty {
       output.print(Self.table(listed.files, fullIDs: fullIds))
@@ -108,6 +121,9 @@ struct ListCommand: ClusterCommand {
     if listed.hasMore { output.remark("there are more series; add filters, or --all") }
     let status = Self.reportProblems(of: listed.unreadable, output)
     if !removed, let unknown = named.first(where: { !listed.subjects.contains($0) }) {
+      if listed.asOfMilliseconds > 0 {
+        throw ListSeriesReply(asOfMilliseconds: listed.asOfMilliseconds).outage
+      }
       throw CommandFailure.unknown(unknown.hex)
     }
     return status
@@ -137,13 +153,16 @@ struct ListCommand: ClusterCommand {
       withFiles: files || outputOptions.json || ids.contains { Subject($0)?.level == .file },
       maximumAgeMilliseconds: age.milliseconds, ids: ids)
     var listed = Listed()
-    let hasMore = try await user.listSeries(request) { item in
+    var old = ListSeriesReply()
+    let hasMore = try await user.listSeries(request, ifOld: { old = $0 }) { item in
       switch item {
       case .file(let file): add(file, to: &listed, output)
       case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
       }
     }
     listed.hasMore = hasMore
+    listed.asOfMilliseconds = old.asOfMilliseconds
+    listed.omittedFiles = old.omittedFiles
     return listed
   }
 

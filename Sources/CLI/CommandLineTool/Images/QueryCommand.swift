@@ -58,8 +58,8 @@ struct QueryCommand: ClusterCommand {
       then one \
       {"type":"summary"} with results, problems, remarks, own_kind, encoder, head, by_descriptors, \
       ranked_images, stored_images, images_to_recode, images_to_embed, unreadable_pictures, \
-      index_problem, montage, seconds. With --open only one line {"type":"page"} with link, \
-      valid_seconds.
+      index_problem, montage, seconds, and during an outage as_of_milliseconds. With --open only \
+      one line {"type":"page"} with link, valid_seconds.
 
       Exit codes: 0; 1 some originals are missing; 65 the query is no picture.
       """)
@@ -250,6 +250,9 @@ struct QueryCommand: ClusterCommand {
       "problems": JSONValue(problems.count), "seconds": JSONValue(seconds),
       "remarks": .array(querySummary.remarks.map { .string($0.key) }),
     ]
+    if querySummary.asOfMilliseconds > 0 {
+      summary["as_of_milliseconds"] = JSONValue(querySummary.asOfMilliseconds)
+    }
     summary["images_to_recode"] = JSONValue(querySummary.filesToRecode)
     if !querySummary.byCode {
       summary["own_kind"] = .string(querySummary.ownKind?.kind ?? "")

@@ -67,7 +67,9 @@ public struct ObjectSealer: Sendable {
       let stripes = StripeCipher(
         key: objectKeys.contentKey(number: number, salt: file.salt), fileBytes: prepared.bytes.count
       )
-      contents.append(stripes.seal(prepared.bytes, entropy: entropy))
+      let shared = prepared.description.shared
+      let digest = shared.attachedBytes == 0 ? shared.fileDigest : nil
+      contents.append(stripes.seal(prepared.bytes, digest: digest, entropy: entropy))
     }
     record.partBytes = (descriptions + contents).map { UInt64($0.count) }
     if let spooled { record.partBytes.append(UInt64(spooled.file.sealedBytes)) }

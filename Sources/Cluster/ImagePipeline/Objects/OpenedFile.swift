@@ -15,7 +15,8 @@ public final class OpenedFile: Sendable {
   /// The file in the shadows up to its pixels, if the description has that.
   private let storedHeader: [UInt8]
   private let keys: ObjectKeys
-  private let number: UInt32
+  /// The place of the file in its object.
+  public let number: UInt32
   private let salt: [UInt8]
 
   public static let maximumHeaderBytes = 32 << 20
@@ -55,6 +56,11 @@ public final class OpenedFile: Sendable {
     StripeCipher(key: keys.contentKey(number: number, salt: salt), fileBytes: contentBytes)
   }
 
+  /// Seals what a cache keeps of the file. The erasure of its salt destroys this key too.
+  public var cacheKey: SecretBytes {
+    (keys.own ?? keys.shared).derived(for: "SFMedIR/cache/1 \(number) \(salt.hex)")
+  }
+
   /// Whether its salt proves its digest. Only such a file may be written anew.
   public var isBoundToSalt: Bool { identity?.saltSeed.isEmpty == false && identity?.salt == salt }
 
@@ -75,9 +81,12 @@ public final class OpenedFile: Sendable {
 
   /// Decrypts the file, or prepares to read a large one in parts.
   ///
-  /// - Parameter sealed: the encrypted content, if it has come with the record.
+  /// - Parameters:
+  ///   - sealed: the encrypted content, if it has come with the record.
+  ///   - isVerified: these encrypted bytes have given the right digest before.
   public func content(
-    sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int
+    sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int,
+    isVerified: Bool = false
   ) async throws -> PlainFile {
     let stored = try stored(at: source)
     guard !isLarge(for: wholeFileBytes) else {
@@ -88,22 +97,34 @@ public final class OpenedFile: Sendable {
     // The size of the file does not bound the work on a remainder.
     return .whole(
       try await compute(sizeBytes: description.needsRemainder ? .max : contentBytes) {
-        try self.decrypt(bytes)
+        try self.decrypt(bytes, verifying: isVerified ? .nothing : .result)
       })
   }
 
   /// Returns the file that the metadata describe. This takes time in proportion to its size, so do
   /// not call it on an event loop.
   public func decrypt(_ sealed: [UInt8]) throws(PipelineError) -> [UInt8] {
+    try decrypt(sealed, verifying: .bothForms)
+  }
+
+  /// The digests that a decryption compares. The seals are always verified.
+  private enum Digests { case nothing, result, bothForms }
+
+  private func decrypt(_ sealed: [UInt8], verifying digests: Digests) throws(PipelineError)
+    -> [UInt8]
+  {
     var file = try storedContent(sealed)
     let attached = Array(file.suffix(Int(description.shared.attachedBytes)))
     if !attached.isEmpty { file.removeLast(attached.count) }
-    guard sha256(file) == description.shared.fileDigest else { throw .digestMismatch }
+    let hashesShared = digests == .bothForms || digests == .result && !description.needsRemainder
+    guard !hashesShared || sha256(file) == description.shared.fileDigest else {
+      throw .digestMismatch
+    }
     guard description.needsRemainder else { return file }
     let stated = description.remainder
     let remainder = try AttachedRemainder(key: stated)?.open(attached) ?? stated
     guard let original = Remainder.apply(remainder, to: file),
-      sha256(original) == metadata.fileDigest
+      digests == .nothing || sha256(original) == metadata.fileDigest
     else { throw .malformedRecord("its remainder does not give the original file") }
     return original
   }

@@ -16,21 +16,6 @@ public enum PlainFile: Sendable {
     }
   }
 
-  /// A DICOM file that has this frame, and its index there. Nil if a large file lacks it.
-  public func excerpt(ofFrame index: Int) async throws -> (file: [UInt8], index: Int)? {
-    switch self {
-    case .whole(let bytes): return (bytes, index)
-    case .large(let file):
-      guard
-        let excerpt = try await file.withFrames({
-          try await $0.excerpt(ofFrame: index, read: file.bytes)
-        }) ?? nil,
-        let object = try? DicomObject(excerpt).withOneFrame
-      else { return nil }
-      return (object.dataSet.file(transferSyntax: object.transferSyntax), 0)
-    }
-  }
-
   /// The digest of a large file is verified only before its last piece.
   public func forEachPiece(_ take: ([UInt8]) async throws -> Void) async throws {
     switch self {
@@ -47,9 +32,7 @@ extension ReaderPool {
     switch file {
     case .whole(let bytes): try await read(bytes, job, for: caller, inBackground: inBackground)
     case .large(let file):
-      try await file.reading(job) {
-        try await read($0, $1, for: caller, inBackground: inBackground)
-      }
+      try await read(file.frames, job, for: caller, inBackground: inBackground)
     }
   }
 }
@@ -61,8 +44,8 @@ public typealias SealedSource = @Sendable (Range<Int>) -> BulkReader
 public struct LargeFile: Sendable {
   /// Where its stripes and frames are. Keeping it saves reading that again.
   public struct Outline: Sendable {
-    fileprivate var offsets: [Int] = []
-    fileprivate var frames: FrameLocator??
+    fileprivate let offsets = Locked<[Int]>([])
+    fileprivate let frames = Locked<FrameLocator??>(nil)
   }
 
   /// What a daemon counts for the work on such a file.
@@ -74,7 +57,9 @@ public struct LargeFile: Sendable {
   /// The SHA-256 of the file.
   let digest: [UInt8]
   let source: SealedSource
-  public let outline = Locked(Outline())
+  public var outline = Outline()
+  /// Called if the bytes of the source do not open.
+  public var onDamage: @Sendable () -> Void = {}
   /// The newest last.
   private let recent = Locked<[(number: Int, bytes: [UInt8])]>([])
 
@@ -96,32 +81,8 @@ public struct LargeFile: Sendable {
     }
   }
 
-  /// Sends the reader one frame at a time.
-  func reading(_ job: ReadJob, by read: ([UInt8], ReadJob) async throws -> Reading) async throws
-    -> Reading
-  {
-    try await withFrames { frames in
-      try await Reading(of: job, frameCount: frames.frameCount) { frame, job in
-        guard let excerpt = try await frames.excerpt(ofFrame: frame, read: bytes) else {
-          return Reading(.damaged("frame \(frame + 1) is missing or too large"))
-        }
-        return try await read(excerpt, job)
-      }
-    } ?? Reading(.noPicture("a file of this size is searched only if it has complete DICOM frames"))
-  }
-
-  /// Nil if the file has no frames that can be read one by one.
-  fileprivate func withFrames<Value>(_ body: (inout FrameLocator) async throws -> Value)
-    async throws -> Value?
-  {
-    var known = outline.withLock { $0.frames }
-    if known == nil {
-      known = .some(try await FrameLocator(fileBytes: cipher.fileBytes, read: bytes))
-    }
-    defer { outline.withLock { $0.frames = known } }
-    guard var frames = known ?? nil else { return nil }
-    defer { known = frames }
-    return try await body(&frames)
+  public var frames: FrameSource {
+    FrameSource(fileBytes: cipher.fileBytes, locator: outline.frames, read: bytes)
   }
 
   /// - Parameter range: within the file.
@@ -154,8 +115,10 @@ public struct LargeFile: Sendable {
     let reader = source(offsets[stripes.lowerBound]..<offsets[stripes.upperBound])
     for number in stripes {
       let sealed = try await reader.next(offsets[number + 1] - offsets[number])
-      let bytes = try await compute { [cipher] in
+      let bytes = try await compute { [cipher, onDamage] in
         do throws(ImageCipherError) { return try cipher.open(sealed, stripe: number) } catch {
+          onDamage()
+
           throw PipelineError(error)
         }
       }
@@ -164,14 +127,17 @@ public struct LargeFile: Sendable {
   }
 
   private func offsets() async throws -> [Int] {
-    if case let known = outline.withLock({ $0.offsets }), !known.isEmpty { return known }
+    if case let known = outline.offsets.withLock({ $0 }), !known.isEmpty { return known }
     guard cipher.tableBytes < sealedBytes else { throw PipelineError(.wrongTable) }
     let table = try await source(0..<cipher.tableBytes).next(cipher.tableBytes)
     do throws(ImageCipherError) {
       let offsets = try cipher.offsets(table: table, sealedBytes: sealedBytes)
-      outline.withLock { $0.offsets = offsets }
+      outline.offsets.withLock { $0 = offsets }
       return offsets
-    } catch { throw PipelineError(error) }
+    } catch {
+      onDamage()
+      throw PipelineError(error)
+    }
   }
 }
 

@@ -514,10 +514,18 @@ struct  Sfmedir__V1__StreamChangesRequest
    * Not 0: any master may answer, if its state is at most this old.
    */
   uint64_t maximum_age_milliseconds;
+  /*
+   * For a cache: one message without records. If it starts again, any object may have changed.
+   */
+  protobuf_c_boolean ids_only;
+  /*
+   * With ids_only: the master waits up to 2 s for a change.
+   */
+  protobuf_c_boolean waits;
 };
 #define SFMEDIR__V1__STREAM_CHANGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stream_changes_request__descriptor) \
-    , NULL, 0 }
+    , NULL, 0, 0, 0 }
 
 
 /*
@@ -587,10 +595,14 @@ struct  Sfmedir__V1__ReportResultsRequest
    */
   size_t n_file_ids;
   ProtobufCBinaryData *file_ids;
+  /*
+   * The reader has got them from the daemon's cache. Otherwise it has seen only their metadata.
+   */
+  protobuf_c_boolean from_cache;
 };
 #define SFMEDIR__V1__REPORT_RESULTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_results_request__descriptor) \
-    , 0,NULL }
+    , 0,NULL, 0 }
 
 
 struct  Sfmedir__V1__DescribedRegions

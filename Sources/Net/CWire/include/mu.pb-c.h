@@ -252,10 +252,14 @@ struct  Sfmedir__V1__ListSeriesRequest
    */
   size_t n_ids;
   ProtobufCBinaryData *ids;
+  /*
+   * The daemon need not ask the masters if they have reported their changes within the last 5 s.
+   */
+  protobuf_c_boolean recent;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0 }
 
 
 typedef enum {
@@ -296,10 +300,18 @@ struct  Sfmedir__V1__ListSeriesReply
    * Only in the last message: all that the listed series cover.
    */
   Sfmedir__V1__SubjectCounts *listed;
+  /*
+   * Not 0: the masters do not answer, and the list has the site's own cases as of this time.
+   */
+  uint64_t as_of_milliseconds;
+  /*
+   * The files that such a list lacks, because the cache does not have their descriptions.
+   */
+  uint64_t omitted_files;
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0, NULL, NULL }
+    , 0,NULL, 0, NULL, NULL, 0, 0 }
 
 
 /*
@@ -479,10 +491,14 @@ struct  Sfmedir__V1__QuerySummary
    * The files with the codes of another model than the user's. The search may have missed them.
    */
   uint64_t files_to_recode;
+  /*
+   * As in ListSeriesReply.
+   */
+  uint64_t as_of_milliseconds;
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
-    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0 }
+    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0 }
 
 
 typedef enum {
@@ -578,10 +594,14 @@ struct  Sfmedir__V1__GetFileRequest
    * Convert DICOM files to Explicit VR Little Endian. The metadata then have their new size and digest.
    */
   protobuf_c_boolean uncompressed;
+  /*
+   * As in ListSeriesRequest. The daemon also refuses withheld patients, and reads ahead.
+   */
+  protobuf_c_boolean recent;
 };
 #define SFMEDIR__V1__GET_FILE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_request__descriptor) \
-    , {0,NULL}, 0, 0,NULL, 0 }
+    , {0,NULL}, 0, 0,NULL, 0, 0 }
 
 
 struct  Sfmedir__V1__GetHeadersRequest
@@ -615,10 +635,15 @@ struct  Sfmedir__V1__GetPixelsRequest
    * False: compressed frames stay as they are.
    */
   protobuf_c_boolean uncompressed;
+  /*
+   * Not empty: the file must have these UIDs of study, series and instance.
+   */
+  size_t n_uids;
+  char **uids;
 };
 #define SFMEDIR__V1__GET_PIXELS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_pixels_request__descriptor) \
-    , {0,NULL}, 0,NULL, 0 }
+    , {0,NULL}, 0,NULL, 0, 0,NULL }
 
 
 /*
@@ -642,10 +667,14 @@ struct  Sfmedir__V1__GetFileHeader
   char *site;
   Sfmedir__V1__FileMetadata *metadata;
   uint64_t file_bytes;
+  /*
+   * As in ListSeriesReply.
+   */
+  uint64_t as_of_milliseconds;
 };
 #define SFMEDIR__V1__GET_FILE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_header__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0 }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0 }
 
 
 /*

@@ -455,19 +455,26 @@ public struct ChangePosition: WireMessage, Equatable {
 public struct StreamChangesRequest: WireMessage, Equatable {
   public var position: ChangePosition?
   public var maximumAgeMilliseconds: UInt64 = 0
+  public var idsOnly: Bool = false
+  public var waits: Bool = false
 
   public init() {}
   public init(
-    position: ChangePosition? = nil, maximumAgeMilliseconds: UInt64 = 0
+    position: ChangePosition? = nil, maximumAgeMilliseconds: UInt64 = 0, idsOnly: Bool = false,
+    waits: Bool = false
   ) {
     self.position = position
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
+    self.idsOnly = idsOnly
+    self.waits = waits
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StreamChangesRequest>) { sfmedir__v1__stream_changes_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__StreamChangesRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&position, &c.position)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
+    try a.copy(&idsOnly, &c.ids_only)
+    try a.copy(&waits, &c.waits)
   }
 }
 
@@ -537,17 +544,20 @@ public struct FetchRegionsRequest: WireMessage, Equatable {
 
 public struct ReportResultsRequest: WireMessage, Equatable {
   public var fileIDs: [[UInt8]] = []
+  public var fromCache: Bool = false
 
   public init() {}
   public init(
-    fileIDs: [[UInt8]] = []
+    fileIDs: [[UInt8]] = [], fromCache: Bool = false
   ) {
     self.fileIDs = fileIDs
+    self.fromCache = fromCache
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportResultsRequest>) { sfmedir__v1__report_results_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ReportResultsRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&fileIDs, &c.file_ids, &c.n_file_ids)
+    try a.copy(&fromCache, &c.from_cache)
   }
 }
 

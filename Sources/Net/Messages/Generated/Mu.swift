@@ -180,12 +180,13 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var after: UInt64 = 0
   public var withCounts: Bool = false
   public var ids: [[UInt8]] = []
+  public var recent: Bool = false
 
   public init() {}
   public init(
     filter: SeriesFilter? = nil, limit: UInt32 = 0, withFiles: Bool = false,
     maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
-    ids: [[UInt8]] = []
+    ids: [[UInt8]] = [], recent: Bool = false
   ) {
     self.filter = filter
     self.limit = limit
@@ -194,6 +195,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.after = after
     self.withCounts = withCounts
     self.ids = ids
+    self.recent = recent
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -205,6 +207,7 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&after, &c.after)
     try a.copy(&withCounts, &c.with_counts)
     try a.copy(&ids, &c.ids, &c.n_ids)
+    try a.copy(&recent, &c.recent)
   }
 }
 
@@ -250,16 +253,20 @@ public struct ListSeriesReply: WireMessage, Equatable {
   public var next: UInt64 = 0
   public var counts: FilterCounts?
   public var listed: SubjectCounts?
+  public var asOfMilliseconds: UInt64 = 0
+  public var omittedFiles: UInt64 = 0
 
   public init() {}
   public init(
     items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil,
-    listed: SubjectCounts? = nil
+    listed: SubjectCounts? = nil, asOfMilliseconds: UInt64 = 0, omittedFiles: UInt64 = 0
   ) {
     self.items = items
     self.next = next
     self.counts = counts
     self.listed = listed
+    self.asOfMilliseconds = asOfMilliseconds
+    self.omittedFiles = omittedFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
@@ -268,6 +275,8 @@ public struct ListSeriesReply: WireMessage, Equatable {
     try a.copy(&next, &c.next)
     try a.copy(&counts, &c.counts)
     try a.copy(&listed, &c.listed)
+    try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
+    try a.copy(&omittedFiles, &c.omitted_files)
   }
 }
 
@@ -425,6 +434,7 @@ public struct QuerySummary: WireMessage, Equatable {
   public var encoder: String = ""
   public var fileID: [UInt8] = []
   public var filesToRecode: UInt64 = 0
+  public var asOfMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
@@ -432,7 +442,7 @@ public struct QuerySummary: WireMessage, Equatable {
     filesToEmbed: UInt64 = 0, rankedFiles: UInt64 = 0, storedFiles: UInt64 = 0,
     unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
     query: FileMetadata? = nil, preview: Preview? = nil, encoder: String = "", fileID: [UInt8] = [],
-    filesToRecode: UInt64 = 0
+    filesToRecode: UInt64 = 0, asOfMilliseconds: UInt64 = 0
   ) {
     self.byCode = byCode
     self.remarks = remarks
@@ -448,6 +458,7 @@ public struct QuerySummary: WireMessage, Equatable {
     self.encoder = encoder
     self.fileID = fileID
     self.filesToRecode = filesToRecode
+    self.asOfMilliseconds = asOfMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QuerySummary>) { sfmedir__v1__query_summary__init(c) }
@@ -466,6 +477,7 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&encoder, &c.encoder)
     try a.copy(&fileID, &c.file_id)
     try a.copy(&filesToRecode, &c.files_to_recode)
+    try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
   }
 }
 
@@ -597,16 +609,18 @@ public struct GetFileRequest: WireMessage, Equatable {
   public var maximumAgeMilliseconds: UInt64 = 0
   public var furtherIDs: [[UInt8]] = []
   public var uncompressed: Bool = false
+  public var recent: Bool = false
 
   public init() {}
   public init(
     fileID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = [],
-    uncompressed: Bool = false
+    uncompressed: Bool = false, recent: Bool = false
   ) {
     self.fileID = fileID
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.furtherIDs = furtherIDs
     self.uncompressed = uncompressed
+    self.recent = recent
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFileRequest>) { sfmedir__v1__get_file_request__init(c) }
@@ -615,6 +629,7 @@ public struct GetFileRequest: WireMessage, Equatable {
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&furtherIDs, &c.further_ids, &c.n_further_ids)
     try a.copy(&uncompressed, &c.uncompressed)
+    try a.copy(&recent, &c.recent)
   }
 }
 
@@ -641,14 +656,17 @@ public struct GetPixelsRequest: WireMessage, Equatable {
   public var fileID: [UInt8] = []
   public var frameNumbers: [UInt32] = []
   public var uncompressed: Bool = false
+  public var uids: [String] = []
 
   public init() {}
   public init(
-    fileID: [UInt8] = [], frameNumbers: [UInt32] = [], uncompressed: Bool = false
+    fileID: [UInt8] = [], frameNumbers: [UInt32] = [], uncompressed: Bool = false,
+    uids: [String] = []
   ) {
     self.fileID = fileID
     self.frameNumbers = frameNumbers
     self.uncompressed = uncompressed
+    self.uids = uids
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetPixelsRequest>) { sfmedir__v1__get_pixels_request__init(c) }
@@ -656,6 +674,7 @@ public struct GetPixelsRequest: WireMessage, Equatable {
     try a.copy(&fileID, &c.file_id)
     try a.copy(&frameNumbers, &c.frame_numbers, &c.n_frame_numbers)
     try a.copy(&uncompressed, &c.uncompressed)
+    try a.copy(&uids, &c.uids, &c.n_uids)
   }
 }
 
@@ -683,15 +702,18 @@ public struct GetFileHeader: WireMessage, Equatable {
   public var site: String = ""
   public var metadata: FileMetadata?
   public var fileBytes: UInt64 = 0
+  public var asOfMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    fileID: [UInt8] = [], site: String = "", metadata: FileMetadata? = nil, fileBytes: UInt64 = 0
+    fileID: [UInt8] = [], site: String = "", metadata: FileMetadata? = nil, fileBytes: UInt64 = 0,
+    asOfMilliseconds: UInt64 = 0
   ) {
     self.fileID = fileID
     self.site = site
     self.metadata = metadata
     self.fileBytes = fileBytes
+    self.asOfMilliseconds = asOfMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFileHeader>) { sfmedir__v1__get_file_header__init(c) }
@@ -700,6 +722,7 @@ public struct GetFileHeader: WireMessage, Equatable {
     try a.copy(&site, &c.site)
     try a.copy(&metadata, &c.metadata)
     try a.copy(&fileBytes, &c.file_bytes)
+    try a.copy(&asOfMilliseconds, &c.as_of_milliseconds)
   }
 }
 

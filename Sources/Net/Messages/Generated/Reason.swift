@@ -85,6 +85,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case providerFailed = "ProviderFailed"
   /// the user's PostgreSQL fails
   case indexDatabaseFailed = "IndexDatabaseFailed"
+  /// no leading master has answered this daemon for 5 seconds
+  case mastersUnreachable = "MastersUnreachable"
   /// the catalogue lacks changes, or is being filled
   case catalogueBehind = "CatalogueBehind"
   /// the bytes that were sent or rebuilt differ from those announced
@@ -452,6 +454,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .listFull: .failedPrecondition
     case .providerFailed: .failedPrecondition
     case .indexDatabaseFailed: .unavailable
+    case .mastersUnreachable: .unavailable
     case .catalogueBehind: .unavailable
     case .digestMismatch: .dataLoss
     case .sealMismatch: .invalidArgument
@@ -618,6 +621,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   /// How long repeating the call can help. Nil if its status and deadline decide.
   public var patience: Duration? {
     switch self {
+    case .mastersUnreachable: .seconds(1)
     case .notEnoughSlaves: .seconds(3)
     case .notEnoughDomains: .seconds(3)
     case .slavesFailed: .seconds(10)
@@ -648,6 +652,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .listFull: "start another list, or delete one"
     case .providerFailed: "check the issuer's URL, and that the web server can reach it and trusts its certificate"
     case .indexDatabaseFailed: "'sfmedir status' shows why"
+    case .mastersUnreachable: "check the network to the masters; see cluster/runbooks/link-down.md"
     case .catalogueBehind: "wait until 'sfmedir status' shows a complete index, and try again"
     case .patientWithheld: "'sfmedir admin study release' ends this, if the patient agrees"
     case .quotaExceeded: "removed files count until they are erased; 'sfmedir admin quota set' raises the quota"

@@ -8,7 +8,7 @@ import Messages
 import RPC
 
 /// Embeds the key slices of some stored objects, and of the other files of their series
-/// (docs/design/search.md).
+/// (docs/design/search.md). Its readers have a low priority, so it goes on beside uploads.
 struct EmbeddingPass: Sendable {
   private struct Work: Sendable {
     let view: CaseView
@@ -77,7 +77,6 @@ struct EmbeddingPass: Sendable {
     try await withThrowingTaskGroup(of: RecodedObject?.self) { group in
       for (number, work) in step.enumerated() {
         if number >= readers, let object = try await group.next() ?? nil { results.append(object) }
-        if !work.keySlices.isEmpty { try await owner.yieldToUploads() }
         group.addTask {
           do {
             return try await owner.coder(of: work.view).embedded(work.keySlices, by: encoder)

@@ -232,13 +232,3 @@ extension ImageOwner {
       wholeFileBytes: limits.wholeFileBytes)
   }
 }
-
-extension CallContext {
-  /// For a step of work that no client waits for.
-  static func background(seconds: Int = 120) -> CallContext {
-    CallContext(
-      method: "background", caller: nil,
-      deadlineNanoseconds: Runtime.clock.monotonicNanoseconds()
-        + Duration.seconds(seconds).wholeNanoseconds)
-  }
-}

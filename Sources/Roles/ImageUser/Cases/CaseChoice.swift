@@ -21,7 +21,7 @@ struct CaseChoice {
   /// The ranking without those whom the call may not see and, on request, the query's patient.
   /// - Parameter places: the number of results that the groups of a head share.
   func ranking(places: Int) async throws -> Ranking {
-    var ranking = try await access.user.ranking(for: query, header, access.context)
+    var ranking = try await access.user.ranking(for: query, header, access)
     var own = Self.marks(of: query.metadata, at: query.stored?.site ?? access.user.site)
     func admitted(_ candidates: [Ranking.Candidate]) -> [Ranking.Candidate] {
       (header.otherPatients ? ofOtherPatients(candidates, than: &own) : candidates)

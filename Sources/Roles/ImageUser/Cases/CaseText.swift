@@ -1,3 +1,5 @@
+import Base
+import Enrollment
 import ImagePipeline
 import Imaging
 import Messages
@@ -37,6 +39,10 @@ enum CaseText {
     if summary.filesToEmbed > 0 { notes.append("New pictures were compared only roughly.") }
     if let head = summary.head {
       notes.append("Grouped by \(head.key); the number of cases is no vote.")
+    }
+    if summary.asOfMilliseconds > 0 {
+      notes.append(
+        "Link down: only own cases, as of \(timeText(milliseconds: summary.asOfMilliseconds)).")
     }
     if hasGaps || !summary.problem.isEmpty || summary.unreadablePictures > 0 {
       notes.append("Some cases were not available.")

@@ -16,6 +16,7 @@ struct ListService {
   private func getLists(_ call: ServerCall<GetListsRequest, CaseList>) async throws {
     let request = try await call.receiveMessage()
     let context = call.context
+    try await user.link.require(context)
     let view = try await catalogue(context, forSite: request.ofSite)
     var lists: [CaseList]
     if request.listID.isEmpty {
@@ -35,6 +36,7 @@ struct ListService {
   private func change(_ request: ChangeListRequest, _ context: CallContext) async throws -> CaseList
   {
     guard request.put.count <= CaseLists.maximumEntries else { throw Self.full }
+    try await user.link.require(context)
     let view = try await catalogue(context, forSite: !request.author.isEmpty)
     var change = request
     if change.author.isEmpty { change.author = context.identity.node }

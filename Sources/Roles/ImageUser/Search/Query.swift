@@ -65,8 +65,10 @@ extension Query {
     context.audit(files: [id.bytes])
     let opened = try await access.fetch(id, withContent: true)
     defer { opened.memory?.leave() }
+    let pictures = try? await user.index.snapshot.index.pictures(of: opened.view.id)
     let analysed = try await user.analyse(
-      opened.content, header, previewSide: previewSide, for: context.caller)
+      opened.content, header, previewSide: previewSide,
+      stored: pictures?.filter { $0.file == opened.description.number } ?? [], for: context.caller)
     self.init(
       analysed: analysed, metadata: opened.metadata,
       stored: (id, opened.view.id, opened.view.record.site))

@@ -108,8 +108,10 @@ extension ImageUser {
   /// - Parameters:
   ///   - header: its frame, its region and its way of ranking count.
   ///   - previewSide: 0 asks for no preview.
+  ///   - stored: what the index has of the file. A key slice needs no encoder.
   func analyse(
-    _ file: PlainFile, _ header: QueryImagesHeader, previewSide: Int, for caller: Identity?
+    _ file: PlainFile, _ header: QueryImagesHeader, previewSide: Int,
+    stored: [DescriptorSet.Entry] = [], for caller: Identity?
   )
     async throws -> AnalysedQuery
   {
@@ -121,8 +123,10 @@ extension ImageUser {
     let reading = try await readers.read(file, job, for: caller)
     let picture = try reading.picture
     let area = try header.region.map { try RegionQuery.Area($0, of: picture.size) }
+    let known =
+      encoder == nil || area != nil ? nil : stored.first { $0.frame == picture.frame }?.embedding
     var encoded: EncodedPicture?
-    if let encoder {
+    if let encoder, known == nil {
       encoded = try await encoder.encode(query: picture.encoderInput, by: readers, for: caller)
     }
     var shown = encoded
@@ -144,7 +148,7 @@ extension ImageUser {
         // Only a comparison of descriptors needs the changed views.
         views: header.byCode
           ? DescriptorQuery(description.descriptor) : DescriptorQuery(description),
-        embedding: encoded?.embedding,
+        embedding: known ?? encoded?.embedding,
         region: area.map { RegionQuery($0, of: picture.size, in: shown) },
         remarks: description.remarks, preview: reading.preview, size: picture.size)
     }

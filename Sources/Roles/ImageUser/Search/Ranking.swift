@@ -78,7 +78,7 @@ extension ImageUser {
   private static let preselected = 1000
   private static let maximumResultBytes = 32 << 20
 
-  func ranking(for query: Query, _ header: QueryImagesHeader, _ context: CallContext) async throws
+  func ranking(for query: Query, _ header: QueryImagesHeader, _ access: CaseAccess) async throws
     -> Ranking
   {
     let analysed = query.analysed
@@ -90,7 +90,8 @@ extension ImageUser {
       if !snapshot.isComplete { snapshot = await self.index.current(timeout: Self.countTimeout) }
       // The descriptions of several files are in the shadows, so such a result is always fetched.
       let records = try await nearestByCode(
-        analysed, Int(header.count), idsOnlyFromFiles: header.needsFiles ? 1 : 2, header, context)
+        analysed, Int(header.count), idsOnlyFromFiles: header.needsFiles ? 1 : 2, header,
+        access.context)
       ranking.summary.filesToRecode = UInt64(snapshot.filesToRecode)
       if !snapshot.isComplete { ranking.summary.problem = snapshot.problem }
       ranking.summary.byCode = true
@@ -111,7 +112,8 @@ extension ImageUser {
     )
     var condition = try Condition(filter)
     if !header.anyKind, let dicom = query.metadata.dicom { condition.prefer(regionOf: dicom) }
-    let snapshot = await index.current(timeout: limits.catchUpTimeout)
+    let snapshot = try await searchedIndex(access)
+    ranking.summary.asOfMilliseconds = access.asOfMilliseconds
     ranking.summary.ownKind = kind
     if !header.robust { ranking.summary.filesToEmbed = UInt64(snapshot.filesToEmbed) }
     ranking.summary.storedFiles = max(snapshot.storedFiles, UInt64(snapshot.files))
@@ -120,7 +122,7 @@ extension ImageUser {
     ranking.summary.unreadablePictures = snapshot.unreadablePictures
     ranking.summary.problem = snapshot.problem
     func rank(_ ranking: Ranking, in index: CatalogueIndex) async throws -> Ranking {
-      let view = CatalogueView(index: index, access: CaseAccess(for: header, at: self, context))
+      let view = CatalogueView(index: index, access: access)
       return try await IndexSearch(query, header, condition, view, snapshot).completed(ranking)
     }
     if snapshot.isComplete {
@@ -133,7 +135,7 @@ extension ImageUser {
       }
     }
     // The records that are nearest by code replace the index during its initial fill or an outage.
-    let records = try await nearestByCode(analysed, Self.preselected, header, context)
+    let records = try await nearestByCode(analysed, Self.preselected, header, access.context)
     let changes = records.compactMap(\.record).map {
       ObjectChange(objectID: $0.objectID, record: $0)
     }
@@ -143,6 +145,18 @@ extension ImageUser {
     ranking.summary.rankedFiles = UInt64(progress?.counts.searchable ?? 0)
     (ranking.index, ranking.isCurrent) = (index, ranking.summary.problem.isEmpty)
     return try await rank(ranking, in: index)
+  }
+
+  private func searchedIndex(_ access: CaseAccess) async throws -> IndexKeeper.Snapshot {
+    let snapshot = await currentIndex(timeout: limits.catchUpTimeout)
+    guard link.outage != nil else { return snapshot }
+    if access.maximumAgeMilliseconds > 0, await reads.reachesAnyMaster(within: access.context) {
+      return snapshot
+    }
+    var saved = try await access.offlineIndex()
+    // The summary has its age instead.
+    saved.problem = ""
+    return saved
   }
 
   /// The search of the paper: the masters compare masked codes.

@@ -85,7 +85,7 @@ struct RegionRanking: Sendable {
 
   /// Fetches patch tokens from the masters. Omits those that are missing or damaged.
   private func cells(of wanted: Set<Place>) async throws -> [Place: PatchCells] {
-    if wanted.isEmpty { return [:] }
+    if wanted.isEmpty || parent.view.access.isOffline { return [:] }
     let user = parent.view.access.user
     let context = parent.view.access.context
     let objects = Set(wanted.map(\.object))

@@ -116,12 +116,16 @@ struct ResultRelay: Sendable {
     guard first.needsMasters else { return (items.prefix { !$0.needsMasters }.map { $0 }, nil) }
     do {
       let ids = items.prefix(while: \.needsMasters).compactMap { FileID($0.result.fileID) }
-      let fetched = try await SealedBatch(ids, withContents: header.needsFiles, access)
+      let fetched = try await access.reader.batch(ids, withContents: header.needsFiles)
       var taken = Array(items.prefix(fetched.files.count))
       for at in taken.indices { taken[at].source = .sealed(fetched.files[at]) }
       return (taken, fetched.memory)
     } catch {
       let failure = RPCError(answering: error)
+      if isMissingInCache(failure) {
+        first.source = header.needsFiles ? .failed(failure) : .catalogue
+        return ([first], nil)
+      }
       if Task.isCancelled || Self.endsQuery(failure) { throw failure }
       first.source = failure.code == .notFound ? .gone : .failed(failure)
       return ([first], nil)
@@ -165,7 +169,7 @@ struct ResultRelay: Sendable {
     } catch {
       let failure = RPCError(answering: error)
       if failure.code == .notFound { return nil }
-      if Task.isCancelled || Self.endsQuery(failure) { throw failure }
+      if Task.isCancelled || Self.endsQuery(failure) && !isMissingInCache(failure) { throw failure }
       if header.byCode, found.result.metadata == nil {
         await describe(&found.result, in: ranking.candidates[item.number].file.object)
       }
@@ -221,6 +225,11 @@ struct ResultRelay: Sendable {
     guard header.withFiles else { return }
     found.file = opened.content
     found.result.fileBytes = UInt64(opened.content.byteCount)
+  }
+
+  /// A search during an outage lists a case whose file it cannot get.
+  private func isMissingInCache(_ error: RPCError) -> Bool {
+    ranking.summary.asOfMilliseconds > 0 && error.reason == .mastersUnreachable
   }
 
   /// Reasons of UNAVAILABLE errors that concern one file, not the masters as a whole.

@@ -10,6 +10,8 @@ struct ChangeStream: Sendable {
   /// The grants at the start of the call. The reader's position names them.
   private let access: CollectionAccess
 
+  private static let longestWait = Duration.seconds(2)
+
   init(queries: StateQueries, context: CallContext) {
     self.queries = queries
     self.context = context
@@ -23,6 +25,7 @@ struct ChangeStream: Sendable {
     let caller = context.caller
     // With other grants the reader's copy has too many objects, or too few.
     let position = request.position.flatMap { $0.grants == access.digest ? $0 : nil }
+    if request.idsOnly { return try await take(changedIDs(after: position, waits: request.waits)) }
     let first = try await queries.gate.run(for: caller) {
       try await queries.state.changes(
         after: position ?? ChangePosition(), mayBeBehind: request.maximumAgeMilliseconds > 0)
@@ -39,6 +42,28 @@ struct ChangeStream: Sendable {
         try await queries.state.changes(at: page.next)
       }
     }
+  }
+
+  private func changedIDs(after position: ChangePosition?, waits: Bool) async throws
+    -> ObjectChanges
+  {
+    let seen = queries.state.news.count
+    let message = try await queries.gate.run(for: context.caller) {
+      try await queries.state.read { state in
+        var (ids, present) = try state.changeLog.changedObjects(after: position)
+        present.grants = access.digest
+        let changes = try ids?.filter {
+          try state.objectTable.entry($0).map { access.opensAny(of: $0.site) } ?? true
+        }
+        return ObjectChanges(
+          startsAgain: ids == nil, changes: changes?.map { ObjectChange(objectID: $0) } ?? [],
+          position: present)
+      }
+    }
+    guard waits, message.position == position else { return message }
+    await queries.state.news.wait(after: seen, atMost: Self.longestWait)
+    return queries.state.news.count == seen
+      ? message : try await changedIDs(after: position, waits: false)
   }
 
   private func send(

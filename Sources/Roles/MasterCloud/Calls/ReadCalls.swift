@@ -39,7 +39,8 @@ struct ReadCalls: Sendable {
     router.streaming(MasterCloudMethods.fetchRegions) { try await fetchRegions($0) }
     router.unary(MasterCloudMethods.reportResults) { request, context in
       try CallLimits.check(ids: request.fileIDs)
-      context.audit(files: request.fileIDs, detail: "metadata only")
+      context.audit(
+        files: request.fileIDs, detail: request.fromCache ? "from the cache" : "metadata only")
       return Empty()
     }
     router.unary(MasterCloudMethods.listFiles) { request, context in

@@ -270,6 +270,8 @@ public final class MasterService: Sendable {
   /// Transfers the leadership to another master before the server drains, so that clients need not
   /// wait for an election.
   public func handOver() async {
+    // The calls that wait for changes would delay the stop.
+    defer { state.news.signal() }
     await poller.sendMark()
     guard await !voter.isAlone else { return }
     let driver = voter.driver

@@ -94,6 +94,20 @@ package struct ChangeLog: StateTable {
     return isKnown
   }
 
+  /// The present position, and the objects that have changed since another one. The ids are nil if
+  /// they are unknown or more than a page.
+  package func changedObjects(after position: ChangePosition?) throws(DatabaseError) -> (
+    ids: [[UInt8]]?, position: ChangePosition
+  ) {
+    let last = try lastChange()
+    let present = ChangePosition(index: last.index, history: last.history)
+    let mark = position.map { ChangeMark(index: $0.index, history: $0.history) }
+    if mark == last { return ([], present) }
+    guard let mark, try continues(mark) else { return (nil, present) }
+    let page = try changePage(since: mark, through: last.index)
+    return (page.isLast && page.objectIDs.count <= Self.pageRows ? page.objectIDs : nil, present)
+  }
+
   /// Returns the page at the cursor, or nil if the changes after it are no longer stored.
   func changePage(at cursor: ChangeCursor) throws(DatabaseError) -> ChangePage? {
     var page: ChangePage

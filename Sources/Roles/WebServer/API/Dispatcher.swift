@@ -1,5 +1,7 @@
 import Base
+import Enrollment
 import HTTP
+import ImagePipeline
 import Messages
 import RPC
 
@@ -175,7 +177,18 @@ struct Dispatcher {
       throw Problem(
         429, "You have \(maximumOfPerson) requests running.", advice: "Send fewer at a time.")
     }
-    var response = try await handler(context)
+    var response: HTTPResponse
+    do { response = try await handler(context) } catch  where Problem(error).status == 404 {
+      // A client must not conclude that the case was removed.
+      try context.site.requireCurrent()
+      throw error
+    }
+    if case let time = context.site.asOfMilliseconds.withLock({ $0 }), time > 0 {
+      response.fields["As-Of"] = timeText(milliseconds: time)
+      response.fields.merge(["Warning": "299 sfmedir \"\(MasterLink.warning(asOf: time))\""]) {
+        "\($0), \($1)"
+      }
+    }
     guard case .stream(let sizeBytes, let produce) = response.body else { return response }
     count(1)
     response.body = .stream(sizeBytes: sizeBytes) { write in

@@ -71,7 +71,9 @@ extension SiteClient {
   func original(_ id: [UInt8]) async throws -> (
     ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader
   ) {
-    try await stream(ImageUserMethods.getFile, GetFileRequest(fileID: id), seconds: 3600) {
+    try await stream(
+      ImageUserMethods.getFile, GetFileRequest(fileID: id, recent: true), seconds: 3600
+    ) {
       ($0, try await $0.header())
     }
   }

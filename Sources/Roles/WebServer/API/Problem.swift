@@ -66,6 +66,10 @@ struct Problem: Error, Equatable {
       self.init(
         503, "Too many of the servers that store this file are down.",
         advice: Self.askAdministrator)
+    case .unavailable where error.reason == .mastersUnreachable:
+      self.init(
+        503, "The link to the archive is down (\(error.message)).",
+        advice: "Until it returns, only recently viewed cases of your own site can be opened.")
     case .unavailable, .deadlineExceeded, .cancelled, .aborted, .unauthenticated:
       self.init(
         503, "A server of SFMedIR does not answer (\(error.message)).",

@@ -103,6 +103,7 @@ struct SearchRoutes: Sendable {
       }
     }
     let (metadata, kind) = (summary.query ?? FileMetadata(), summary.ownKind ?? SeriesFilter())
+    context.site.asOfMilliseconds.withLock { [summary] in $0 = max($0, summary.asOfMilliseconds) }
     var remarks = summary.remarks.map(\.key)
     if summary.filesToEmbed > 0 { remarks.append("roughly_compared") }
     if !summary.problem.isEmpty || summary.unreadablePictures > 0 || summary.filesToRecode > 0

@@ -80,7 +80,9 @@ struct Library: Sendable {
     guard !files.contains(where: \.isUnreadable) else { throw RPCError(.notEnoughShadows, "") }
     let instances = files.compactMap(Instance.init).filter { !$0.dicom.instanceUid.isEmpty }
     context.web.instances.withLock { recent in
-      for instance in instances { recent.keep(instance.id, of: instance.uids) }
+      for instance in instances {
+        recent.keep((instance.id, instance.dicom.transferSyntax), of: instance.uids)
+      }
     }
     return instances
   }
@@ -102,8 +104,10 @@ struct Library: Sendable {
   /// The instance that the path names. Throws 404 unless the person may open it now.
   func instance() async throws -> Instance {
     let uids = Array(context.names.prefix(3))
-    if let id = context.web.instances.withLock({ $0.id(of: uids) }),
-      let known = Instance(try await context.site.series(of: [id]).first?.central),
+    if let id = context.web.instances.withLock({ $0.hint(for: uids)?.id }),
+      let known = Instance(
+        try await context.site.list(ListSeriesRequest(ids: [id], recent: true)).series.first?
+          .central),
       known.uids == uids
     {
       return known
@@ -120,20 +124,23 @@ struct Library: Sendable {
 /// The ids of instances that were listed a moment ago, because a viewer asks for one after the
 /// other. An id is only a hint: the daemons check each use.
 struct RecentInstances {
-  private var (newer, older) = ([[String]: [UInt8]](), [[String]: [UInt8]]())
+  typealias Hint = (id: [UInt8], transferSyntax: String)
+
+  private var newer: [[String]: Hint] = [:]
+  private var older: [[String]: Hint] = [:]
   private var turnsAt = Instant.now
 
   private static let maximumCount = 50_000
   private static let life = Duration.seconds(300)
 
-  mutating func id(of uids: [String]) -> [UInt8]? {
+  mutating func hint(for uids: [String]) -> Hint? {
     turn()
     return newer[uids] ?? older[uids]
   }
 
-  mutating func keep(_ id: [UInt8], of uids: [String]) {
+  mutating func keep(_ hint: Hint, of uids: [String]) {
     turn()
-    newer[uids] = id
+    newer[uids] = hint
   }
 
   private mutating func turn() {

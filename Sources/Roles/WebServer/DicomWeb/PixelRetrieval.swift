@@ -35,20 +35,37 @@ struct PixelRetrieval {
 
   func frames() async throws -> HTTPResponse {
     _ = try context.parameters(["accept"])
+    let uids = Array(context.names.prefix(3))
+    // A viewer asks for one frame after the other, and each takes one call.
+    if let hint = context.web.instances.withLock({ $0.hint(for: uids) }),
+      let number = UInt32(context.names[3]), number > 0
+    {
+      do { return try await frames([number], of: hint, uids) } catch
+        where [404, 406].contains(Problem(error).status)
+      {
+        // The catalogue has the present copy, or a better message.
+      }
+    }
     let instance = try await Library(context: context).instance()
     return try await frames(Self.numbers(context.names[3], of: instance), of: instance)
   }
 
   private func frames(_ numbers: [UInt32], of instance: Instance) async throws -> HTTPResponse {
-    let (type, uncompressed) = try choice(for: instance.dicom.transferSyntax)
+    try await frames(numbers, of: (instance.id, instance.dicom.transferSyntax), instance.uids)
+  }
+
+  private func frames(_ numbers: [UInt32], of file: RecentInstances.Hint, _ uids: [String])
+    async throws -> HTTPResponse
+  {
+    let (type, uncompressed) = try choice(for: file.transferSyntax)
     let request = GetPixelsRequest(
-      fileID: instance.id, frameNumbers: numbers, uncompressed: uncompressed)
+      fileID: file.id, frameNumbers: numbers, uncompressed: uncompressed, uids: uids)
     let (call, first) = try await context.site.stream(
       ImageUserMethods.getPixels, request, seconds: 600
     ) {
       ($0, try await $0.header())
     }
-    let (body, url) = (MultipartWriter(), context.url(of: instance.uids))
+    let (body, url) = (MultipartWriter(), context.url(of: uids))
     return HTTPResponse(
       type: body.contentType(of: type),
       .stream(sizeBytes: nil) { write in
@@ -114,7 +131,7 @@ struct PixelRetrieval {
       $0.name == "multipart/related" || $0.name == "*/*"
     }
     let isPixels = path == DicomTag.pixelData.hex && FrameCodec(stored) != nil
-    let request = GetFileRequest(fileID: instance.id, uncompressed: isPixels)
+    let request = GetFileRequest(fileID: instance.id, uncompressed: isPixels, recent: true)
     let (memory, file) = try await context.site.stream(ImageUserMethods.getFile, request) { call in
       let count = try await call.header().fileBytes
       guard count <= Self.largestFileBytes else { throw Problem(413, "The pixels are too large.") }

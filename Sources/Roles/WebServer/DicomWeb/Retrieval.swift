@@ -77,7 +77,7 @@ struct Retrieval {
     let converts = files.first?.converts == true
     let ids = files.prefix(500).prefix { $0.converts == converts }.map(\.instance.id)
     let request = GetFileRequest(
-      fileID: ids[0], furtherIDs: Array(ids.dropFirst()), uncompressed: converts)
+      fileID: ids[0], furtherIDs: Array(ids.dropFirst()), uncompressed: converts, recent: true)
     return try await context.site.stream(ImageUserMethods.getFile, request, seconds: 3600) {
       ($0, try await $0.header())
     }
@@ -126,7 +126,7 @@ struct Retrieval {
           var set = object.dataSet.explicit
           let uids = [DicomTag.studyUID, .seriesUID, .instanceUID].compactMap(set.string)
           guard uids.count == 3 else { return }
-          context.web.instances.withLock { $0.keep(id, of: uids) }
+          context.web.instances.withLock { $0.keep((id, object.transferSyntax), of: uids) }
           set.set(.availableSyntax, object.transferSyntax)
           text += exchange(&separator, with: ",\n").utf8
           JSONValue.object(DicomJSON(bulkURL: context.url(of: uids) + "/bulk").object(set))

@@ -50,6 +50,7 @@ struct Export: Sendable {
     var request = ListSeriesRequest(filter: try parameters.filter(), limit: UInt32(Self.pageRows))
     repeat {
       let reply = try await context.site.list(request)
+      try context.site.requireCurrent()
       for row in reply.series.map(CaseSummary.init) { try add(row, by: row.id) }
       request.after = reply.next
     } while request.after != 0
@@ -117,6 +118,7 @@ struct Export: Sendable {
         }
       }
       for id in missing {
+        try context.site.requireCurrent()
         let gone = CaseSummary(SeriesEntry(central: FileEntry(fileID: id)))
         manifest.add(gone.file, in: gone, path: "", problem: "This is no longer available.")
       }

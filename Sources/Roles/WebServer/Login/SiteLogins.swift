@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Messages
 import RPC
 
@@ -16,6 +17,7 @@ final class SiteLogins: Sendable {
   private let gate = AdmissionGate(name: "settings", places: 1, bytes: 1, queueLimit: 256)
   /// A time of the monotonic clock, in nanoseconds.
   private let freshUntil = Locked<UInt64>(0)
+  private let lastsThroughOutageUntil = Locked<UInt64>(0)
   /// Limits the calls that requests with unknown tokens cause.
   private let lookups: Locked<TokenBucket>
 
@@ -81,9 +83,18 @@ final class SiteLogins: Sendable {
   /// Returns the ids of the settings that have ended.
   private func exchange(_ changes: [SiteSetting]) async throws -> [[UInt8]] {
     let start = clock.monotonicNanoseconds()
-    let ended = cache.adopt(try await site.syncSettings(changes))
-    freshUntil.withLock { $0 = start + Self.maximumAgeSeconds * 1_000_000_000 }
-    return ended
+    let end = start + Self.maximumAgeSeconds * 1_000_000_000
+    do {
+      let ended = cache.adopt(try await site.syncSettings(changes))
+      freshUntil.withLock { $0 = end }
+      lastsThroughOutageUntil.withLock { $0 = start + MasterLink.longestOutage.wholeNanoseconds }
+      return ended
+    } catch let error as RPCError where error.reason == .mastersUnreachable {
+      // Viewers need their tokens for the cached cases (docs/security.md#the-cache).
+      let last = lastsThroughOutageUntil.withLock { $0 }
+      freshUntil.withLock { $0 = min(end, last) }
+      throw error
+    }
   }
 }
 

@@ -27,6 +27,17 @@ function unreachable() {
   });
 }
 
+// Lists and searches have the field As-Of while the masters do not answer.
+function showOutage(asOf) {
+  const banner = document.getElementById("outage");
+  banner.hidden = !asOf;
+  if (!asOf) return;
+  const time = new Date(asOf).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+  banner.textContent =
+    `The link to the archive is down. You see your site's own cases as of ${time}. ` +
+    "Only recently viewed pictures can be opened.";
+}
+
 // Returns `read(response)`. The body is `json` or `file`.
 export async function request(method, path, { json, file, signal, token, read } = {}) {
   const bearer = token ?? keptToken();
@@ -37,6 +48,7 @@ export async function request(method, path, { json, file, signal, token, read } 
   try {
     const body = json ? JSON.stringify(json) : file;
     response = await fetch(`/api/${path}`, { method, headers, body, signal });
+    if (response.ok && /^(cases|search)/.test(path)) showOutage(response.headers.get("As-Of"));
     if (response.status === 204) return null;
     // An upload with a failed file has the status 422, and the outcome of each file.
     if (response.ok || response.status === 422)
@@ -59,7 +71,8 @@ export async function patiently(attempt, signal, seconds = 30) {
     try {
       return await attempt();
     } catch (error) {
-      const mayPass = error.isTemporary && error.status !== 502;
+      const mayPass =
+        error.isTemporary && error.status !== 502 && error.reason !== "MastersUnreachable";
       if (!mayPass || signal?.aborted || Date.now() > deadline) throw error;
       await new Promise((resume) => setTimeout(resume, pause));
     }

@@ -12,6 +12,9 @@ info:
 
     Errors follow RFC 9457. An unknown parameter or field is an error. After 429 and 503 a request
     can be repeated; only `POST /api/lists` and `POST /api/tokens` may then make a second object.
+
+    While the link to the masters is down, lists and searches have only the site's own cases, and the field `As-Of` has
+    their time. Whatever the cache lacks fails with 503 and the reason `MastersUnreachable`.
 security: [{bearer: []}]
 
 x-shared:

@@ -128,7 +128,7 @@ class _Trial:
 
 
 def kills(run):
-    with run.cluster("--slaves", SLAVES) as cluster:
+    with run.cluster("--slaves", SLAVES).without_cache() as cluster:
         trial = _Trial(run, cluster)
         for work in (trial.erase, trial.store):
             for victim in ("mo-1", "leader", "scs-1"):

@@ -64,7 +64,7 @@ def _send_by_dicom(cluster, path):
 def large(run):
     sources, size = slices.real(run.options.series), int(run.options.gib * 2**30)
     path, copy = run.scratch / "large.dcm", run.scratch / "copy.dcm"
-    with run.cluster("--pacs") as cluster:
+    with run.cluster("--pacs").without_cache() as cluster:
         # The first file loads code and fills caches.
         [first, _] = cluster.command("upload", sources[0])
         cluster.command("get", first["image_id"], "-o", copy)

@@ -103,7 +103,7 @@ def queries(run):
     pictures, rounds = [path.read_bytes() for path in asked], range(run.options.rounds)
     with contextlib.ExitStack() as stack:
         pid, stream = stack.enter_context(_one_server(run.scratch, stored))
-        now = _Site(stack.enter_context(run.cluster()), stored, pictures)
+        now = _Site(stack.enter_context(run.cluster().without_cache()), stored, pictures)
 
         def ask_peer():
             for picture in pictures * REPEATS:

@@ -58,6 +58,7 @@ def measure(run):
     grid = tahoe.Grid(run.scratch / "tahoe", THRESHOLD, SHADOWS)
     options = ["--slaves", SHADOWS, "--threshold", THRESHOLD, "--shadows", SHADOWS]
     cluster = DevCluster(run.bin, run.scratch / "cluster", *options, "--spare-slaves", 0)
+    cluster.without_cache()
     with cluster, contextlib.closing(grid):
         ours = outages.Store(cluster)
         ours.upload(paths)

@@ -43,6 +43,7 @@ def measure(run):
     run.say(f"indexing {len(pictures.stored)} pictures in each system")
     model = run.scratch / "model.safetensors"
     cluster = DevCluster(run.bin, run.scratch / "cluster", "--slaves", SLAVES, "--model", model)
+    cluster.without_cache()
     options = ("--bits", BITS, "--single", "--data", run.data, "--out", model)
     cluster.sfmedir("model", "compact", ROOT / RELEASED_MODEL, *options, program="sfmedir-learn")
     hashing = DeepHashing(pictures.stored, ROOT / RELEASED_MODEL)

@@ -203,7 +203,7 @@ def _single_queries(result):
     header = ["median", "95 %", "without pictures", "round 1", "precision", "different results"]
     return [
         _table_of_systems(result, "Milliseconds for one query; its results", header, cells),
-        "The cluster caches no pictures. "
+        "The cluster runs without a cache. "
         "Without pictures, the cluster still fetches and decrypts the records. Precision is the "
         "share of results in the query's class. Equal codes give equal results, so a search by "
         "code returns few different pictures, and its precision depends on the order of ties.",

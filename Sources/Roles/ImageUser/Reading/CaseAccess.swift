@@ -5,17 +5,66 @@ import RPC
 
 /// What one call may see. All methods get their files through it, and only it checks consent.
 struct CaseAccess: Sendable {
+  /// What the files are for (docs/design/cache.md#uses).
+  enum Use {
+    /// The call knows all changes from before its start. The others may be 5 s behind.
+    case exact
+    case glance, viewer, export
+
+    var readsAhead: Bool { self == .viewer || self == .export }
+    var isViewed: Bool { self == .viewer || self == .glance }
+  }
+
   let user: ImageUser
   let context: CallContext
   /// Masters give the files of withheld patients only to their own site.
   let showsWithheld: Bool
   /// Not 0: any master may answer, if its state is at most this old.
   var maximumAgeMilliseconds: UInt64 = 0
+  var use = Use.exact
+  private let start = Instant.now
+  private let asOf = Locked<UInt64>(0)
 
   static let unavailable = RPCError(.notStored, "this case is no longer available")
 
+  var reader: ObjectReader { ObjectReader(access: self) }
+
+  /// Whether the cache has got all changes that the call must know.
+  var isCoveredByWatch: Bool {
+    let oldest = Instant.now - MasterLink.silence
+    return user.watch.covers(use != .exact && user.watch.isListening ? oldest : max(start, oldest))
+  }
+
+  /// Not 0: the call goes on without the masters, with what the index had at this time.
+  var asOfMilliseconds: UInt64 { asOf.withLock { $0 } }
+  var isOffline: Bool { asOfMilliseconds > 0 }
+
+  /// Throws if the call has gone on without the masters, so that a case may seem to be missing.
+  func requireOnline() throws(RPCError) {
+    if isOffline { throw ListSeriesReply(asOfMilliseconds: asOfMilliseconds).outage }
+  }
+
+  /// The index during an outage. From now on the call sees only the own site. Throws
+  /// `MastersUnreachable` if the index is too old.
+  func offlineIndex() async throws -> IndexKeeper.Snapshot {
+    guard let snapshot = await user.index.ofLastDay() else {
+      let cause = user.link.outage?.message ?? "no leading master answers"
+      throw RPCError(.mastersUnreachable, "\(cause); this daemon has no index of the last 24 hours")
+    }
+    let age = maximumAgeMilliseconds
+    guard
+      age == 0 || snapshot.asOfMilliseconds.addingClamped(age) >= Runtime.clock.wallMilliseconds()
+    else {
+      throw ListSeriesReply(asOfMilliseconds: snapshot.asOfMilliseconds).outage
+    }
+    asOf.withLock { $0 = snapshot.asOfMilliseconds }
+    return snapshot
+  }
+
   /// Whether the call may see an entry of the catalogue.
-  func admits(_ entry: FileEntry) -> Bool { showsWithheld || !entry.withheld }
+  func admits(_ entry: FileEntry) -> Bool {
+    (showsWithheld || !entry.withheld) && (!isOffline || entry.site == user.site)
+  }
 
   /// Returns the view of a fetched file. Throws `NotStored` if the call may not see it.
   func admit(_ fetched: FetchedFile) async throws -> CaseView {
@@ -30,7 +79,7 @@ struct CaseAccess: Sendable {
 
   /// Fetches and opens the description of a file and, if requested, its content.
   func fetch(_ id: FileID, withContent: Bool) async throws -> CaseFile {
-    let batch = try await SealedBatch([id], withContents: withContent, self)
+    let batch = try await reader.batch([id], withContents: withContent)
     var opened = try await open(batch.files[0])
     opened.memory = batch.memory
     return opened
@@ -45,14 +94,17 @@ struct CaseAccess: Sendable {
         .files[0]
       guard try again.view.get().lineage == fetched.view.get().lineage else { throw error }
       return try await openCopy(
-        FetchedFile(
-          file: again.file, view: again.view, description: again.description, wantsContent: true))
+        FetchedFile(again.file, in: again.view, wantsContent: true))
     }
   }
 
   private func openCopy(_ fetched: FetchedFile) async throws -> CaseFile {
     do { return try await decrypt(fetched) } catch {
       user.damage.note(error, of: "file \(fetched.file.fileID.hex)", files: [fetched.file.fileID])
+      // The masters may send better bytes next time.
+      if error is PipelineError, let view = try? fetched.view.get() {
+        await user.cache.remove(view.id)
+      }
       throw error
     }
   }
@@ -61,16 +113,9 @@ struct CaseAccess: Sendable {
     let view = try await admit(fetched)
     var opened = CaseFile(view: view, description: try fetched.description.get())
     guard fetched.wantsContent else { return opened }
-    opened.content = try await opened.description.content(
-      sealed: fetched.content, from: source(of: opened.description.id, in: view.id),
-      wholeFileBytes: user.limits.wholeFileBytes)
+    opened.content = try await reader.content(
+      of: opened.description, in: view, sealed: fetched.content)
     return opened
-  }
-
-  func source(of file: FileID, in object: ObjectID) -> SealedSource {
-    user.reads.source(of: file.bytes, in: object, maximumAgeMilliseconds: maximumAgeMilliseconds) {
-      context
-    }
   }
 }
 

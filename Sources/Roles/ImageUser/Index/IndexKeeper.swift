@@ -23,6 +23,8 @@ actor IndexKeeper {
     var filesToEmbed: Int
     /// Why the last update failed. Empty if it succeeded.
     var problem = ""
+    /// When the index last had all changes, or 0.
+    var asOfMilliseconds: UInt64 = 0
   }
 
   private struct Filling {
@@ -47,6 +49,8 @@ actor IndexKeeper {
   private let database: IndexDatabase?
   private let alarms: RecordAlarms
   private let opener: ObjectOpener
+  private let link: MasterLink
+  private let contact: LastContact
   private let logger: Logger
 
   private var latest: Filling
@@ -79,13 +83,15 @@ actor IndexKeeper {
   ///   - sources: the first one is the leader. The others are used if it does not answer.
   init(
     models: ModelSet, lists: WordLists, keys: KeySource, path: String?, database: IndexDatabase?,
-    sources: [Source], alarms: RecordAlarms, opener: ObjectOpener, logger: Logger
+    sources: [Source], alarms: RecordAlarms, opener: ObjectOpener, link: MasterLink, logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
     self.database = database
     self.alarms = alarms
     self.opener = opener
     self.lists = lists
+    self.link = link
+    contact = LastContact(path: path.map { $0 + ".time" })
     latest = Filling(index: CatalogueIndex(for: models, lists: lists, in: database))
     do {
       // The file of an earlier configuration would outlive erasures.
@@ -101,8 +107,24 @@ actor IndexKeeper {
 
   // MARK: - Searching
 
-  /// The index with all changes from before this call, or its state after the timeout.
+  /// The index with all changes from before this call, or its state at a timeout or an outage.
   func current(timeout: Duration) async -> Snapshot {
+    do { return try await link.run { await self.caughtUp(timeout: timeout) } } catch {
+      var snapshot = snapshot
+      snapshot.problem = RPCError(answering: error).message
+      return snapshot
+    }
+  }
+
+  /// The index as it is, if it has had all changes within the last day.
+  func ofLastDay() -> Snapshot? {
+    let snapshot = snapshot
+    let age = Int128(Runtime.clock.wallMilliseconds()) - Int128(snapshot.asOfMilliseconds)
+    return snapshot.isComplete && abs(age) <= ImageUserLimits.outageMilliseconds ? snapshot : nil
+  }
+
+  /// Like ``current(timeout:)``, but it also waits during an outage.
+  func caughtUp(timeout: Duration) async -> Snapshot {
     let (stream, continuation) = AsyncStream<Void>.makeStream()
     waiting.append(continuation)
     if !isCatchingUp { startCatchingUp() }
@@ -133,7 +155,8 @@ actor IndexKeeper {
       isComplete: outage.isEmpty && (isComplete || previous != nil), storedFiles: searchableFiles,
       unreadablePictures: latest.counts.unreadablePictures,
       filesToRecode: searched.counts.toRecode, filesToEmbed: searched.counts.toEmbed,
-      problem: problem.isEmpty && previous != nil ? Self.catchingUp : problem)
+      problem: problem.isEmpty && previous != nil ? Self.catchingUp : problem,
+      asOfMilliseconds: contact.milliseconds(at: position))
   }
 
   /// Whether the catalogue knows of a withholding that the rows of a fetched record lack.
@@ -304,6 +327,7 @@ actor IndexKeeper {
       problem = ""
       guard isComplete else { return }
       completedAtMilliseconds = Runtime.clock.wallMilliseconds()
+      await contact.note(completedAtMilliseconds, at: position)
       startAgainIfIncomplete()
     } catch {
       // The leader answers, but the listing takes longer than the time limit.
@@ -364,6 +388,7 @@ actor IndexKeeper {
 
   private func readFile() async {
     defer { hasReadFile = true }
+    await contact.load()
     guard let file else { return }
     let begin = Runtime.clock.monotonicNanoseconds()
     var changes = 0

@@ -46,13 +46,17 @@ struct SealedBatch: Sendable {
     for record in records where !record.files.isEmpty {
       let ring = await user.keys.ring(opening: record.rows, at: record.site)
       let view = Result { () throws(PipelineError) in try CaseView(record, keys: ring) }
-      files += record.files.map { file in
-        FetchedFile(
-          file: file, view: view,
-          description: Result { () throws(PipelineError) in try view.get().open(file) },
-          wantsContent: !request.withoutContent)
-      }
+      files += record.files.map { FetchedFile($0, in: view, wantsContent: !request.withoutContent) }
     }
+  }
+
+  /// A file whose content the cache has, or that is read by ranges.
+  init(_ file: FetchedFile, _ access: CaseAccess) async throws {
+    files = [file]
+    guard file.wantsContent else { return }
+    memory = try await access.user.filesInMemory.enter(
+      sizeBytes: (try? file.description.get().memoryBytes(for: access.user.limits.wholeFileBytes))
+        ?? 0, for: access.context.caller)
   }
 
   private mutating func receiveContents(
@@ -63,15 +67,21 @@ struct SealedBatch: Sendable {
     var count = 0
     var sealedRoom = FetchBatch.contentBytes
     var memoryBytes = 0
+    var largest = 0
     for fetched in files {
       let sealedBytes = fetched.file.sealedBytes
       let stated = try? fetched.description.get().memoryBytes(
         for: access.user.limits.wholeFileBytes)
       let needed = stated ?? Int(min(sealedBytes, sealedRoom))
-      let fits = sealedBytes <= sealedRoom && memoryBytes + needed <= Self.memoryBytes
+      largest = max(largest, needed)
+      // Only a few files are open at a time.
+      let total = min(
+        memoryBytes + needed, Int(FetchBatch.contentBytes) + ImageUserLimits.resultsInWork * largest
+      )
+      let fits = sealedBytes <= sealedRoom && total <= Self.memoryBytes
       guard fits || count == 0 else { break }
       count += 1
-      memoryBytes += needed
+      memoryBytes = total
       guard fits else { break }
       sealedRoom -= sealedBytes
     }
@@ -91,6 +101,13 @@ struct FetchedFile: Sendable {
   let view: Result<CaseView, PipelineError>
   let description: Result<OpenedFile, PipelineError>
   let wantsContent: Bool
-  /// Encrypted. Absent if it must be fetched by ranges.
+  /// Encrypted. Absent if the cache has it, or if it must be fetched by ranges.
   var content: [UInt8]?
+
+  init(_ file: ObjectFile, in view: Result<CaseView, PipelineError>, wantsContent: Bool) {
+    self.file = file
+    self.view = view
+    self.wantsContent = wantsContent
+    description = Result { () throws(PipelineError) in try view.get().open(file) }
+  }
 }

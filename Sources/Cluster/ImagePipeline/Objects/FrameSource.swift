@@ -1,0 +1,57 @@
+import Base
+import Dicom
+import PictureReading
+import RPC
+
+/// The frames of a DICOM file, one at a time. The cost of one does not grow with their number.
+public struct FrameSource: Sendable {
+  let fileBytes: Int
+  /// The outer nil: the file has not been read yet. The inner one: it has no separate frames.
+  let locator: Locked<FrameLocator??>
+  let read: @Sendable (Range<Int>) async throws -> [UInt8]
+
+  /// A DICOM file that has only this frame, or nil.
+  public func file(ofFrame index: Int) async throws -> [UInt8]? {
+    try await withFrames { try await $0.file(ofFrame: index, read: read) } ?? nil
+  }
+
+  fileprivate func withFrames<Value>(_ body: (inout FrameLocator) async throws -> Value)
+    async throws -> Value?
+  {
+    var known = locator.withLock { $0 }
+    if known == nil { known = .some(try await FrameLocator(fileBytes: fileBytes, read: read)) }
+    defer { locator.withLock { $0 = known } }
+    guard var frames = known ?? nil else { return nil }
+    defer { known = frames }
+    return try await body(&frames)
+  }
+}
+
+extension FrameSource {
+  /// Finds all frames of a file in memory. Nil unless they can be read one by one.
+  public init?(_ file: [UInt8]) async throws {
+    self.init(fileBytes: file.count, locator: Locked(nil)) {
+      Array(file[$0.clamped(to: file.indices)])
+    }
+    let last = try await computeStream { [self] in
+      try await withFrames { try await $0.file(ofFrame: $0.frameCount - 1, read: read) } ?? nil
+    }
+    if last == nil { return nil }
+  }
+}
+
+extension ReaderPool {
+  /// Sends the reader one frame at a time.
+  public func read(
+    _ source: FrameSource, _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
+  ) async throws -> Reading {
+    try await source.withFrames { frames in
+      try await Reading(of: job, frameCount: frames.frameCount) { frame, job in
+        guard let excerpt = try await frames.excerpt(ofFrame: frame, read: source.read) else {
+          return Reading(.damaged("frame \(frame + 1) is missing or too large"))
+        }
+        return try await read(excerpt, job, for: caller, inBackground: inBackground)
+      }
+    } ?? Reading(.noPicture("a file of this size is searched only if it has complete DICOM frames"))
+  }
+}

@@ -1,0 +1,30 @@
+/// Ends the pauses of any number of waiters.
+public final class Broadcast: Sendable {
+  private struct State {
+    var count: UInt64 = 0
+    var waiters: [ObjectIdentifier: Wakeup] = [:]
+  }
+
+  private let state = Locked(State())
+
+  public init() {}
+
+  /// The signals so far. Read it before the condition for which you wait.
+  public var count: UInt64 { state.withLock { $0.count } }
+
+  public func signal() {
+    let waiters = state.withLock { state in
+      state.count += 1
+      return state.waiters
+    }
+    for waiter in waiters.values { waiter.signal() }
+  }
+
+  /// Returns when ``count`` is above `seen`, after the duration, or when the task is cancelled.
+  public func wait(after seen: UInt64, atMost duration: Duration) async {
+    let wakeup = Wakeup()
+    state.withLock { $0.waiters[ObjectIdentifier(wakeup)] = wakeup }
+    if count == seen, duration > .zero { await wakeup.wait(atMost: duration, on: Runtime.clock) }
+    state.withLock { $0.waiters[ObjectIdentifier(wakeup)] = nil }
+  }
+}

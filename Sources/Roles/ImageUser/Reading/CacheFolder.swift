@@ -1,0 +1,241 @@
+import Base
+import Glibc
+import ImageCipher
+
+/// Sealed parts of objects in a folder of bounded size (docs/design/cache.md#the-folder).
+///
+/// Nothing is synchronized, and a failure of the disk is a miss.
+final class CacheFolder: Sendable {
+  /// A part of a file, or without one of its object.
+  struct Name: Hashable, Sendable {
+    let object: ObjectID
+    var file: FileID?
+    let part: String
+
+    fileprivate var path: String { "\(object)/\(file?.description ?? "object").\(part)" }
+  }
+
+  struct Entry: Sendable {
+    let name: Name
+    let key: SecretBytes
+    let bytes: [UInt8]
+  }
+
+  struct Usage: Sendable {
+    var bytes = 0
+    var hits: UInt64 = 0
+    var misses: UInt64 = 0
+  }
+
+  private struct Folder {
+    var sizes: [Name: Int] = [:]
+    var bytes = 0
+    var lastUse: UInt64 = 0
+    var isViewed = false
+  }
+
+  private struct State {
+    var folders: [ObjectID: Folder] = [:]
+    var objects: [FileID: ObjectID] = [:]
+    var usage = Usage()
+    var uses: UInt64 = 0
+    var pausedUntil = Instant.now
+
+    mutating func set(_ name: Name, bytes: Int) {
+      var folder = folders.removeValue(forKey: name.object) ?? Folder()
+      let growth = bytes - (exchange(&folder.sizes[name], with: bytes) ?? 0)
+      folder.bytes += growth
+      usage.bytes += growth
+      if name.part == CacheFolder.viewedMark { folder.isViewed = true }
+      folders[name.object] = folder
+      if let file = name.file { objects[file] = name.object }
+      use(name.object)
+    }
+
+    mutating func use(_ object: ObjectID) {
+      uses += 1
+      folders[object]?.lastUse = uses
+    }
+  }
+
+  private let path: String
+  private let capacityBytes: Int
+  private let state = Locked(State())
+  /// Makes all changes of the folder, in order.
+  private let writer = BlockingQueue()
+
+  /// An empty file in the folder of an object that a person has looked at.
+  private static let viewedMark = "viewed"
+  /// The audit journal and the index may share the disk.
+  private static let reservedBytes: UInt64 = 512 << 20
+  private static let pauseAfterFailure = Duration.seconds(10)
+  private static let diskBlockBytes = 4096
+
+  /// Reads what the folder has. Blocks.
+  init(path: String, capacityBytes: Int) {
+    self.path = path
+    self.capacityBytes = capacityBytes
+    for folder in (try? Runtime.disk.names(in: path)) ?? [] {
+      if capacityBytes == 0 || !adopt(folder) { try? Runtime.disk.removeTree("\(path)/\(folder)") }
+    }
+    makeRoom(for: 0, below: capacityBytes, keeping: nil)
+  }
+
+  private func adopt(_ folder: String) -> Bool {
+    guard let object = ObjectID([UInt8](hex: folder) ?? []),
+      let files = try? Runtime.disk.names(in: "\(path)/\(folder)"), !files.isEmpty
+    else { return false }
+    for file in files {
+      let parts = file.split(separator: ".").map(String.init)
+      let name = Name(
+        object: object, file: FileID([UInt8](hex: parts.first ?? "") ?? []), part: parts.last ?? "")
+      guard name.path == "\(folder)/\(file)",
+        let size = try? FileReader("\(path)/\(name.path)").sizeBytes, size <= capacityBytes
+      else {
+        try? Runtime.disk.removeTree("\(path)/\(folder)/\(file)")
+        continue
+      }
+      state.withLock { $0.set(name, bytes: Self.diskBytes(for: size)) }
+    }
+    return true
+  }
+
+  /// Rounds up to blocks, with room for the seal.
+  private static func diskBytes(for count: Int) -> Int {
+    ((count + 64) / diskBlockBytes + 1) * diskBlockBytes
+  }
+
+  var isEnabled: Bool { capacityBytes > 0 }
+  var isWritable: Bool { isEnabled && state.withLock { $0.pausedUntil <= .now } }
+  var usage: Usage { state.withLock { $0.usage } }
+  var objects: [ObjectID] { state.withLock { Array($0.folders.keys) } }
+  var files: [FileID] { state.withLock { Array($0.objects.keys) } }
+
+  func has(_ object: ObjectID) -> Bool { state.withLock { $0.folders[object] != nil } }
+
+  func has(_ name: Name) -> Bool { state.withLock { $0.folders[name.object]?.sizes[name] != nil } }
+
+  /// The object from which the folder has a part of the file. The id may mean another copy now.
+  func object(of file: FileID) -> ObjectID? { state.withLock { $0.objects[file] } }
+
+  func read(_ name: Name, key: SecretBytes) async -> [UInt8]? {
+    guard let size = state.withLock({ $0.folders[name.object]?.sizes[name] }) else { return nil }
+    var bytes: [UInt8]?
+    do {
+      bytes = try await blocking { [path] in
+        SealedRecord.open(
+          try Runtime.disk.read("\(path)/\(name.path)", maximumBytes: size), key: key,
+          authenticating: Array(name.path.utf8))
+      }
+    } catch {
+      if let error = error as? DiskError, [EMFILE, ENFILE, ENOMEM].contains(error.code) {
+        return nil
+      }
+    }
+    guard let bytes else {
+      // Its other parts are probably lost too.
+      await remove(name.object)
+      return nil
+    }
+    state.withLock {
+      $0.usage.hits += 1
+      $0.use(name.object)
+    }
+    return bytes
+  }
+
+  /// - Parameter isWanted: is asked in order with removals, so a late entry cannot outlive one.
+  func write(_ entries: [Entry], if isWanted: @escaping @Sendable (ObjectID) -> Bool) async {
+    state.withLock { $0.usage.misses += UInt64(entries.count) }
+    guard isWritable, !entries.isEmpty else { return }
+    await writer.run { [self] in
+      for entry in entries where isWanted(entry.name.object) {
+        store(
+          SealedRecord.seal(
+            entry.bytes, key: entry.key, authenticating: Array(entry.name.path.utf8),
+            entropy: Runtime.entropy),
+          as: entry.name)
+      }
+    }
+  }
+
+  /// Protects the object from exports.
+  func noteViewed(_ object: ObjectID) {
+    guard isWritable, state.withLock({ $0.folders[object]?.isViewed }) == false else { return }
+    state.withLock { $0.folders[object]?.isViewed = true }
+    writer.submit { [self] in
+      if has(object) { store([], as: Name(object: object, part: Self.viewedMark)) }
+    }
+  }
+
+  private func store(_ sealed: [UInt8], as name: Name) {
+    let size = Self.diskBytes(for: sealed.count)
+    let folder = state.withLock { $0.folders[name.object]?.bytes }
+    guard isWritable, (folder ?? 0) + size <= capacityBytes / 4 else { return }
+    let file = "\(path)/\(name.path)"
+    do {
+      let free = try Runtime.disk.freeSpaceBytes(
+        Runtime.disk.exists(path) ? path : path.parentFolder)
+      let limit = min(
+        capacityBytes, usage.bytes + Int(min(free, 1 << 60)) - Int(Self.reservedBytes))
+      makeRoom(for: size, below: limit, keeping: name.object)
+      guard usage.bytes + size <= limit else { return pause() }
+      if !Runtime.disk.exists(file.parentFolder) {
+        try Runtime.disk.createDirectories(file.parentFolder)
+      }
+      // A reader must not see half of the file.
+      try Runtime.disk.open(file + ".new", mode: .createNew).write(sealed, at: 0)
+      try Runtime.disk.rename(file + ".new", to: file)
+      state.withLock { $0.set(name, bytes: size) }
+    } catch {
+      drop(name.object)
+      pause()
+    }
+  }
+
+  private func pause() { state.withLock { $0.pausedUntil = .now + Self.pauseAfterFailure } }
+
+  /// Removes the least recently used objects. As long as those that nobody has viewed take a
+  /// quarter of the room, only they are removed.
+  private func makeRoom(for size: Int, below limit: Int, keeping kept: ObjectID?) {
+    guard usage.bytes + size > limit else { return }
+    let folders = state.withLock { $0.folders }.sorted { $0.value.lastUse < $1.value.lastUse }
+    var unviewed = folders.reduce(size) { $0 + ($1.value.isViewed ? 0 : $1.value.bytes) }
+    for sparesViewed in [true, false] {
+      // The margin saves sorting again for the next entries.
+      for (object, folder) in folders
+      where object != kept && usage.bytes + size > limit - limit / 64 {
+        if sparesViewed, folder.isViewed, unviewed > limit / 4 { continue }
+        if !folder.isViewed { unviewed -= folder.bytes }
+        drop(object)
+      }
+      if usage.bytes + size <= limit { return }
+    }
+  }
+
+  private func drop(_ object: ObjectID) {
+    state.withLock { state in
+      guard let folder = state.folders.removeValue(forKey: object) else { return }
+      state.usage.bytes -= folder.bytes
+      for file in folder.sizes.keys.compactMap(\.file) where state.objects[file] == object {
+        state.objects[file] = nil
+      }
+    }
+    try? Runtime.disk.removeTree("\(path)/\(object)")
+  }
+
+  func remove(_ object: ObjectID) async { await writer.run { self.drop(object) } }
+
+  /// Returns when the removal is durable.
+  func removeAll() async throws {
+    try await writer.run { [self] in
+      objects.forEach(drop)
+      // The folder itself may be a mount point.
+      guard Runtime.disk.exists(path) else { return }
+      for name in try Runtime.disk.names(in: path) {
+        try Runtime.disk.removeTree("\(path)/\(name)")
+      }
+      try Runtime.disk.synchronizeDirectory(path)
+    }
+  }
+}

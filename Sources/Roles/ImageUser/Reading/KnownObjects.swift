@@ -1,0 +1,175 @@
+import Base
+import ImagePipeline
+import Messages
+
+/// The records and descriptions that the masters have sent, as long as their objects are unchanged.
+struct KnownObjects {
+  /// Files of one object that one call can fetch.
+  struct Run: Hashable, Sendable {
+    let object: ObjectID
+    let instance: UInt32
+    var files: [FileID] = []
+  }
+
+  private struct Object {
+    let series: SeriesID
+    var files: [FileID: (file: ObjectFile, view: CaseView)] = [:]
+    /// Not empty: all its files.
+    var pages: [CaseView] = []
+    var runs: [Run] = []
+    /// The files whose cached contents have given the right digest.
+    var verified: Set<FileID> = []
+    /// When a viewer has entered each run, by its first file.
+    var entered: [FileID: Instant] = [:]
+    var bytes = 0
+    var lastUse = Instant.now
+
+  }
+
+  private let site: String
+  private var objects: [ObjectID: Object] = [:]
+  /// The own copy that each id means.
+  private var copies: [FileID: ObjectID] = [:]
+  /// The same for other sites. After any change an id may mean an own copy instead.
+  private var foreignCopies: [FileID: ObjectID] = [:]
+  private var bytes = 0
+  /// Rises with each report of changes. Read it before asking the masters.
+  private(set) var revision: UInt64 = 0
+  private var changes: [ObjectID: UInt64] = [:]
+  /// Any object may have changed at this revision.
+  private var lastUnknownChange: UInt64 = 0
+
+  private static let maximumBytes = 128 << 20
+  private static let maximumChanges = 10_000
+  /// A cache that cannot keep a run must not fetch it again for each of its files.
+  private static let lifeOfVisit = Duration.seconds(30)
+  /// Decoded summaries and rows, besides the size of the record.
+  private static let bytesOfView = 8 << 10
+
+  init(site: String) { self.site = site }
+
+  // MARK: Changes
+
+  /// - Parameter ids: nil stands for all objects.
+  mutating func forget(_ ids: [ObjectID]?) {
+    revision += 1
+    foreignCopies = [:]
+    for id in ids ?? Array(objects.keys) {
+      remove(id)
+      changes[id] = revision
+    }
+    guard ids == nil || changes.count > Self.maximumChanges else { return }
+    changes = [:]
+    lastUnknownChange = revision
+  }
+
+  func isUnchanged(_ id: ObjectID, since earlier: UInt64) -> Bool {
+    (changes[id] ?? lastUnknownChange) <= earlier
+  }
+
+  private mutating func remove(_ id: ObjectID) {
+    guard let object = objects.removeValue(forKey: id) else { return }
+    bytes -= object.bytes
+    for file in object.files.keys where copies[file] == id { copies[file] = nil }
+    for file in object.files.keys { foreignCopies[file] = nil }
+  }
+
+  /// - Parameters:
+  ///   - views: of one object. Invariant: not empty.
+  ///   - isList: they have all its files. Otherwise they answer a request by the ids of files.
+  mutating func keep(_ views: [CaseView], isList: Bool, askedAt earlier: UInt64) {
+    let id = views[0].id
+    guard isUnchanged(id, since: earlier) else { return }
+    let isOwn = views[0].record.site == site
+    var object =
+      objects.removeValue(forKey: id)
+      ?? Object(series: views[0].lineage.series)
+    let before = object.bytes
+    for view in views {
+      var isUsed = isList && object.pages.isEmpty
+      for file in view.record.files {
+        guard let fileID = FileID(file.fileID) else { continue }
+        // Another site can claim any id, so only the masters say which copy is meant.
+        if isOwn {
+          copies[fileID] = id
+        } else if !isList, revision == earlier {
+          foreignCopies[fileID] = id
+        }
+        guard object.files[fileID] == nil else { continue }
+        object.files[fileID] = (file, view)
+        isUsed = true
+      }
+      if isUsed { object.bytes += 2 * view.record.encodedByteCount + Self.bytesOfView }
+    }
+    if isList, object.pages.isEmpty {
+      object.pages = views
+      object.runs = Self.runs(of: views)
+    }
+    bytes += object.bytes - before
+    objects[id] = object
+    guard bytes > Self.maximumBytes else { return }
+    for (id, _) in objects.mapValues(\.lastUse).sorted(by: { $0.value < $1.value })
+    where bytes > Self.maximumBytes / 4 * 3 {
+      remove(id)
+    }
+  }
+
+  // MARK: Reads
+
+  mutating func file(_ id: FileID) -> (file: ObjectFile, view: CaseView)? {
+    guard let object = copies[id] ?? foreignCopies[id] else { return nil }
+    objects[object]?.lastUse = .now
+    return objects[object]?.files[id]
+  }
+
+  func pages(of id: ObjectID) -> [CaseView]? {
+    objects[id].flatMap { $0.pages.isEmpty ? nil : $0.pages }
+  }
+
+  subscript(isVerified file: FileID, in object: ObjectID) -> Bool {
+    get { objects[object]?.verified.contains(file) == true }
+    set {
+      if newValue {
+        objects[object]?.verified.insert(file)
+      } else {
+        objects[object]?.verified.remove(file)
+      }
+    }
+  }
+
+  // MARK: Reading ahead
+
+  private static func runs(of views: [CaseView]) -> [Run] {
+    var runs: [Run] = []
+    var room: UInt64 = 0
+    for view in views {
+      for file in view.record.files where (1...FetchBatch.contentBytes).contains(file.sealedBytes) {
+        guard let id = FileID(file.fileID) else { continue }
+        if file.sealedBytes > room || runs.last?.files.count == FetchBatch.maximumFiles {
+          runs.append(
+            Run(object: view.id, instance: view.summary.instanceNumbers[Int(file.number)]))
+          room = FetchBatch.contentBytes
+        }
+        room -= file.sealedBytes
+        runs[runs.count - 1].files.append(id)
+      }
+    }
+    return runs
+  }
+
+  /// The run of a file and two on each side in its series, the nearest first. Empty unless the
+  /// object is listed and the viewer has just entered the run.
+
+  mutating func runs(around file: FileID, in id: ObjectID) -> [Run] {
+    guard let own = objects[id]?.runs.first(where: { $0.files.contains(file) }),
+      objects[id]?.entered[own.files[0]].map({ $0 + Self.lifeOfVisit <= .now }) ?? true,
+      let series = objects[id]?.series
+    else { return [] }
+    objects[id]?.entered[own.files[0]] = .now
+    let all = objects.values.filter { $0.series == series }.flatMap(\.runs).sorted {
+      ($0.instance, $0.object) < ($1.instance, $1.object)
+    }
+    let at = all.firstIndex(of: own) ?? 0
+    return [0, 1, -1, 2, -2].map { at + $0 }.filter(all.indices.contains).map { all[$0] }
+  }
+}

@@ -1,0 +1,219 @@
+import Base
+import Catalogue
+import ImageCipher
+import ImagePipeline
+import Keys
+import Messages
+import RPC
+
+/// What the daemon keeps of objects: records in memory, and sealed bytes in a ``CacheFolder``
+/// (docs/design/cache.md). It admits nobody; ``CaseAccess`` does.
+final class ObjectCache: Sendable {
+  let folder: CacheFolder
+  let known: Locked<KnownObjects>
+  /// Signalled when the folder has an object that has changed.
+  let doubts = Wakeup()
+  private let site: String
+  private let keys: KeySource
+  /// The changed objects of the folder that the catalogue has not judged yet, with their revisions.
+  private let doubted = Locked<[ObjectID: UInt64]>([:])
+
+  private static let blockBytes = 512 << 10
+  private static let keyUse = "SFMedIR/cache/1"
+  private static let keyVersions = 4
+
+  init(_ folder: CacheFolder, site: String, keys: KeySource) {
+    self.folder = folder
+    self.site = site
+    self.keys = keys
+    known = Locked(KnownObjects(site: site))
+  }
+
+  var revision: UInt64 { known.withLock { $0.revision } }
+
+  // MARK: Changes
+
+  /// - Parameter ids: nil stands for all objects.
+  func noteChanges(of ids: [ObjectID]?) {
+    known.withLock { $0.forget(ids) }
+    doubt(ids ?? folder.objects)
+  }
+
+  private func doubt(_ ids: [ObjectID]) {
+    let cached = ids.filter(folder.has)
+    doubted.withLock { [revision] in for id in cached { $0[id] = revision } }
+    if !cached.isEmpty { doubts.signal() }
+  }
+
+  /// Removes the changed objects that are gone or withheld, or have lost a file.
+  ///
+  /// - Parameter index: has all changes up to the revision.
+  func review(by index: CatalogueIndex, through revision: UInt64) async throws {
+    for (id, changedAt) in doubted.withLock({ $0 }) where changedAt <= revision {
+      let object = try await index.objects([id])[0]
+      if object?.common.withheld != false || object?.hasAllFiles == false {
+        await folder.remove(id)
+      }
+      doubted.withLock { if $0[id] == changedAt { $0[id] = nil } }
+    }
+  }
+
+  /// For an object of which something does not open.
+  func remove(_ id: ObjectID) async {
+    known.withLock { $0.forget([id]) }
+    await folder.remove(id)
+  }
+
+  func removeAll() async throws {
+    known.withLock { $0.forget(nil) }
+    try await folder.removeAll()
+  }
+
+  /// - Parameter revision: from before the masters were asked.
+  func write(_ entries: [CacheFolder.Entry], askedAt revision: UInt64) async {
+    @Sendable func isUnchanged(_ id: ObjectID) -> Bool {
+      known.withLock { $0.isUnchanged(id, since: revision) }
+    }
+    known.withLock { known in
+      for name in entries.map(\.name) {
+        if let file = name.file { known[isVerified: file, in: name.object] = false }
+      }
+    }
+    await folder.write(entries, if: isUnchanged)
+    doubt(Set(entries.map(\.name.object)).filter { !isUnchanged($0) })
+  }
+
+  // MARK: Records
+
+  /// A key for each version of the site's own, the newest first. The name of a record has it.
+  private var recordKeys: [(part: String, key: SecretBytes)] {
+    let ring = keys.ring
+    let name = KeyName.image(CollectionName(site: site))
+    return (0...(ring.current(name)?.version ?? 0)).reversed().prefix(Self.keyVersions).compactMap {
+      version in
+      ring.key(name, version: version).map { ("record\(version)", $0) }
+    }
+  }
+
+  private func savedName(of object: ObjectID, file: FileID? = nil) -> (
+    name: CacheFolder.Name, key: SecretBytes
+  )? {
+    recordKeys.lazy.map { (CacheFolder.Name(object: object, file: file, part: $0.part), $0.key) }
+      .first { folder.has($0.0) }
+  }
+
+  /// Records are on disk only for an outage, so only those of the own site.
+  private func entry(of records: [ObjectRecord], in object: ObjectID, file: FileID? = nil)
+    -> [CacheFolder.Entry]
+  {
+    guard let (part, key) = recordKeys.first else { return [] }
+    let own = ListFilesReply(records: records.filter { $0.site == site })
+    return [
+      .init(
+        name: .init(object: object, file: file, part: part), key: key.derived(for: Self.keyUse),
+        bytes: own.encoded())
+    ]
+  }
+
+  func keep(list pages: [CaseView], askedAt revision: UInt64) async {
+    guard let first = pages.first, pages.allSatisfy({ $0.flaw == nil && !$0.isWithheld }) else {
+      return
+    }
+    known.withLock { $0.keep(pages, isList: true, askedAt: revision) }
+    await write(entry(of: pages.map(\.record), in: first.id), askedAt: revision)
+  }
+
+  func keep(_ files: [FetchedFile], askedAt revision: UInt64) async {
+    guard files.allSatisfy({ (try? $0.description.get()) != nil }) else { return }
+    var entries: [CacheFolder.Entry] = []
+    var last: CaseView?
+    for fetched in files {
+      guard let view = try? fetched.view.get(), let file = try? fetched.description.get(),
+        view.flaw == nil, !view.isWithheld
+      else { continue }
+      if exchange(&last, with: view) !== view {
+        known.withLock { $0.keep([view], isList: false, askedAt: revision) }
+      }
+      if view.record.site == site, fetched.wantsContent, !wasListed(view.id) {
+        var record = view.record
+        record.files = [fetched.file]
+        entries += entry(of: [record], in: view.id, file: file.id)
+      }
+      guard let content = fetched.content else { continue }
+      entries.append(
+        .init(name: Self.block(0, of: file.id, in: view.id), key: file.cacheKey, bytes: content))
+    }
+    await write(entries, askedAt: revision)
+  }
+
+  func wasListed(_ object: ObjectID) -> Bool {
+    savedName(of: object) != nil
+  }
+
+  /// The saved list of an own object, or the record of one file. Any of them may be outdated.
+  func savedRecords(of object: ObjectID, file: FileID? = nil) async -> [ObjectRecord] {
+    guard doubted.withLock({ $0[object] == nil }),
+      let (name, key) = savedName(of: object, file: file),
+      let bytes = await folder.read(name, key: key.derived(for: Self.keyUse))
+    else { return [] }
+    return
+      (try? ListFilesReply(decoding: bytes, memoryLimitBytes: 2 * FileListing.maximumObjectBytes))?
+      .records ?? []
+  }
+
+  // MARK: Contents
+
+  private static func block(_ number: Int, of file: FileID, in object: ObjectID) -> CacheFolder.Name
+  {
+    .init(object: object, file: file, part: "\(number)")
+  }
+
+  /// Whether the folder has the content, or the beginning of a large one.
+  func hasContent(of file: FileID) -> Bool {
+    folder.object(of: file).map { folder.has(Self.block(0, of: file, in: $0)) } ?? false
+  }
+
+  /// The whole encrypted content of a small file, if the folder has it.
+  func content(of file: OpenedFile, in object: ObjectID) async -> [UInt8]? {
+    guard file.sealedBytes <= FetchBatch.contentBytes else { return nil }
+    return await folder.read(Self.block(0, of: file.id, in: object), key: file.cacheKey)
+  }
+
+  /// Reads the encrypted content from the folder, and what is missing there from the masters.
+  func source(of file: OpenedFile, in object: ObjectID, from masters: @escaping SealedSource)
+    -> SealedSource
+  {
+    let all = 0..<Int(clamping: file.sealedBytes)
+    let size = file.sealedBytes <= FetchBatch.contentBytes ? max(1, all.count) : Self.blockBytes
+    return { [self] range in
+      let rest = Locked(range)
+      let running = Locked<BulkReader?>(nil)
+      let revision = revision
+      let key = file.cacheKey
+      @Sendable func name(_ block: Int) -> CacheFolder.Name {
+        Self.block(block, of: file.id, in: object)
+      }
+      @Sendable func read(_ block: Int) async throws -> [UInt8] {
+        var reader = running.withLock { $0?.remaining == 0 ? nil : $0 }
+        if reader == nil {
+          if let bytes = await folder.read(name(block), key: key) { return bytes }
+          let missing = (block + 1..<(range.upperBound + size - 1) / size).prefix {
+            !folder.has(name($0))
+          }
+          reader = masters((block * size..<missing.endIndex * size).clamped(to: all))
+          running.withLock { [reader] in $0 = reader }
+        }
+        let bytes = try await reader?.next(size) ?? []
+        await write([.init(name: name(block), key: key, bytes: bytes)], askedAt: revision)
+        return bytes
+      }
+      return BulkReader(count: range.count) {
+        let wanted = rest.withLock { $0 }
+        let block = try await read(wanted.lowerBound / size)
+        let piece = block.dropFirst(wanted.lowerBound % size).prefix(wanted.count)
+        rest.withLock { $0 = $0.dropFirst(piece.count) }
+        return piece.isEmpty ? nil : piece.count == block.count ? block : Array(piece)
+      }
+    }
+  }
+}

@@ -1,0 +1,77 @@
+import Base
+import Messages
+import RPC
+
+/// Fetches the slices around the one that a viewer shows into the cache.
+final class ReadAhead: Sendable {
+  private struct State {
+    var viewers = 0
+    /// The files that are on their way.
+    var fetching: Set<FileID> = []
+  }
+
+  private let state = Locked(State())
+  private let arrivals = Broadcast()
+
+  private static let maximumViewers = 8
+  /// After this time a viewer fetches its file itself.
+  private static let patience = Duration.seconds(2)
+
+  var isIdle: Bool { state.withLock { $0.viewers == 0 } }
+
+  /// Returns when the file is not on its way.
+  func wait(for file: FileID) async {
+    let deadline = Instant.now + Self.patience
+    while case let seen = arrivals.count, state.withLock({ $0.fetching.contains(file) }),
+      .now < deadline, !Task.isCancelled
+    {
+      await arrivals.wait(after: seen, atMost: deadline - .now)
+    }
+  }
+
+  func start(around file: FileID, in object: ObjectID, at user: ImageUser) {
+    guard user.cache.folder.isWritable, user.link.outage == nil,
+      state.withLock({ $0.viewers < Self.maximumViewers })
+    else { return }
+    let runs = user.cache.known.withLock { $0.runs(around: file, in: object) }
+    guard let own = runs.first else { return }
+    state.withLock { $0.viewers += 1 }
+    // The viewer's next request must find its file claimed.
+    let first = claim(own, user.cache)
+    Task {
+      await fetch(first, at: user)
+      await withTaskGroup(of: Void.self) { group in
+        for (number, run) in runs.dropFirst().enumerated() {
+          if number >= 2 { await group.next() }
+          group.addTask { await self.fetch(self.claim(run, user.cache), at: user) }
+        }
+      }
+      state.withLock { $0.viewers -= 1 }
+    }
+  }
+
+  private func claim(_ run: KnownObjects.Run, _ cache: ObjectCache) -> [FileID] {
+    let missing = run.files.filter { id in
+      !cache.hasContent(of: id) || cache.known.withLock { $0.file(id) } == nil
+    }
+    return state.withLock { state in missing.filter { state.fetching.insert($0).inserted } }
+  }
+
+  /// No person has asked for the files, so the call is the daemon's own. A viewer that needs one
+  /// of them after a failure gets the error then.
+  private func fetch(_ files: [FileID], at user: ImageUser) async {
+    if files.isEmpty { return }
+    let reader = CaseAccess(user: user, context: .background(seconds: 60), showsWithheld: false)
+      .reader
+    var rest = files[...]
+    while !rest.isEmpty,
+      let batch = try? await reader.fetch(
+        Array(rest), withContents: !rest.allSatisfy(user.cache.hasContent))
+    {
+      batch.memory?.leave()
+      rest = rest.dropFirst(batch.files.count)
+    }
+    state.withLock { $0.fetching.subtract(files) }
+    arrivals.signal()
+  }
+}

@@ -1,0 +1,45 @@
+import Base
+import Catalogue
+import ImagePipeline
+import Messages
+
+/// The site's own objects while the masters do not answer. The cache has their keys, and the
+/// catalogue says whether they may still be shown (docs/design/cache.md#without-the-masters).
+struct SavedObjects {
+  let access: CaseAccess
+
+  private var cache: ObjectCache { access.user.cache }
+
+  func file(_ id: FileID) async throws -> (file: ObjectFile, view: CaseView)? {
+    var found = cache.known.withLock { $0.file(id) }
+    if found == nil, let object = cache.folder.object(of: id) {
+      var records = await cache.savedRecords(of: object, file: id)
+      if records.isEmpty { records = await cache.savedRecords(of: object) }
+      for record in records {
+        guard let file = record.files.first(where: { $0.fileID == id.bytes }),
+          let view = try? CaseView(record, keys: access.user.keys.ring)
+        else { continue }
+        found = (file, view)
+      }
+    }
+    guard let found, try await admitted(found.view.id)?.isVisible(found.file.number) == true else {
+      return nil
+    }
+    return found
+  }
+
+  /// Nil unless the cache has the descriptions of all files.
+  func list(of id: ObjectID) async throws -> [ObjectRecord]? {
+    guard cache.wasListed(id), let object = try await admitted(id) else { return nil }
+    var records = await cache.savedRecords(of: id)
+    for at in records.indices { records[at].files.removeAll { !object.isVisible($0.number) } }
+    return records.reduce(0) { $0 + $1.files.count } == object.visibleFiles ? records : nil
+  }
+
+  private func admitted(_ id: ObjectID) async throws -> CatalogueObject? {
+    guard let object = try await access.offlineIndex().index.objects([id])[0],
+      object.common.problem.isEmpty, access.admits(object.common)
+    else { return nil }
+    return object
+  }
+}

@@ -1,0 +1,236 @@
+import Base
+import Dicom
+import Enrollment
+import ImagePipeline
+import ImageTestSupport
+import Keys
+import Messages
+import RPC
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import ImageUser
+
+extension UserFixture {
+  fileprivate static func caching(
+    like other: UserFixture? = nil, site: String = "main", network: TestNetwork? = nil
+  ) async throws -> UserFixture {
+    let folder = try other?.folder ?? TemporaryDirectory()
+    let fixture = try UserFixture(
+      keys: TestImages.keys(site: site), indexPath: folder.path("index"),
+      network: other?.network ?? network,
+      node: site == "main" ? "mu-1" : "\(site)/mu-1", folder: folder
+    ) {
+      $0.cacheBytes = 64 << 20
+      $0.wholeFileBytes = 1 << 20
+    }
+    if other == nil { try await fixture.user.watch.ask(fixture.user.master, fixture.options) }
+    return fixture
+  }
+
+  fileprivate var fetches: Int {
+    master.requests(MasterCloudMethods.fetchFiles).count { !$0.withoutContent }
+  }
+
+  fileprivate var cachedFiles: [String] {
+    get throws {
+      try Runtime.disk.names(in: folder.path("cache")).map { folder.path("cache/\($0)") }.flatMap {
+        object in
+        try Runtime.disk.names(in: object).map { "\(object)/\($0)" }
+      }
+    }
+  }
+
+  fileprivate func refusalOfFrame(_ id: FileID) async -> Reason? {
+    await refusalOf { _ = try await self.frame(.id(id.bytes)) }?.reason
+  }
+
+  fileprivate func cutLink() { user.link.note(RPCError(.mastersUnreachable, "cut")) }
+}
+
+/// The cache of the user's daemon, and what it shows without the masters.
+@Suite(.calls) struct CacheTests {
+  @Test func aViewerCausesTwoFetchesForASeriesAndNoneAfterALabel() async throws {
+    let fixture = try await UserFixture.caching()
+    let object = try await fixture.store(slices: 1...12, patient: 1)
+    _ = try await fixture.items(.init(withFiles: true, ids: [object.lineage.series.bytes]))
+    _ = try await fixture.frame(.id(object.fileIDs[5].bytes))
+    await eventually { fixture.user.readAhead.isIdle }
+    try await fixture.site.label(.series(object.lineage.series), [Label(key: "a", value: "b")])
+    for (number, id) in zip(1..., object.fileIDs) {
+      let (header, file) = try await fixture.get(id.bytes)
+      #expect(try file == scan(number, patient: 1) && header.metadata?.labels["a"] == "b")
+    }
+    #expect(fixture.fetches == 2)
+    await fixture.stop()
+  }
+
+  @Test(arguments: ["remove", "withhold", "erase"])
+  func aChangeEndsTheCachedCopy(change: String) async throws {
+    let fixture = try await UserFixture.caching()
+    let id = try await fixture.store(scan(1, patient: 1))
+    for _ in 0..<3 { _ = try await fixture.frame(.id(id.bytes)) }
+    #expect(try fixture.fetches == 1 && !fixture.cachedFiles.isEmpty)
+    switch change {
+    case "remove": try await fixture.remove(id)
+    case "withhold": try await fixture.site.withhold("ID-1")
+    default: try await fixture.network.erase([id.bytes])
+    }
+    #expect(await fixture.refusalOfFrame(id) == .notStored)
+    _ = try await fixture.user.followMasters()
+    #expect(try fixture.cachedFiles == [])
+    await fixture.stop()
+  }
+
+  @Test func aWaitingCallLearnsOfAChangeAndAPurgeEmptiesTheFolder() async throws {
+    let fixture = try await UserFixture.caching()
+    let id = try await fixture.store(scan(1, patient: 1))
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    _ = try await fixture.get(id.bytes)
+    async let removal: Void = fixture.remove(id)
+    await eventually {
+      try? await fixture.user.watch.ask(fixture.user.master, waits: true, fixture.options)
+      return fixture.user.cache.known.withLock { $0.file(id) } == nil
+    }
+    try await removal
+    await eventually { (try? await fixture.user.purge(through: 0)) == [] }
+    #expect(try fixture.cachedFiles == [])
+    await fixture.stop()
+  }
+
+  @Test func anAnswerThatAChangeHasOvertakenIsNotKept() async throws {
+    let fixture = try await UserFixture.caching()
+    let id = try await fixture.store(scan(1, patient: 1))
+    let gate = TestGate()
+    fixture.master.stopBulk(of: id, at: gate)
+    async let early = fixture.get(id.bytes)
+    await eventually { fixture.user.filesInMemory.load.places == 1 }
+    try await fixture.remove(id)
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
+    gate.open()
+    _ = try await early
+    #expect(try fixture.cachedFiles == [])
+    #expect(await fixture.refusalOfGet(id.bytes)?.reason == .notStored)
+    await fixture.stop()
+  }
+
+  @Test(arguments: ["flipped", "exchanged", "deleted"])
+  func aDamagedFolderCostsOnlyTime(damage: String) async throws {
+    let fixture = try await UserFixture.caching()
+    let noise = (0..<10).map { _ in
+      SystemEntropy().bytes(512 << 10).withUnsafeBytes { Array($0.bindMemory(to: UInt16.self)) }
+    }
+    let files = try [scan(1, patient: 1), TestFiles.ct(frames: noise, side: 512, number: 1)]
+    for file in files {
+      let object = try await TestObject([file], name: "a.dcm", pseudonymises: false)
+      try await fixture.site.put(object)
+      func fetchesForFile() async throws -> Int {
+        let before = fixture.fetches
+        #expect(try await sha256(fixture.get(object.fileIDs[0].bytes).file) == sha256(file))
+        return fixture.fetches - before
+      }
+      #expect(try await fetchesForFile() > 0)
+      #expect(try await fetchesForFile() == 0)
+      let paths = try fixture.cachedFiles
+      let contents = try paths.map { try Runtime.disk.read($0, maximumBytes: 1 << 20) }
+      for (at, path) in paths.enumerated() {
+        var bytes = contents[damage == "exchanged" ? (at + 1) % paths.count : at]
+        if damage == "flipped" { bytes[bytes.count / 2] ^= 1 }
+        try Runtime.disk.write(bytes, to: path)
+      }
+      if damage == "deleted" { try Runtime.disk.removeTree(fixture.folder.path("cache")) }
+      #expect(try await fetchesForFile() > 0)
+      #expect(try await fetchesForFile() == 0)
+    }
+    await fixture.stop()
+  }
+
+  @Test func wrongBytesOfAMasterDoNotStay() async throws {
+    let fixture = try await UserFixture.caching()
+    let id = try await fixture.store(scan(1, patient: 1))
+    fixture.master.spoilContent(of: id)
+    #expect(await fixture.refusalOfGet(id.bytes)?.reason == .sealBroken)
+    #expect(try fixture.cachedFiles == [])
+    await fixture.stop()
+  }
+
+  @Test func anExportDisplacesOnlyAQuarterAlsoAfterARestart() async throws {
+    let directory = try TemporaryDirectory()
+    let key = SecretBytes(randomCount: 32, entropy: SystemEntropy())
+    let ids = (0..<80).map { _ in ObjectID(marking: SystemEntropy().bytes(16)) }
+    for (some, isViewed) in [(ids[..<20], true), (ids[20...], false)] {
+      let folder = CacheFolder(path: directory.path("cache"), capacityBytes: 2_200_000)
+      for id in some {
+        await folder.write([
+          .init(
+            name: .init(object: id, part: "0"), key: key, bytes: Array(repeating: 0, count: 100_000)
+          )
+        ]) { _ in true }
+        if isViewed { folder.noteViewed(id) }
+      }
+      // This waits for the last mark.
+      await folder.remove(ids[79])
+      #expect(folder.usage.bytes <= 2_200_000 && folder.has(ids[78]) != isViewed)
+      #expect((isViewed ? 20...20 : 14...16).contains(ids[..<20].count(where: folder.has)))
+    }
+  }
+
+  @Test func anotherSitesFileIsReportedAndNeedsItsGrantAndTheLink() async throws {
+    let network = try TestNetwork()
+    try await network.publish(
+      TestImages.keys(grants: [Grant(collection: "main:research", site: "north")]))
+    let fixture = try await UserFixture.caching(site: "north", network: network)
+    let id = try await fixture.store(scan(1, patient: 1), into: "research")
+    for _ in 0..<3 { _ = try await fixture.frame(.id(id.bytes)) }
+    try await fixture.user.sightings.send(to: fixture.user.master)
+    #expect(
+      fixture.master.requests(MasterCloudMethods.reportResults) == [
+        .init(fileIDs: [id.bytes], fromCache: true)
+      ])
+    #expect(try await fixture.series().count == 1)
+    fixture.cutLink()
+    #expect(await fixture.refusalOfFrame(id) == .mastersUnreachable)
+    #expect(try await fixture.series().isEmpty)
+    #expect(try await fixture.items(.init(ids: [id.bytes])).items.isEmpty)
+    #expect(try await fixture.search(scan(1, patient: 2)).results.isEmpty)
+    fixture.user.link.note(nil)
+    try await network.publish(TestImages.keys())
+    #expect(await fixture.refusalOfFrame(id) == .notStored)
+    await fixture.stop()
+  }
+
+  @Test(arguments: [23, 25] as [UInt64])
+  func aRestartedDaemonShowsOwnCasesForADay(hours: UInt64) async throws {
+    let first = try await UserFixture.caching()
+    var ids: [FileID] = []
+    for patient in 0..<4 { ids.append(try await first.store(scan(patient, patient: patient))) }
+    for id in ids.prefix(3) { _ = try await first.frame(.id(id.bytes)) }
+    // The index learns of these changes, and the folder does not.
+    try await first.site.withhold("ID-1")
+    try await first.remove(ids[2])
+    #expect(try await first.series().count == 3)
+    let time = Runtime.clock.wallMilliseconds() - hours * 3_600_000
+    await LastContact(path: first.folder.path("index.time")).note(time, at: ChangePosition())
+    first.master.fail(
+      MasterCloudMethods.streamChanges,
+      with: Array(repeating: RPCError(.unavailable, "cut"), count: 100))
+    let fixture = try await UserFixture.caching(like: first)
+    _ = try await fixture.user.followMasters()
+    fixture.cutLink()
+    if hours < 24 {
+      let (header, file) = try await fixture.get(ids[0].bytes)
+      #expect(try header.asOfMilliseconds == time && file == scan(0, patient: 0))
+      #expect(try await fixture.listing(.init()).asOfMilliseconds == time)
+      let found = try await fixture.search(scan(3, patient: 9))
+      #expect(found.summary.asOfMilliseconds == time && found.results.first?.fileID == ids[3].bytes)
+    } else {
+      #expect(await refusalOf { _ = try await fixture.series() }?.reason == .mastersUnreachable)
+    }
+    for id in ids.dropFirst(hours < 24 ? 1 : 0) {
+      #expect(await fixture.refusalOfFrame(id) == .mastersUnreachable)
+    }
+    await first.server.shutdown(graceMilliseconds: 100)
+    await fixture.stop()
+  }
+}

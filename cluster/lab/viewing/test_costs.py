@@ -1,0 +1,207 @@
+"""What viewing costs. `SERIES` is a real CT, and times are processor time of all daemons."""
+
+import io
+import json
+import statistics
+
+import httpx
+import pydicom
+import pytest
+from PIL import Image
+from playwright.sync_api import expect
+from pydicom import encaps, uid
+
+from cluster.lab.bench.series import slices
+from cluster.lab.bench.series.meter import Meter, compare, nodes
+from cluster.lab.dicom.objects import picture, scan
+from cluster.lab.dicom.sites import Sites
+from cluster.lab.dicom.web import http, path
+from cluster.lab.harness import HOST, free_port, listens, timed
+from cluster.lab.viewing.viewer import FRAME, get_all, open_series, view
+from cluster.lab.viewing.wan import Wan
+
+ROUNDS = 3
+SLICES = 275
+THUMBNAILS = 48
+# Turns the wheel as soon as a slice is shown.
+SCROLL = """async ([canvas, count]) => {
+  const label = canvas.closest(".viewer").querySelector(".slice");
+  for (let next = 2; next <= count; next++) {
+    canvas.dispatchEvent(new WheelEvent("wheel", { deltaY: 100, bubbles: true }));
+    do await new Promise(requestAnimationFrame);
+    while (!label.textContent.startsWith(`${next} of`));
+  }
+}"""
+
+
+@pytest.fixture
+def new_series(lab, options):
+    """Writes the real slices as a new patient. Returns the paths."""
+    sources = slices.real(options.series or pytest.skip("needs a real CT: set SERIES"))
+    size = max(source.stat().st_size for source in sources)
+    # Public series have slices that are cut off.
+    whole = [source for source in sources if source.stat().st_size > 0.99 * size]
+    return lambda count=SLICES, first=0: slices.write(whole[first:], lab.folder() / "ct", count)
+
+
+class Orthanc:
+    """With its defaults: one plain copy, and no TLS."""
+
+    def __init__(self, lab):
+        folder, port = lab.folder(), free_port()
+        (folder / "orthanc.json").write_text(json.dumps({
+            "HttpPort": port, "DicomServerEnabled": False,
+            "Plugins": ["/usr/share/orthanc/plugins/libOrthancDicomWeb.so"]}))
+        self.pid = lab.start("/usr/sbin/Orthanc", "orthanc.json", cwd=folder,
+                             ready=lambda: listens(port)).pid
+        self.rest = httpx.Client(base_url=f"http://{HOST}:{port}", trust_env=False, timeout=600)
+        self.web = http(f"http://{HOST}:{port}/dicom-web", "none")
+
+    def store(self, paths):
+        for file in paths:
+            self.rest.post("instances", content=file.read_bytes()).raise_for_status()
+
+
+def check(rounds, **goals):
+    """Each round has our cost and the peer's for each goal."""
+    costs, missed = list(zip(*rounds)), []
+    for number, (name, goal) in enumerate(goals.items()):
+        ratio, detail = compare(*costs[2 * number:2 * number + 2])
+        print(f"  {name}: {ratio:.2f}, goal {goal} {detail}")
+        missed += [name] * (ratio > goal)
+    assert not missed
+
+
+def api(sites):
+    root, token = sites.home
+    return http(root.replace("/dicomweb", "/api"), token)
+
+
+def test_frames_beside_orthanc(lab, new_series):
+    sites, peer = Sites(lab, "--masters", 2, "--slaves", 5), Orthanc(lab)
+    copies = [new_series() for _ in range(ROUNDS)]
+    for paths in copies:
+        sites.cluster.command("upload", *paths)
+    for paths in copies:
+        peer.store(paths)
+    sides = [(peer.web, Meter({"orthanc": peer.pid}, 10)),
+             (http(*sites.home), Meter(nodes(sites.cluster)))]
+    rounds = []
+    for paths in copies:
+        read = [pydicom.dcmread(file) for file in paths]
+        for client, _ in sides:
+            open_series(client, read)
+        rounds.append([meter.by_role(lambda: view(client, read), SLICES)
+                       for client, meter in 2 * sides[::-1]])
+    check(rounds, first=2.5, again=1.2)
+
+
+def test_thumbnails_beside_orthanc(lab, new_series):
+    """Each side lists a page of the library, and renders its pictures."""
+    sites, peer = Sites(lab, "--masters", 2, "--slaves", 5), Orthanc(lab)
+    paths = [file for first in range(ROUNDS * THUMBNAILS) for file in new_series(3, first)]
+    sites.cluster.command("upload", *paths)
+    peer.store(paths)
+    client, pages = api(sites), {0: ""}
+
+    def ours(page):
+        found = client.get(f"cases?limit={THUMBNAILS}{pages[page]}").json()
+        pages[page + 1] = f"&after={found['next']}"
+        get_all(client, [f"files/{one['file_id']}/preview?size=256" for one in found["cases"]])
+
+    def theirs(page):
+        found = peer.rest.get(f"series?expand&since={page * THUMBNAILS}&limit={THUMBNAILS}").json()
+        pictures = [f"instances/{one['Instances'][0]}/rendered?width=256&height=256"
+                    for one in found]
+        get_all(peer.rest, pictures, {"Accept": "image/jpeg"})
+
+    sides = [(theirs, Meter({"orthanc": peer.pid}, 12)), (ours, Meter(nodes(sites.cluster)))]
+    check([[meter.by_role(lambda: show(page), THUMBNAILS) for show, meter in 2 * sides[::-1]]
+           for page in range(ROUNDS)], first=4, again=0.7)
+
+
+def test_calls_and_bytes_on_the_wan(lab, new_series):
+    sites = Sites(lab)
+    viewed, exported = ([pydicom.dcmread(file) for file in new_series()] for _ in range(2))
+    sites.upload(viewed + exported)
+    wan, client = Wan(lab, sites.cluster), http(*sites.home)
+
+    def cost(work):
+        calls, before = wan.calls(), wan.hospital.bytes
+        work()
+        moved = wan.hospital.bytes - before
+        return (wan.calls() - calls) / SLICES, moved
+
+    first, again = (cost(lambda: (open_series(client, viewed), view(client, viewed)))
+                    for _ in range(2))
+    export = f"export?uid={exported[0].SeriesInstanceUID}"
+    zipped = cost(lambda: api(sites).post(export).raise_for_status())
+    print(f"  calls for a frame: {first[0]:.3f}, again {again[0]:.3f}; in a ZIP {zipped[0]:.3f}")
+    print(f"  bytes of the first view: {first[1]:,}; of the second: {again[1]:,}")
+    assert max(first[0], zipped[0]) <= 0.25 and again[1] <= 0.02 * first[1]
+
+
+def test_scrolling_over_delayed_links(lab, new_series, chromium):
+    sites = Sites(lab)
+    ids = [sites.lines("file", "upload", *new_series())[0]["image_id"] for _ in range(2 * ROUNDS)]
+    wan, page = Wan(lab, sites.cluster), chromium().new_page()
+    link = sites.cluster.command("login", "--browser")[0]["link"]
+    page.goto(link)
+    expect(page.locator("#logout")).to_be_visible()
+
+    def scroll(delay):
+        page.goto("about:blank")
+        wan.hospital.seconds = wan.slaves.seconds = delay
+        page.goto(f"{link.split('#')[0]}#case/{ids.pop()}")
+        page.locator(".viewer input").fill("0")
+        expect(page.locator(".slice")).to_contain_text(f"1 of {SLICES}")
+        return timed(page.evaluate, SCROLL, [page.query_selector(".viewer canvas"), SLICES])[0]
+
+    rounds = [(scroll(0.03), scroll(0)) for _ in range(ROUNDS)]
+    ratio = statistics.median(far / near for far, near in rounds)
+    print(f"  with 30 ms on both links: {ratio:.2f};", *(f"{a:.1f} : {b:.1f} s" for a, b in rounds))
+    assert wan.slaves.bytes > wan.hospital.bytes / 2 and ratio <= 1.3
+
+
+def test_a_stored_key_slice_needs_no_encoder(lab, new_series, encoder):
+    sites = Sites(lab, "--encoder", encoder)
+    paths = [new_series(1, 7 * number)[0] for number in range(ROUNDS * 8)]
+    lines = sites.lines("file", "upload", "--wait", *paths)
+    sites.cluster.command("query", paths[0])
+    meter = Meter(nodes(sites.cluster))
+
+    def cost(some, key):
+        return meter.by_role(lambda: [sites.cluster.command("query", one[key]) for one in some], 8)
+
+    check([[cost(lines[turn::ROUNDS], key) for key in ("image_id", "path")]
+           for turn in range(ROUNDS)], stored=0.2)
+
+
+@pytest.mark.parametrize("tables", [{}, dict.fromkeys(["mu", "mo"], "whole_file_bytes = 1048576")],
+                         ids=["whole", "in_parts"])
+def test_a_tile_costs_the_same_in_a_larger_slide(lab, tables):
+    sites, tiles = Sites(lab, **tables), []
+    for _ in range(7):
+        Image.fromarray((picture(32) >> 4).astype("u1")).save(file := io.BytesIO(), "JPEG")
+        tiles.append(file.getvalue())
+    client, slides = http(*sites.home), []
+    # Both slides must be read in the same way.
+    for count in (60_000, 3000 if tables else 100):
+        slide = scan(
+            picture(32), SOPClassUID=uid.VLWholeSlideMicroscopyImageStorage, Modality="SM",
+            NumberOfFrames=count, BitsAllocated=8, BitsStored=8, HighBit=7,
+            PixelData=encaps.encapsulate([tiles[at % 7] for at in range(count)]))
+        slide.file_meta.TransferSyntaxUID = uid.JPEGBaseline8Bit
+        sites.upload([slide])
+        slides.append(slide)
+
+    def fetch(slide):
+        for at in range(0, slide.NumberOfFrames, slide.NumberOfFrames // 100):
+            answer = client.get(f"{path(slide)}/frames/{at + 1}", headers=FRAME)
+            assert tiles[at % 7] in answer.content
+
+    for slide in slides:
+        fetch(slide)
+    meter = Meter(nodes(sites.cluster))
+    check([[meter.by_role(lambda: fetch(one), 100) for one in slides] for _ in range(ROUNDS)],
+          tile=2)
