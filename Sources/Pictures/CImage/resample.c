@@ -59,9 +59,26 @@ ACROSS(across_16, int64_t)
 DOWN(down_8, int32_t)
 DOWN(down_16, int64_t)
 
+// With few taps, the loop over them costs more than their products. So four lines share it.
+static void across_four_lines(
+    const uint16_t *in, size_t width, const SfmedirTaps *taps, size_t count, uint16_t white,
+    uint16_t *out) {
+  for (size_t column = 0; column < count; column++) {
+    const SfmedirTaps source = taps[column];
+    const int64_t half = 1 << (FRACTION_BITS - 1);
+    int64_t sums[4] = {half, half, half, half};
+    for (size_t tap = 0; tap < source.count; tap++)
+      for (size_t line = 0; line < 4; line++)
+        sums[line] += (int64_t)source.weights[tap] * in[line * width + source.first + tap];
+    for (size_t line = 0; line < 4; line++) out[line * count + column] = CLAMPED(sums[line], white);
+  }
+}
+
 void sfmedir_scale_across(
     const uint16_t *in, size_t width, size_t lines, const SfmedirTaps *taps, size_t count,
     uint16_t white, uint16_t *out) {
+  for (; lines >= 4 && width < 4 * count; lines -= 4, in += 4 * width, out += 4 * count)
+    across_four_lines(in, width, taps, count, white, out);
   (white <= 255 ? across_8 : across_16)(in, width, lines, taps, count, white, out);
 }
 

@@ -1,6 +1,7 @@
 #include "sfm_zstd.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <zstd.h>
 
 int sfm_has_planes(const uint8_t *bytes, size_t count) {
@@ -37,6 +38,31 @@ size_t sfm_compress(const uint8_t *bytes, size_t count, int planes, uint8_t *tar
   return ZSTD_isError(length) ? 0 : length;
 }
 
+typedef uint8_t Bytes __attribute__((vector_size(8)));
+typedef uint16_t Words __attribute__((vector_size(16)));
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "samples are stored as words");
+
+// Adds up the differences of eight samples at a time. Returns the number of samples that are done.
+static size_t join_planes(const uint8_t *lower, const uint8_t *upper, size_t samples,
+                          uint8_t *target) {
+  const Words zero = {0};
+  Words last = zero;
+  size_t n = 0;
+  for (; n + 8 <= samples; n += 8) {
+    Bytes low, high;
+    memcpy(&low, lower + n, sizeof low);
+    memcpy(&high, upper + n, sizeof high);
+    Words zigzag = __builtin_convertvector(low, Words) | __builtin_convertvector(high, Words) << 8;
+    Words sums = zigzag >> 1 ^ -(zigzag & 1);
+    sums += __builtin_shufflevector(zero, sums, 7, 8, 9, 10, 11, 12, 13, 14);
+    sums += __builtin_shufflevector(zero, sums, 6, 7, 8, 9, 10, 11, 12, 13);
+    sums += __builtin_shufflevector(zero, sums, 4, 5, 6, 7, 8, 9, 10, 11) + last;
+    memcpy(target + 2 * n, &sums, sizeof sums);
+    last = __builtin_shufflevector(sums, sums, 7, 7, 7, 7, 7, 7, 7, 7);
+  }
+  return n;
+}
+
 int sfm_expand(const uint8_t *packed, size_t packed_count, int planes, uint8_t *target,
                size_t count) {
   // The library also has decoders for formats from before its version 0.8.
@@ -48,8 +74,9 @@ int sfm_expand(const uint8_t *packed, size_t packed_count, int planes, uint8_t *
   int is_exact = sorted && ZSTD_decompress(sorted, count, packed, packed_count) == count;
   if (is_exact) {
     size_t even = (count + 1) / 2;
-    uint16_t value = 0;
-    for (size_t n = 0; n < count / 2; n++) {
+    size_t done = join_planes(sorted, sorted + even, count / 2, target);
+    uint16_t value = done ? sample(target, done - 1) : 0;
+    for (size_t n = done; n < count / 2; n++) {
       uint16_t zigzag = (uint16_t)(sorted[n] | sorted[even + n] << 8);
       value += (uint16_t)(zigzag >> 1 ^ -(zigzag & 1));
       target[2 * n] = (uint8_t)value;
