@@ -90,8 +90,7 @@ public final class MasterLink: Sendable {
       defer { group.cancelAll() }
       group.addTask { try await body() }
       group.addTask { [self] in
-        while !Task.isCancelled {
-          let seen = changes.count
+        while case let seen = changes.count, !Task.isCancelled {
           if let outage { throw outage }
           await changes.wait(after: seen, atMost: Self.silence)
         }

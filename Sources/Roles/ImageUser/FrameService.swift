@@ -46,7 +46,7 @@ struct FrameService {
     let id = try await CatalogueView.file(standingFor: subject, access)
     context.audit(files: [id.bytes])
     let cache = user.cache
-    let revision = cache.revision
+
     func name(in object: ObjectID) -> CacheFolder.Name {
       .init(
         object: object, file: id,
@@ -64,7 +64,8 @@ struct FrameService {
     let (file, frames) = try await user.openFrames.open(id, access)
     defer { file.memory?.leave() }
     let frame = try await render(request, context) { job in
-      guard let frames else {
+      // Only the whole file tells its middle frame.
+      guard let frames, request.frameNumber > 0 else {
         return try await user.readers.read(file.content, job, for: context.caller)
       }
       return try await user.readers.read(frames, job, for: context.caller)
@@ -72,7 +73,7 @@ struct FrameService {
     if isThumbnail {
       await cache.write(
         [.init(name: name(in: file.view.id), key: file.description.cacheKey, bytes: frame.encoded)],
-        askedAt: revision)
+        askedAt: access.firstRevision)
     }
     return frame
   }

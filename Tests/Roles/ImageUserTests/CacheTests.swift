@@ -20,7 +20,7 @@ extension UserFixture {
     let fixture = try UserFixture(
       keys: TestImages.keys(site: site), indexPath: folder.path("index"),
       network: other?.network ?? network,
-      node: site == "main" ? "mu-1" : "\(site)/mu-1", folder: folder
+      node: other != nil ? "mu-2" : site == "main" ? "mu-1" : "\(site)/mu-1", folder: folder
     ) {
       $0.cacheBytes = 64 << 20
       $0.wholeFileBytes = 1 << 20
@@ -35,10 +35,12 @@ extension UserFixture {
 
   fileprivate var cachedFiles: [String] {
     get throws {
-      try Runtime.disk.names(in: folder.path("cache")).map { folder.path("cache/\($0)") }.flatMap {
-        object in
-        try Runtime.disk.names(in: object).map { "\(object)/\($0)" }
-      }
+      guard Runtime.disk.exists(folder.path("cache")) else { return [] }
+      return try Runtime.disk.names(in: folder.path("cache")).map { folder.path("cache/\($0)") }
+        .flatMap {
+          object in
+          try Runtime.disk.names(in: object).map { "\(object)/\($0)" }
+        }
     }
   }
 
@@ -54,6 +56,7 @@ extension UserFixture {
   @Test func aViewerCausesTwoFetchesForASeriesAndNoneAfterALabel() async throws {
     let fixture = try await UserFixture.caching()
     let object = try await fixture.store(slices: 1...12, patient: 1)
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
     _ = try await fixture.items(.init(withFiles: true, ids: [object.lineage.series.bytes]))
     _ = try await fixture.frame(.id(object.fileIDs[5].bytes))
     await eventually { fixture.user.readAhead.isIdle }
@@ -70,6 +73,7 @@ extension UserFixture {
   func aChangeEndsTheCachedCopy(change: String) async throws {
     let fixture = try await UserFixture.caching()
     let id = try await fixture.store(scan(1, patient: 1))
+    try await fixture.user.watch.ask(fixture.user.master, fixture.options)
     for _ in 0..<3 { _ = try await fixture.frame(.id(id.bytes)) }
     #expect(try fixture.fetches == 1 && !fixture.cachedFiles.isEmpty)
     switch change {

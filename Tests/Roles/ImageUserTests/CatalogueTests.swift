@@ -181,8 +181,9 @@ extension UserFixture {
         found += reply.items.compactMap(\.series?.central?.metadata?.shownPatient)
         request.after = reply.next
       } while request.after != 0
-      let expected = stride(from: 0, to: 24, by: step).sorted { ($0 / 3, $1) < ($1 / 3, $0) }
-      #expect(found == expected.map { "ID-\($0)" }, "\(text)")
+      let wanted = stride(from: 0, to: 24, by: step).map { "ID-\($0)" }
+      let expected = try await fixture.patients(.init(modalities: ["MR"])).filter(wanted.contains)
+      #expect(found == expected && found.count == wanted.count, "\(text)")
     }
     await fixture.stop()
   }

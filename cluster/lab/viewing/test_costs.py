@@ -45,12 +45,12 @@ def new_series(lab, options):
 
 
 class Orthanc:
-    """With its defaults: one plain copy, and no TLS."""
+    """One plain copy, and no TLS. Compressing its answers would take most of its time."""
 
     def __init__(self, lab):
         folder, port = lab.folder(), free_port()
         (folder / "orthanc.json").write_text(json.dumps({
-            "HttpPort": port, "DicomServerEnabled": False,
+            "HttpPort": port, "DicomServerEnabled": False, "HttpCompressionEnabled": False,
             "Plugins": ["/usr/share/orthanc/plugins/libOrthancDicomWeb.so"]}))
         self.pid = lab.start("/usr/sbin/Orthanc", "orthanc.json", cwd=folder,
                              ready=lambda: listens(port)).pid

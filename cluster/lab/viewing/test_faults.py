@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 from cluster.lab.dicom.objects import encoded, patient, scan
 from cluster.lab.dicom.sites import Archive, Sites
 from cluster.lab.dicom.web import http
-from cluster.lab.harness import timed, wait_for
+from cluster.lab.harness import PROGRAMS, run, timed, wait_for
 from cluster.lab.page.hospital import settle
 from cluster.lab.viewing.viewer import frame, open_series, view
 from cluster.lab.viewing.wan import Wan
@@ -45,7 +45,7 @@ def test_the_cache_has_nothing_plain_and_follows_each_change(lab):
     view(client, slices)
     sites.cluster.command("rm", ids[3])
     assert [frame(client, one).status_code for one in slices[2:5]] == [200, 404, 200]
-    sites.cluster.command("withhold", slices[0].PatientID)
+    sites.cluster.command("admin", "study", "withhold", "--patient", slices[0].PatientID)
     assert frame(client, slices[0]).status_code == 404
     wait_for("an empty cache", lambda: not cached(sites))
     shutil.copytree(old, folder, dirs_exist_ok=True)
@@ -87,8 +87,8 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     open_series(client, seen)
     view(client, seen)
     link.is_cut = True
-    seconds, (_, lines, messages) = timed(sites.run, "ls")
-    print(f"  the first list after the cut takes {seconds:.1f} s: {messages.strip()}")
+    seconds, (_, lines, _) = timed(sites.run, "ls")
+    print(f"  the first list after the cut takes {seconds:.1f} s")
     assert lines[-1]["series"] == 2 and lines[-1]["omitted_images"] == len(unseen)
     assert set(pacs.send(sent)) == {0}
     sites.cluster.dev("restart", "mu-1", "--wait", 10, check=False)
@@ -103,8 +103,10 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
         (False, "label", ids[0], "a=b"), (False, "export", lab.root / "out", "--all"),
         (False, "query", query, "--by-code"), (False, "lists"),
     ]:
-        seconds, (code, _, messages) = timed(sites.run, *words)
-        print(f"  {words[0]}: exit code {code} after {seconds:.1f} s")
+        seconds, done = timed(lambda: run(
+            PROGRAMS / "sfmedir", *words, "--config", sites.cluster.config, check=False))
+        code, messages = done.returncode, done.stderr
+        print(f"  {words[0]}: exit code {code} after {seconds:.1f} s: {messages.strip()}")
         assert (code == 0) == works and seconds < 2, messages
         assert ("as they were at" if works else "no leading master") in messages
     assert (lab.root / "seen").read_bytes() == encoded(seen[0])

@@ -7,9 +7,6 @@ import RPC
 enum ClusterSurvey {
   static func gather(_ cluster: ClusterConnection, timeout: Duration) async -> ClusterReport {
     let isOperator = cluster.person.roles.contains(.operator)
-    async let keyControl = isOperator ? keyControl(cluster, timeout) : nil
-    async let masters = isOperator ? masters(cluster, timeout) : []
-    async let state = state(cluster, timeout)
     async let owners = cluster.configuration.imageOwners.concurrentMap {
       await node($0, .imageOwner, ImageOwnerMethods.ownerStatus, cluster, timeout)
     }
@@ -17,8 +14,15 @@ enum ClusterSurvey {
       await node($0, .imageUser, ImageUserMethods.userStatus, cluster, timeout)
     }
     async let doors = doors(cluster, timeout)
+    // If no daemon of the site reaches a master, its link is probably down.
+    let reached = await (owners + users).compactMap(\.status?.master)
+    let remote =
+      !reached.isEmpty && reached.allSatisfy(\.isEmpty) ? min(timeout, .seconds(2)) : timeout
+    async let keyControl = isOperator ? keyControl(cluster, remote) : nil
+    async let masters = isOperator ? masters(cluster, remote) : []
+    async let state = state(cluster, remote)
     async let register = try? cluster.keyControl().unary(
-      TrustMethods.progress, Empty(), CallOptions(timeout: timeout))
+      TrustMethods.progress, Empty(), CallOptions(timeout: remote))
     var report = ClusterReport(
       cluster: cluster.configuration.cluster,
       operatorExpiresMilliseconds: cluster.certificateExpiresMilliseconds, site: cluster.person.site
@@ -45,7 +49,7 @@ enum ClusterSurvey {
       await others.concurrentMap { daemon in
         let mayAsk =
           !daemon.role.servesOneSite || Identity.site(of: daemon.node) == cluster.person.site
-        return mayAsk ? await daemon.inspectedIfPossible(cluster, timeout) : daemon
+        return mayAsk ? await daemon.inspectedIfPossible(cluster, remote) : daemon
       })
     return report
   }

@@ -29,6 +29,8 @@ struct GetCommand: ClusterCommand {
       code, reason; then one {"type":"summary"} with downloaded, failed, series, studies, \
       patients.
 
+      While the masters do not answer, a line {"type":"outage"} has as_of_milliseconds.
+
       Exit codes: 0; 1 some files are missing; 66 an id is unknown; 69 too few slaves; 74 the file \
       could not be written or exists.
       """)
@@ -75,6 +77,11 @@ struct GetCommand: ClusterCommand {
     return try await write(files, from: user, output)
   }
 
+  private static func warn(asOf milliseconds: UInt64, _ output: Output) {
+    output.remark(MasterLink.warning(asOf: milliseconds))
+    output.emit(["type": "outage", "as_of_milliseconds": JSONValue(milliseconds)])
+  }
+
   private func files(of targets: [Targets.Named], at user: Remote, _ output: Output) async throws
     -> [FileEntry]
   {
@@ -82,7 +89,7 @@ struct GetCommand: ClusterCommand {
     func accept(_ old: ListSeriesReply) throws {
       if old.omittedFiles > 0 { throw old.outage }
       outage = old.outage
-      output.remark(MasterLink.warning(asOf: old.asOfMilliseconds))
+      Self.warn(asOf: old.asOfMilliseconds, output)
     }
     var files: [FileEntry] = []
     for named in targets {
@@ -110,7 +117,7 @@ struct GetCommand: ClusterCommand {
       let header = try await user.download(
         request, to: path == "-" ? .standardOutput : .file(path, replacing: force))
       if header.asOfMilliseconds > 0 {
-        output.remark(MasterLink.warning(asOf: header.asOfMilliseconds))
+        Self.warn(asOf: header.asOfMilliseconds, output)
       }
       output.emit(
         Self.line(of: FileEntry(fileID: id, site: header.site, metadata: header.metadata), at: path)

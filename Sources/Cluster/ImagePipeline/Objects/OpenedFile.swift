@@ -81,12 +81,9 @@ public final class OpenedFile: Sendable {
 
   /// Decrypts the file, or prepares to read a large one in parts.
   ///
-  /// - Parameters:
-  ///   - sealed: the encrypted content, if it has come with the record.
-  ///   - isVerified: these encrypted bytes have given the right digest before.
+  /// - Parameter sealed: the encrypted content, if it has come with the record.
   public func content(
-    sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int,
-    isVerified: Bool = false
+    sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int
   ) async throws -> PlainFile {
     let stored = try stored(at: source)
     guard !isLarge(for: wholeFileBytes) else {
@@ -97,26 +94,24 @@ public final class OpenedFile: Sendable {
     // The size of the file does not bound the work on a remainder.
     return .whole(
       try await compute(sizeBytes: description.needsRemainder ? .max : contentBytes) {
-        try self.decrypt(bytes, verifying: isVerified ? .nothing : .result)
+        try self.decrypt(bytes, verifyingBothForms: false)
       })
   }
 
   /// Returns the file that the metadata describe. This takes time in proportion to its size, so do
   /// not call it on an event loop.
   public func decrypt(_ sealed: [UInt8]) throws(PipelineError) -> [UInt8] {
-    try decrypt(sealed, verifying: .bothForms)
+    try decrypt(sealed, verifyingBothForms: true)
   }
 
-  /// The digests that a decryption compares. The seals are always verified.
-  private enum Digests { case nothing, result, bothForms }
-
-  private func decrypt(_ sealed: [UInt8], verifying digests: Digests) throws(PipelineError)
+  /// A reader of the original does not need the digest of the form for other sites.
+  private func decrypt(_ sealed: [UInt8], verifyingBothForms: Bool) throws(PipelineError)
     -> [UInt8]
   {
     var file = try storedContent(sealed)
     let attached = Array(file.suffix(Int(description.shared.attachedBytes)))
     if !attached.isEmpty { file.removeLast(attached.count) }
-    let hashesShared = digests == .bothForms || digests == .result && !description.needsRemainder
+    let hashesShared = verifyingBothForms || !description.needsRemainder
     guard !hashesShared || sha256(file) == description.shared.fileDigest else {
       throw .digestMismatch
     }
@@ -124,7 +119,7 @@ public final class OpenedFile: Sendable {
     let stated = description.remainder
     let remainder = try AttachedRemainder(key: stated)?.open(attached) ?? stated
     guard let original = Remainder.apply(remainder, to: file),
-      digests == .nothing || sha256(original) == metadata.fileDigest
+      sha256(original) == metadata.fileDigest
     else { throw .malformedRecord("its remainder does not give the original file") }
     return original
   }

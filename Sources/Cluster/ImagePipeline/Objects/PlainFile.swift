@@ -81,8 +81,8 @@ public struct LargeFile: Sendable {
     }
   }
 
-  public var frames: FrameSource {
-    FrameSource(fileBytes: cipher.fileBytes, locator: outline.frames, read: bytes)
+  public var frames: SingleFrames {
+    SingleFrames(fileBytes: cipher.fileBytes, locator: outline.frames, read: bytes)
   }
 
   /// - Parameter range: within the file.

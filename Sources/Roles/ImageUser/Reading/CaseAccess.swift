@@ -20,10 +20,25 @@ struct CaseAccess: Sendable {
   /// Masters give the files of withheld patients only to their own site.
   let showsWithheld: Bool
   /// Not 0: any master may answer, if its state is at most this old.
-  var maximumAgeMilliseconds: UInt64 = 0
-  var use = Use.exact
+  let maximumAgeMilliseconds: UInt64
+  var use: Use
   private let start = Instant.now
   private let asOf = Locked<UInt64>(0)
+
+  /// The cache's revision before the call has read any record.
+  let firstRevision: UInt64
+
+  init(
+    user: ImageUser, context: CallContext, showsWithheld: Bool, maximumAgeMilliseconds: UInt64 = 0,
+    use: Use = .exact
+  ) {
+    self.user = user
+    self.context = context
+    self.showsWithheld = showsWithheld
+    self.maximumAgeMilliseconds = maximumAgeMilliseconds
+    self.use = use
+    firstRevision = user.cache.revision
+  }
 
   static let unavailable = RPCError(.notStored, "this case is no longer available")
 
@@ -115,6 +130,9 @@ struct CaseAccess: Sendable {
     guard fetched.wantsContent else { return opened }
     opened.content = try await reader.content(
       of: opened.description, in: view, sealed: fetched.content)
+    if use.readsAhead {
+      user.readAhead.start(around: opened.description.id, in: view.id, for: self)
+    }
     return opened
   }
 }

@@ -17,8 +17,6 @@ struct KnownObjects {
     /// Not empty: all its files.
     var pages: [CaseView] = []
     var runs: [Run] = []
-    /// The files whose cached contents have given the right digest.
-    var verified: Set<FileID> = []
     /// When a viewer has entered each run, by its first file.
     var entered: [FileID: Instant] = [:]
     var bytes = 0
@@ -124,17 +122,6 @@ struct KnownObjects {
 
   func pages(of id: ObjectID) -> [CaseView]? {
     objects[id].flatMap { $0.pages.isEmpty ? nil : $0.pages }
-  }
-
-  subscript(isVerified file: FileID, in object: ObjectID) -> Bool {
-    get { objects[object]?.verified.contains(file) == true }
-    set {
-      if newValue {
-        objects[object]?.verified.insert(file)
-      } else {
-        objects[object]?.verified.remove(file)
-      }
-    }
   }
 
   // MARK: Reading ahead

@@ -74,11 +74,6 @@ final class ObjectCache: Sendable {
     @Sendable func isUnchanged(_ id: ObjectID) -> Bool {
       known.withLock { $0.isUnchanged(id, since: revision) }
     }
-    known.withLock { known in
-      for name in entries.map(\.name) {
-        if let file = name.file { known[isVerified: file, in: name.object] = false }
-      }
-    }
     await folder.write(entries, if: isUnchanged)
     doubt(Set(entries.map(\.name.object)).filter { !isUnchanged($0) })
   }
@@ -123,7 +118,8 @@ final class ObjectCache: Sendable {
     await write(entry(of: pages.map(\.record), in: first.id), askedAt: revision)
   }
 
-  func keep(_ files: [FetchedFile], askedAt revision: UInt64) async {
+  /// - Parameter unpacks: selects the files whose encrypted contents are not worth keeping.
+  func keep(_ files: [FetchedFile], askedAt revision: UInt64, unpacks: (OpenedFile) -> Bool) async {
     guard files.allSatisfy({ (try? $0.description.get()) != nil }) else { return }
     var entries: [CacheFolder.Entry] = []
     var last: CaseView?
@@ -139,7 +135,7 @@ final class ObjectCache: Sendable {
         record.files = [fetched.file]
         entries += entry(of: [record], in: view.id, file: file.id)
       }
-      guard let content = fetched.content else { continue }
+      guard let content = fetched.content, !unpacks(file) else { continue }
       entries.append(
         .init(name: Self.block(0, of: file.id, in: view.id), key: file.cacheKey, bytes: content))
     }
@@ -170,13 +166,14 @@ final class ObjectCache: Sendable {
 
   /// Whether the folder has the content, or the beginning of a large one.
   func hasContent(of file: FileID) -> Bool {
-    folder.object(of: file).map { folder.has(Self.block(0, of: file, in: $0)) } ?? false
+    folder.object(of: file).map {
+      folder.has(Self.block(0, of: file, in: $0)) || folder.has(Self.unpacked(file, in: $0))
+    } ?? false
   }
 
-  /// The whole encrypted content of a small file, if the folder has it.
-  func content(of file: OpenedFile, in object: ObjectID) async -> [UInt8]? {
-    guard file.sealedBytes <= FetchBatch.contentBytes else { return nil }
-    return await folder.read(Self.block(0, of: file.id, in: object), key: file.cacheKey)
+  /// The file as its reader gets it. Opening that takes a tenth of the time, but twice the space.
+  static func unpacked(_ file: FileID, in object: ObjectID) -> CacheFolder.Name {
+    .init(object: object, file: file, part: "unpacked")
   }
 
   /// Reads the encrypted content from the folder, and what is missing there from the masters.

@@ -62,25 +62,30 @@ struct ObjectReader: Sendable {
   func fetch(_ ids: [FileID], withContents: Bool) async throws -> SealedBatch {
     let revision = cache.revision
     let batch = try await SealedBatch(ids, withContents: withContents, access)
-    await cache.keep(batch.files, askedAt: revision)
+    await cache.keep(batch.files, askedAt: revision, unpacks: unpacks)
     return batch
+  }
+
+  /// Whether the cache keeps the file ready for its reader.
+  func unpacks(_ file: OpenedFile) -> Bool {
+    usesCache && access.use == .viewer && file.metadata.fileBytes <= FetchBatch.contentBytes
+      && !file.isLarge(for: user.limits.wholeFileBytes)
   }
 
   /// Decrypts a file that the call may see.
   func content(of file: OpenedFile, in view: CaseView, sealed: [UInt8]?) async throws -> PlainFile {
-    let limit = user.limits.wholeFileBytes
-    let cached = sealed == nil ? await cache.content(of: file, in: view.id) : nil
+    let name = ObjectCache.unpacked(file.id, in: view.id)
+    defer { if access.use.isViewed { cache.folder.noteViewed(view.id) } }
+    if sealed == nil, let bytes = await cache.folder.read(name, key: file.cacheKey) {
+      return .whole(bytes)
+    }
     let content = try await file.content(
-      sealed: sealed ?? cached, from: source(of: file, in: view), wholeFileBytes: limit,
-      isVerified: cached != nil && cache.known.withLock { $0[isVerified: file.id, in: view.id] })
-    if access.use.isViewed { cache.folder.noteViewed(view.id) }
-    if usesCache, access.use.readsAhead {
-      user.readAhead.start(around: file.id, in: view.id, at: user)
+      sealed: sealed, from: source(of: file, in: view), wholeFileBytes: user.limits.wholeFileBytes)
+    if case .whole(let bytes) = content, unpacks(file), !view.isWithheld {
+      await cache.write(
+        [.init(name: name, key: file.cacheKey, bytes: bytes)], askedAt: access.firstRevision)
     }
-    guard case .large(var large) = content else {
-      if usesCache { cache.known.withLock { $0[isVerified: file.id, in: view.id] = true } }
-      return content
-    }
+    guard case .large(var large) = content else { return content }
     large.onDamage = { [cache] in Task { await cache.remove(view.id) } }
     return .large(large)
   }
@@ -89,7 +94,7 @@ struct ObjectReader: Sendable {
     let masters = user.reads.source(
       of: file.id.bytes, in: view.id, maximumAgeMilliseconds: access.maximumAgeMilliseconds
     ) { access.context }
-    return usesCache && !view.isWithheld
+    return cache.folder.isEnabled && (usesCache || access.isOffline) && !view.isWithheld
       ? cache.source(of: file, in: view.id, from: masters) : masters
   }
 

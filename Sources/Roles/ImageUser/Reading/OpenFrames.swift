@@ -5,13 +5,13 @@ import ImagePipeline
 /// a time. Each use is admitted anew.
 final class OpenFrames: Sendable {
   /// A file, and its single frames unless it is small.
-  typealias Opened = (file: CaseFile, frames: FrameSource?)
+  typealias Opened = (file: CaseFile, frames: SingleFrames?)
 
   private struct Entry {
     let id: FileID
     let object: ObjectID
     let content: PlainFile
-    let frames: FrameSource?
+    let frames: SingleFrames?
     var end = Instant.now + OpenFrames.life
 
     var memoryBytes: Int {
@@ -42,7 +42,7 @@ final class OpenFrames: Sendable {
       }
     }
     var file = try await access.fetch(id, withContent: true)
-    var frames: FrameSource?
+    var frames: SingleFrames?
     switch file.content {
     case .large(var large):
       if recent?.object == file.view.id, case .large(let earlier) = recent?.content {
@@ -52,7 +52,7 @@ final class OpenFrames: Sendable {
       frames = large.frames
     case .whole(let bytes):
       guard file.metadata.frames > 1 else { return (file, nil) }
-      if bytes.count >= Self.locatedFromBytes { frames = try await FrameSource(bytes) }
+      if bytes.count >= Self.locatedFromBytes { frames = try await SingleFrames(bytes) }
     }
     keep(Entry(id: id, object: file.view.id, content: file.content, frames: frames))
     return (file, frames)

@@ -29,7 +29,9 @@ final class ReadAhead: Sendable {
     }
   }
 
-  func start(around file: FileID, in object: ObjectID, at user: ImageUser) {
+  func start(around file: FileID, in object: ObjectID, for access: CaseAccess) {
+    let user = access.user
+    let use = access.use
     guard user.cache.folder.isWritable, user.link.outage == nil,
       state.withLock({ $0.viewers < Self.maximumViewers })
     else { return }
@@ -39,11 +41,11 @@ final class ReadAhead: Sendable {
     // The viewer's next request must find its file claimed.
     let first = claim(own, user.cache)
     Task {
-      await fetch(first, at: user)
+      await fetch(first, use, at: user)
       await withTaskGroup(of: Void.self) { group in
         for (number, run) in runs.dropFirst().enumerated() {
           if number >= 2 { await group.next() }
-          group.addTask { await self.fetch(self.claim(run, user.cache), at: user) }
+          group.addTask { await self.fetch(self.claim(run, user.cache), use, at: user) }
         }
       }
       state.withLock { $0.viewers -= 1 }
@@ -59,18 +61,31 @@ final class ReadAhead: Sendable {
 
   /// No person has asked for the files, so the call is the daemon's own. A viewer that needs one
   /// of them after a failure gets the error then.
-  private func fetch(_ files: [FileID], at user: ImageUser) async {
+  private func fetch(_ files: [FileID], _ use: CaseAccess.Use, at user: ImageUser) async {
     if files.isEmpty { return }
-    let reader = CaseAccess(user: user, context: .background(seconds: 60), showsWithheld: false)
-      .reader
+    let reader = CaseAccess(
+      user: user, context: .background(seconds: 60), showsWithheld: false, use: use
+    )
+    .reader
     var rest = files[...]
     while !rest.isEmpty,
       let batch = try? await reader.fetch(
         Array(rest), withContents: !rest.allSatisfy(user.cache.hasContent))
     {
+      for fetched in batch.files where use == .viewer && fetched.content != nil {
+        guard let view = try? fetched.view.get(), let file = try? fetched.description.get(),
+          reader.unpacks(file)
+        else { continue }
+        _ = try? await reader.content(of: file, in: view, sealed: fetched.content)
+        release([file.id])
+      }
       batch.memory?.leave()
       rest = rest.dropFirst(batch.files.count)
     }
+    release(files)
+  }
+
+  private func release(_ files: [FileID]) {
     state.withLock { $0.fetching.subtract(files) }
     arrivals.signal()
   }

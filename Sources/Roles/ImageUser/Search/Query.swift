@@ -66,9 +66,11 @@ extension Query {
     let opened = try await access.fetch(id, withContent: true)
     defer { opened.memory?.leave() }
     let pictures = try? await user.index.snapshot.index.pictures(of: opened.view.id)
+    let frame = Label(frameNumber: header.frameNumber).frame(of: opened.metadata)
     let analysed = try await user.analyse(
       opened.content, header, previewSide: previewSide,
-      stored: pictures?.filter { $0.file == opened.description.number } ?? [], for: context.caller)
+      known: pictures?.first { $0.file == opened.description.number && $0.frame == frame }?
+        .embedding, for: context.caller)
     self.init(
       analysed: analysed, metadata: opened.metadata,
       stored: (id, opened.view.id, opened.view.record.site))

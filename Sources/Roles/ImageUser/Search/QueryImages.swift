@@ -108,14 +108,16 @@ extension ImageUser {
   /// - Parameters:
   ///   - header: its frame, its region and its way of ranking count.
   ///   - previewSide: 0 asks for no preview.
-  ///   - stored: what the index has of the file. A key slice needs no encoder.
+  ///   - known: the embedding of the frame, if it is a stored key slice.
   func analyse(
     _ file: PlainFile, _ header: QueryImagesHeader, previewSide: Int,
-    stored: [DescriptorSet.Entry] = [], for caller: Identity?
+    known: Embedding? = nil, for caller: Identity?
   )
     async throws -> AnalysedQuery
   {
-    let encoder = header.byCode || header.robust ? nil : models.encoder
+    let isEmbedded = !header.byCode && !header.robust
+    let known = isEmbedded && header.region == nil ? known : nil
+    let encoder = isEmbedded && known == nil ? models.encoder : nil
     let job = ReadJob(
       header.frameNumber == 0 ? .middle : .listed,
       frames: header.frameNumber == 0 ? [] : [header.frameNumber - 1],
@@ -123,10 +125,8 @@ extension ImageUser {
     let reading = try await readers.read(file, job, for: caller)
     let picture = try reading.picture
     let area = try header.region.map { try RegionQuery.Area($0, of: picture.size) }
-    let known =
-      encoder == nil || area != nil ? nil : stored.first { $0.frame == picture.frame }?.embedding
     var encoded: EncodedPicture?
-    if let encoder, known == nil {
+    if let encoder {
       encoded = try await encoder.encode(query: picture.encoderInput, by: readers, for: caller)
     }
     var shown = encoded

@@ -15,28 +15,35 @@ struct Route: Sendable {
   /// For example "GET /api/cases/{id}".
   let name: String
   let handler: Handler
+  /// The parts of the path; nil for a name in braces.
+  private let pattern: [String?]
 
   init(
     _ name: String, open: @escaping @Sendable (WebContext, HTTPRequest) async throws -> HTTPResponse
   ) {
-    (self.name, handler) = (name, .open(open))
+    self.init(name, handler: .open(open))
   }
 
   init(
     _ name: String, _ loggedIn: @escaping @Sendable (RequestContext) async throws -> HTTPResponse
   ) {
-    (self.name, handler) = (name, .loggedIn(loggedIn))
+    self.init(name, handler: .loggedIn(loggedIn))
+  }
+
+  private init(_ name: String, handler: Handler) {
+    self.name = name
+    self.handler = handler
+    pattern = name.split(separator: "/").dropFirst().map { $0.first == "{" ? nil : String($0) }
   }
 
   var method: String { String(name.prefix { $0 != " " }) }
 
   /// The parts of the path that stand for names in braces; nil if it is another path.
   func names(in path: [Substring]) -> [String]? {
-    let pattern = name.split(separator: "/").dropFirst()
     guard pattern.count == path.count,
-      zip(pattern, path).allSatisfy({ $0 == $1 || $0.first == "{" })
+      zip(pattern, path).allSatisfy({ $0?.utf8.elementsEqual($1.utf8) ?? true })
     else { return nil }
-    return zip(pattern, path).filter { $0.0.first == "{" }.map { String($1) }
+    return zip(pattern, path).filter { $0.0 == nil }.map { String($1) }
   }
 
   static let all = api + DicomWebRoutes.all
@@ -120,7 +127,8 @@ struct Dispatcher {
     var path = request.path.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
     // Clients of DICOMweb join their root and a path with one slash too many.
     if request.path.hasPrefix(DicomWebRoutes.root + "/") { path.removeAll(where: \.isEmpty) }
-    let found = Route.all.compactMap { route in route.names(in: Array(path)).map { (route, $0) } }
+    let parts = Array(path)
+    let found = Route.all.compactMap { route in route.names(in: parts).map { (route, $0) } }
     guard let (route, names) = found.first(where: { $0.0.method == method }) else {
       if found.isEmpty {
         let advice = "DICOMweb begins at \(DicomWebRoutes.root)/studies."

@@ -12,6 +12,7 @@ struct PixelRetrieval {
 
   private static let octets = "application/octet-stream"
   private static let maximumFrames = 1000
+  private static let largestCollectedBytes = 1 << 20
   private static let largestFileBytes = 64 << 20
 
   /// Throws 400 if the list is malformed, and 404 if the instance lacks one of its frames.
@@ -66,16 +67,26 @@ struct PixelRetrieval {
       ($0, try await $0.header())
     }
     let (body, url) = (MultipartWriter(), context.url(of: uids))
+    @Sendable func start(_ header: PixelsHeader, _ number: UInt32) -> [UInt8] {
+      body.start(
+        type: "\(type); transfer-syntax=\(header.transferSyntax)",
+        location: "\(url)/frames/\(number)", sizeBytes: header.sizeBytes)
+    }
+    // Each piece of a stream costs two changes of threads.
+    if numbers.count == 1, first.sizeBytes <= Self.largestCollectedBytes {
+      var bytes = start(first, numbers[0])
+      bytes.reserveCapacity(2 * bytes.count + Int(first.sizeBytes))
+      try await call.relay(count: first.sizeBytes) { bytes += $0 }
+      bytes += body.separator + body.end
+      return HTTPResponse(type: body.contentType(of: type), .bytes(bytes))
+    }
     return HTTPResponse(
       type: body.contentType(of: type),
       .stream(sizeBytes: nil) { write in
         defer { call.cancel() }
         for (at, number) in numbers.enumerated() {
           let header = at == 0 ? first : try await call.header()
-          try await write(
-            body.start(
-              type: "\(type); transfer-syntax=\(header.transferSyntax)",
-              location: "\(url)/frames/\(number)", sizeBytes: header.sizeBytes))
+          try await write(start(header, number))
           try await call.copy(count: header.sizeBytes, to: write)
           try await write(body.separator)
         }

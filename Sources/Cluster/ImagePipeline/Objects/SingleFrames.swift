@@ -4,7 +4,7 @@ import PictureReading
 import RPC
 
 /// The frames of a DICOM file, one at a time. The cost of one does not grow with their number.
-public struct FrameSource: Sendable {
+public struct SingleFrames: Sendable {
   let fileBytes: Int
   /// The outer nil: the file has not been read yet. The inner one: it has no separate frames.
   let locator: Locked<FrameLocator??>
@@ -27,7 +27,7 @@ public struct FrameSource: Sendable {
   }
 }
 
-extension FrameSource {
+extension SingleFrames {
   /// Finds all frames of a file in memory. Nil unless they can be read one by one.
   public init?(_ file: [UInt8]) async throws {
     self.init(fileBytes: file.count, locator: Locked(nil)) {
@@ -43,7 +43,7 @@ extension FrameSource {
 extension ReaderPool {
   /// Sends the reader one frame at a time.
   public func read(
-    _ source: FrameSource, _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
+    _ source: SingleFrames, _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {
     try await source.withFrames { frames in
       try await Reading(of: job, frameCount: frames.frameCount) { frame, job in
