@@ -67,7 +67,8 @@ public final class WordReader {
 
   public func evidence(for query: WordQuery, descriptions: [String], reports: [String]) -> Evidence
   {
-    let described = runs(of: descriptions, hasReport: true)
+    // A quotation stands in one sentence, whatever the clauses and the descriptions say.
+    let described = query.dependsOnDenials ? runs(of: descriptions, hasReport: true) : []
     let parts = reports.flatMap { text in
       let read = recentEvidence[text] ?? self.parts(of: text).map(Quotations.init)
       recentEvidence[text] = read
@@ -77,7 +78,9 @@ public final class WordReader {
       isLiteral: query.dependsOnDenials && parts.contains { !$0.report.isListed })
     for matches in query.tests {
       let context = matches(Terms(runs: described)) ? [] : described
-      let piece = parts.reduce(String?.none) { $0 ?? $1.first(in: context, that: matches) }
+      let piece = parts.reduce(String?.none) {
+        $0 ?? $1.first(in: context, triesClauses: query.dependsOnDenials, that: matches)
+      }
       guard let words = piece?.utf8.split(whereSeparator: { $0 <= 0x20 }) else { continue }
       let whole = String(decoding: Array(words.joined(separator: [0x20])), as: UTF8.self)
       let text = String(whole.unicodeScalars.prefix(Self.quotedCharacters))
@@ -106,9 +109,10 @@ public final class WordReader {
     init(_ report: Report) { self.report = report }
 
     /// - Parameter context: the runs of the descriptions.
-    func first(in context: [String], that matches: (Terms) -> Bool) -> String? {
+    func first(in context: [String], triesClauses: Bool, that matches: (Terms) -> Bool) -> String? {
       let range =
-        clauses.first { matches(Terms(runs: context, clauses: $0.lines)) }?.range
+        (triesClauses ? clauses : []).first { matches(Terms(runs: context, clauses: $0.lines)) }?
+        .range
         ?? sentences.first { matches(Terms(runs: context + [$0.line])) }?.range
       return range.map(report.passage.text)
     }

@@ -44,6 +44,7 @@ struct BenchCatalogueCommand: ToolCommand {
     "a finding that excludes itself": SeriesFilter(text: "nodule, no nodule"),
     "frequent words, rarely in one clause": SeriesFilter(text: "left right normal lung mass"),
     "a quotation": SeriesFilter(text: "\"no pleural effusion\""),
+    "the same, as on the page": SeriesFilter(text: "\"no pleural effusion\"", consented: true),
     "CT with a nodule": SeriesFilter(modalities: ["CT"], text: "nodule"),
     "three words": SeriesFilter(text: "left pleural effusion"),
     "two rare words": SeriesFilter(text: "term7000 term9000"),

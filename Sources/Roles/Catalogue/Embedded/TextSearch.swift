@@ -72,7 +72,7 @@ final class TextSearch {
     let all = index.positions
     let sample = stride(from: 0, to: all.count, by: 1 + all.count / Self.sampleSize).map { all[$0] }
       .filter(range.contains).sorted()
-    let dates = [64, 16, 4, 2].compactMap { sample.dropFirst(sample.count / $0).first }
+    let dates = [32, 6].compactMap { sample.dropFirst(sample.count / $0).first }
     let ends = Set(dates.map { min($0 | Int64(UInt32.max), range.upperBound) } + [range.upperBound])
       .sorted()
     return zip([range.lowerBound - 1] + ends, ends).map { $0 + 1...$1 }
@@ -90,21 +90,33 @@ final class TextSearch {
   private func scan(_ span: ClosedRange<Int64>, _ take: (Int64) -> Bool) throws {
     guard try required == nil || occurs(facets, in: span) else { return }
     let (wanted, unwanted) = try byWords(in: span)
-    try index.scan(facets, fragments: fragments, in: parts(of: span, with: wanted)) {
+    let parts = parts(of: span, with: wanted)
+    if let wanted, !hasFilter, parts != [span] {
+      for position in positions(of: wanted, in: span) where !take(position) { break }
+      return
+    }
+    try index.scan(facets, fragments: fragments, in: parts) {
       let number = Self.number(at: $0)
       return wanted?.contains(number) ?? !unwanted.contains(number) ? take($0) : true
     }
   }
 
-  /// The whole span, or the single positions if there are few candidates.
+  private func positions(of series: SeriesSet, in span: ClosedRange<Int64>) -> [Int64] {
+    series.members.map { index.positions[Int($0)] }.filter(span.contains).sorted()
+  }
+
+  /// The whole span, or short parts if there are few candidates.
   private func parts(of span: ClosedRange<Int64>, with candidates: SeriesSet?) -> [ClosedRange<
     Int64
   >] {
     guard let candidates, candidates.count <= 2 + index.positions.count / Self.rowsForEachLookup
     else { return [span] }
-    return candidates.members.map { index.positions[Int($0)] }.filter(span.contains).sorted().map {
-      $0...$0
+    var parts: [ClosedRange<Int64>] = []
+    for position in positions(of: candidates, in: span) {
+      let isNear = parts.last.map { position - $0.upperBound < Self.rowsForEachLookup } ?? false
+      parts.append((isNear ? parts.removeLast().lowerBound : position)...position)
     }
+    return parts
   }
 
   /// The result may also have series of the span's first and last date that lie outside of it.
@@ -125,7 +137,8 @@ final class TextSearch {
         if last.span == span { found = last.found }
         break
       }
-      let answer = try index.series(reporting: query, in: span)
+      let start = max(span.lowerBound, reported[query]?.next ?? 0)
+      let answer = try index.series(reporting: query, in: start...span.upperBound)
       reported[query] = (span, answer.found, answer.next)
       found = answer.found
     case .any(let parts):
