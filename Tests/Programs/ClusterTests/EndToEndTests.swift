@@ -99,7 +99,7 @@ import Testing
       let second = try await cluster.upload(try await cluster.phantoms(3, seed: 3))
       #expect(second.count == 3)
       try await cluster.kill("mcs-2")
-      #expect(try await cluster.run(["ls"]).status != 0)
+      #expect(try await cluster.run(["ls"]).lines.last?["as_of_milliseconds"] != nil)
       // The master that was away longer has an old log: it must learn from the witness before it
       // can lead.
       let restart = ["dev", "restart", "--dir", cluster.directory.path("dev")]
