@@ -154,7 +154,8 @@ struct ListCommand: ClusterCommand {
       maximumAgeMilliseconds: age.milliseconds, ids: ids)
     var listed = Listed()
     var old = ListSeriesReply()
-    let hasMore = try await user.listSeries(request, ifOld: { old = $0 }) { item in
+    func note(_ reply: ListSeriesReply) { old = reply }
+    let hasMore = try await user.listSeries(request, ifOld: note) { item in
       switch item {
       case .file(let file): add(file, to: &listed, output)
       case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
