@@ -149,6 +149,16 @@ extension DescriptorSet {
     #expect(CodeQuota.knownKind(among: all, spread: 1).map { Int($0.patient) } == Array(0..<known))
   }
 
+  @Test func aBoxOfTwiceTheSidesAtTheSamePlaceIsFarther() {
+    let box = RegionQuery.Area(x: 40, y: 40, width: 20, height: 20)
+    let query = RegionQuery(box, of: (100, 100), in: nil)
+    let distances = [box, .init(x: 30, y: 30, width: 40, height: 40)].map {
+      Double(query.distance(to: $0, of: (100, 100), in: nil))
+    }
+    // 0.3 times the two squares of ln 2.
+    #expect(abs(distances[1] - distances[0] - 0.288) < 0.001)
+  }
+
   @Test func anotherKindHasNothingAlike() {
     var pictures = Pictures()
     let set = pictures.line()
