@@ -23,7 +23,7 @@ final class TextSearch {
   /// The next series that is known to match each query.
   private var nextSeries: [TermQuery: Int64] = [:]
 
-  /// Looking up one row takes as long as scanning this many.
+  /// The assumed cost of a lookup, in scanned rows.
   private static let rowsForEachLookup = 500
   /// The spans of dates are chosen from about this many series.
   private static let sampleSize = 1024

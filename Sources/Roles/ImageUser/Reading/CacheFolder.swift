@@ -133,7 +133,7 @@ final class CacheFolder: Sendable {
       }
     }
     guard let bytes else {
-      // Its other parts are probably lost too.
+      // The other parts of the object are probably lost too.
       await remove(name.object)
       return nil
     }
@@ -195,8 +195,8 @@ final class CacheFolder: Sendable {
 
   private func pause() { state.withLock { $0.pausedUntil = .now + Self.pauseAfterFailure } }
 
-  /// Removes the least recently used objects. As long as those that nobody has viewed take a
-  /// quarter of the room, only they are removed.
+  /// Evicts the least recently used objects. If unviewed objects take more than a quarter of the
+  /// limit, they are evicted before any viewed one.
   private func makeRoom(for size: Int, below limit: Int, keeping kept: ObjectID?) {
     guard usage.bytes + size > limit else { return }
     let folders = state.withLock { $0.folders }.sorted { $0.value.lastUse < $1.value.lastUse }

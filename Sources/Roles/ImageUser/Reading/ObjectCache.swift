@@ -7,7 +7,7 @@ import Messages
 import RPC
 
 /// What the daemon keeps of objects: records in memory, and sealed bytes in a ``CacheFolder``
-/// (docs/design/cache.md). It admits nobody; ``CaseAccess`` does.
+/// (docs/design/cache.md). ``CaseAccess`` checks the permissions.
 final class ObjectCache: Sendable {
   let folder: CacheFolder
   let known: Locked<KnownObjects>
@@ -80,7 +80,7 @@ final class ObjectCache: Sendable {
 
   // MARK: Records
 
-  /// A key for each version of the site's own, the newest first. The name of a record has it.
+  /// The versions of the site's key, the newest first, each with the name of its records.
   private var recordKeys: [(part: String, key: SecretBytes)] {
     let ring = keys.ring
     let name = KeyName.image(CollectionName(site: site))
@@ -171,7 +171,7 @@ final class ObjectCache: Sendable {
     } ?? false
   }
 
-  /// The file as its reader gets it. Opening that takes a tenth of the time, but twice the space.
+  /// The entry with the decompressed and verified file. It opens faster, and takes more space.
   static func unpacked(_ file: FileID, in object: ObjectID) -> CacheFolder.Name {
     .init(object: object, file: file, part: "unpacked")
   }

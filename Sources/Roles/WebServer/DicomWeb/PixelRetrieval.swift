@@ -66,7 +66,8 @@ struct PixelRetrieval {
     ) {
       ($0, try await $0.header())
     }
-    let (body, url) = (MultipartWriter(), context.url(of: uids))
+    let body = MultipartWriter()
+    let url = context.url(of: uids)
     @Sendable func start(_ header: PixelsHeader, _ number: UInt32) -> [UInt8] {
       body.start(
         type: "\(type); transfer-syntax=\(header.transferSyntax)",
