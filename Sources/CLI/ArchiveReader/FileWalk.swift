@@ -99,7 +99,7 @@ struct FileWalk {
   ) async throws {
     let object = files[0].object
     let record =
-      try state.reader(for: .owner(site: entry.site)).record(entry.id, pictures: .omitted)
+      try state.reader(for: .owner(site: entry.site)).record(entry.id, withPictures: false)
       ?? object.record
     let view: CaseView
     let shadows: ObjectShadows

@@ -13,6 +13,9 @@ actor TrustWatch {
   private let channel: Channel
   private let file: BulletinFile
   private let purges: PurgeSchedule
+  private let purgeRequests = Wakeup()
+  /// Parsing the certificate would take most of the time of a report.
+  private var parsed: (pem: String, der: [UInt8]) = ("", [])
   /// The last bulletin, with the revocations that it has lost.
   private var bulletin: Bulletin
   /// The last bulletin that is applied completely. 0 at the start, so that the first one is
@@ -50,8 +53,12 @@ actor TrustWatch {
     node.workers.start(Worker("bulletins", every: .seconds(1), backoff: backoff)) {
       try await self.exchange(at: address)
     }
-    let pause = Duration.milliseconds(500)
-    node.workers.start(Worker("purge", every: pause, after: pause)) {
+    let retries = Backoff(first: .milliseconds(500), longest: .seconds(5))
+    node.workers.start(
+      Worker(
+        "purge", every: .seconds(5), after: .milliseconds(500), wakeOn: purgeRequests,
+        backoff: retries)
+    ) {
       try await self.purges.purgeIfDue()
       return .idle
     }
@@ -86,10 +93,11 @@ actor TrustWatch {
   /// Returns whether the reply had a new bulletin.
   private func report(from address: Address) async throws -> Bool {
     let (purged, purgeProblem) = await purges.status
+    let pem = node.certificates.identity.credentials.certificatePEM
+    if pem != parsed.pem { parsed = (pem, Certificate(pem: pem)?.der ?? []) }
     let report = NodeReport(
       sequence: sequence,
-      certificate: certificate?.der
-        ?? [],
+      certificate: parsed.der,
       lostRevocations: Array(lostRevocations.prefix(Self.returnedAtOnce)),
       address: "\(address.reachable)", purge: purged,
       purgeProblem: purgeProblem, leader: await service.leaderReport(erasure: erasure),
@@ -124,6 +132,7 @@ actor TrustWatch {
     if let failure { throw failure }
     // After the keys, so that a purge also confirms that retired keys are gone.
     await purges.request(new.purge ?? PurgeRound())
+    purgeRequests.signal()
     sequence = new.sequence
   }
 

@@ -50,6 +50,25 @@ public enum BlockCipher {
     return try? JournalBlock(decoding: text, memoryLimitBytes: 2 * BlockName.maximumBytes)
   }
 
+  /// The offset of the plain text in a sealed block.
+  public static let textStart = headerBytes + 4
+
+  /// Decrypts the bytes at an offset of the plain text. This authenticates nothing, so the caller
+  /// must compare the result with a digest.
+  public static func decrypt(_ part: [UInt8], at offset: Int, of name: BlockName, key: SecretBytes)
+    -> [UInt8]
+  {
+    let (block, skipped) = (offset + textStart - headerBytes).quotientAndRemainder(dividingBy: 16)
+    // GCM encrypts with the counters from 2 on (NIST SP 800-38D, 7.1).
+    var counter = nonce
+    counter.append(bigEndian: UInt32(block + 2))
+    var key = derive(key, name)
+    defer { zero(&key) }
+    var text = [UInt8](repeating: 0, count: skipped) + part
+    text.withUnsafeMutableBytes { AES256CTR.apply(inPlace: $0, key: key, counter: counter) }
+    return Array(text[skipped...])
+  }
+
   private static func derive(_ key: SecretBytes, _ name: BlockName) -> [UInt8] {
     key.withBytes {
       HKDF.derive(

@@ -77,12 +77,8 @@ private struct SyntheticState: StateTable {
   let model: StoredObject
 
   func fill(toSeries count: Int, with object: (_ series: Int) throws -> ObjectRecord) throws {
-    // Sorting at the end is much faster than inserting at random places.
-    let indexes = try database.all(
-      "SELECT name, sql FROM sqlite_schema WHERE tbl_name = 'files' AND type = 'index'", []
-    ) { (name: $0.text(0), definition: $0.text(1)) }
     try database.execute("PRAGMA journal_mode = OFF; PRAGMA cache_size = -1000000; BEGIN")
-    for index in indexes { try database.execute("DROP INDEX \(index.name)") }
+    try fileIndex.suspend()
     for series in 1..<count {
       try Task.checkCancellation()
       try insert(object(series))
@@ -93,7 +89,7 @@ private struct SyntheticState: StateTable {
         try blockTable.recordChanges(of: command, as: .part)
       }
     }
-    for index in indexes { try database.execute(index.definition) }
+
     // With a full list of changes, a reader without a position gets a listing.
     try database.execute(
       """
@@ -101,6 +97,7 @@ private struct SyntheticState: StateTable {
       UPDATE meta SET value = \(StateMachine.defaultKeptChanges) WHERE key = 'changes';
       COMMIT
       """)
+    try fileIndex.rebuild()
   }
 
   private func insert(_ object: ObjectRecord) throws {

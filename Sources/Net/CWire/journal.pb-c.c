@@ -43,6 +43,12 @@ void   sfmedir__v1__pictures_fact__init
   static const Sfmedir__V1__PicturesFact init_value = SFMEDIR__V1__PICTURES_FACT__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__features_fact__init
+                     (Sfmedir__V1__FeaturesFact         *message)
+{
+  static const Sfmedir__V1__FeaturesFact init_value = SFMEDIR__V1__FEATURES_FACT__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__tombstone_fact__init
                      (Sfmedir__V1__TombstoneFact         *message)
 {
@@ -455,6 +461,57 @@ const ProtobufCMessageDescriptor sfmedir__v1__pictures_fact__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__pictures_fact__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__features_fact__field_descriptors[2] =
+{
+  {
+    "regions_start",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FeaturesFact, regions_start),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "content",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FeaturesFact, content),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__features_fact__field_indices_by_name[] = {
+  1,   /* field[1] = content */
+  0,   /* field[0] = regions_start */
+};
+static const ProtobufCIntRange sfmedir__v1__features_fact__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__features_fact__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FeaturesFact",
+  "FeaturesFact",
+  "Sfmedir__V1__FeaturesFact",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FeaturesFact),
+  2,
+  sfmedir__v1__features_fact__field_descriptors,
+  sfmedir__v1__features_fact__field_indices_by_name,
+  1,  sfmedir__v1__features_fact__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__features_fact__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__tombstone_fact__field_descriptors[1] =
 {
   {
@@ -723,7 +780,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__quota_fact__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__quota_fact__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__fact__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__fact__field_descriptors[13] =
 {
   {
     "key",
@@ -869,9 +926,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fact__field_descriptors[12] =
     PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "features",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Fact, value_case),
+    offsetof(Sfmedir__V1__Fact, features),
+    &sfmedir__v1__features_fact__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__fact__field_indices_by_name[] = {
   8,   /* field[8] = erased */
+  12,   /* field[12] = features */
   9,   /* field[9] = garbage */
   0,   /* field[0] = key */
   3,   /* field[3] = object */
@@ -887,7 +957,7 @@ static const unsigned sfmedir__v1__fact__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__fact__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__fact__descriptor =
 {
@@ -897,7 +967,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__fact__descriptor =
   "Sfmedir__V1__Fact",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Fact),
-  12,
+  13,
   sfmedir__v1__fact__field_descriptors,
   sfmedir__v1__fact__field_indices_by_name,
   1,  sfmedir__v1__fact__number_ranges,
@@ -1187,7 +1257,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__journal_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__journal_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__fact_kind__enum_values_by_number[11] =
+static const ProtobufCEnumValue sfmedir__v1__fact_kind__enum_values_by_number[12] =
 {
   { "FACT_KIND_UNSPECIFIED", "SFMEDIR__V1__FACT_KIND__FACT_KIND_UNSPECIFIED", 0 },
   { "FACT_KIND_ROW", "SFMEDIR__V1__FACT_KIND__FACT_KIND_ROW", 1 },
@@ -1200,13 +1270,15 @@ static const ProtobufCEnumValue sfmedir__v1__fact_kind__enum_values_by_number[11
   { "FACT_KIND_GARBAGE", "SFMEDIR__V1__FACT_KIND__FACT_KIND_GARBAGE", 8 },
   { "FACT_KIND_SLAVE", "SFMEDIR__V1__FACT_KIND__FACT_KIND_SLAVE", 9 },
   { "FACT_KIND_QUOTA", "SFMEDIR__V1__FACT_KIND__FACT_KIND_QUOTA", 10 },
+  { "FACT_KIND_FEATURES", "SFMEDIR__V1__FACT_KIND__FACT_KIND_FEATURES", 11 },
 };
 static const ProtobufCIntRange sfmedir__v1__fact_kind__value_ranges[] = {
-{0, 0},{0, 11}
+{0, 0},{0, 12}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__fact_kind__enum_values_by_name[11] =
+static const ProtobufCEnumValueIndex sfmedir__v1__fact_kind__enum_values_by_name[12] =
 {
   { "FACT_KIND_ERASED", 7 },
+  { "FACT_KIND_FEATURES", 11 },
   { "FACT_KIND_GARBAGE", 8 },
   { "FACT_KIND_OBJECT", 2 },
   { "FACT_KIND_ORDER", 6 },
@@ -1225,9 +1297,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__fact_kind__descriptor =
   "FactKind",
   "Sfmedir__V1__FactKind",
   "sfmedir.v1",
-  11,
+  12,
   sfmedir__v1__fact_kind__enum_values_by_number,
-  11,
+  12,
   sfmedir__v1__fact_kind__enum_values_by_name,
   1,
   sfmedir__v1__fact_kind__value_ranges,

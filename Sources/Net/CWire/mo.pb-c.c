@@ -996,7 +996,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_metadata__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_metadata__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__file_identity__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_identity__field_descriptors[6] =
 {
   {
     "metadata",
@@ -1058,9 +1058,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_identity__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "file_mac",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileIdentity, file_mac),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__file_identity__field_indices_by_name[] = {
   1,   /* field[1] = content_digest */
+  5,   /* field[5] = file_mac */
   3,   /* field[3] = lossy */
   0,   /* field[0] = metadata */
   4,   /* field[4] = salt_seed */
@@ -1069,7 +1082,7 @@ static const unsigned sfmedir__v1__file_identity__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__file_identity__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor =
 {
@@ -1079,7 +1092,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_identity__descriptor =
   "Sfmedir__V1__FileIdentity",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FileIdentity),
-  5,
+  6,
   sfmedir__v1__file_identity__field_descriptors,
   sfmedir__v1__file_identity__field_indices_by_name,
   1,  sfmedir__v1__file_identity__number_ranges,

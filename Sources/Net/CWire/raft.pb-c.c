@@ -1459,7 +1459,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__keep_inventory__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__keep_inventory__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__continue_checkpoint__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__continue_checkpoint__field_descriptors[2] =
 {
   {
     "lost",
@@ -1473,14 +1473,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__continue_checkpoint__field_de
     PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "features",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ContinueCheckpoint, n_features),
+    offsetof(Sfmedir__V1__ContinueCheckpoint, features),
+    &sfmedir__v1__fact__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__continue_checkpoint__field_indices_by_name[] = {
+  1,   /* field[1] = features */
   0,   /* field[0] = lost */
 };
 static const ProtobufCIntRange sfmedir__v1__continue_checkpoint__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__continue_checkpoint__descriptor =
 {
@@ -1490,7 +1503,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__continue_checkpoint__descriptor =
   "Sfmedir__V1__ContinueCheckpoint",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ContinueCheckpoint),
-  1,
+  2,
   sfmedir__v1__continue_checkpoint__field_descriptors,
   sfmedir__v1__continue_checkpoint__field_indices_by_name,
   1,  sfmedir__v1__continue_checkpoint__number_ranges,

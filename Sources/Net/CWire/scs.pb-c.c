@@ -73,6 +73,12 @@ void   sfmedir__v1__block_request__init
   static const Sfmedir__V1__BlockRequest init_value = SFMEDIR__V1__BLOCK_REQUEST__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__block_range__init
+                     (Sfmedir__V1__BlockRange         *message)
+{
+  static const Sfmedir__V1__BlockRange init_value = SFMEDIR__V1__BLOCK_RANGE__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__list_blocks_reply__init
                      (Sfmedir__V1__ListBlocksReply         *message)
 {
@@ -661,7 +667,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_blocks_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__put_blocks_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__block_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__block_request__field_descriptors[2] =
 {
   {
     "key",
@@ -675,14 +681,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__block_request__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "ranges",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__BlockRequest, n_ranges),
+    offsetof(Sfmedir__V1__BlockRequest, ranges),
+    &sfmedir__v1__block_range__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__block_request__field_indices_by_name[] = {
   0,   /* field[0] = key */
+  1,   /* field[1] = ranges */
 };
 static const ProtobufCIntRange sfmedir__v1__block_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__block_request__descriptor =
 {
@@ -692,11 +711,75 @@ const ProtobufCMessageDescriptor sfmedir__v1__block_request__descriptor =
   "Sfmedir__V1__BlockRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__BlockRequest),
-  1,
+  2,
   sfmedir__v1__block_request__field_descriptors,
   sfmedir__v1__block_request__field_indices_by_name,
   1,  sfmedir__v1__block_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__block_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__block_range__field_descriptors[3] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__BlockRange, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "offset",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__BlockRange, offset),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "length",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__BlockRange, length),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__block_range__field_indices_by_name[] = {
+  0,   /* field[0] = key */
+  2,   /* field[2] = length */
+  1,   /* field[1] = offset */
+};
+static const ProtobufCIntRange sfmedir__v1__block_range__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__block_range__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.BlockRange",
+  "BlockRange",
+  "Sfmedir__V1__BlockRange",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__BlockRange),
+  3,
+  sfmedir__v1__block_range__field_descriptors,
+  sfmedir__v1__block_range__field_indices_by_name,
+  1,  sfmedir__v1__block_range__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__block_range__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__list_blocks_reply__field_descriptors[3] =
@@ -763,7 +846,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_blocks_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_blocks_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[22] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[23] =
 {
   {
     "node",
@@ -1029,6 +1112,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "journal_stamp",
+    23,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveStatusReply, journal_stamp),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] = {
   11,   /* field[11] = bad_shadows */
@@ -1038,6 +1133,7 @@ static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] =
   3,   /* field[3] = disk_bytes */
   4,   /* field[4] = free_bytes */
   13,   /* field[13] = instance */
+  22,   /* field[22] = journal_stamp */
   8,   /* field[8] = last_full_scrub_milliseconds */
   14,   /* field[14] = mark */
   17,   /* field[17] = mark_is_void */
@@ -1057,7 +1153,7 @@ static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] =
 static const ProtobufCIntRange sfmedir__v1__slave_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 22 }
+  { 0, 23 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
 {
@@ -1067,7 +1163,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
   "Sfmedir__V1__SlaveStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveStatusReply),
-  22,
+  23,
   sfmedir__v1__slave_status_reply__field_descriptors,
   sfmedir__v1__slave_status_reply__field_indices_by_name,
   1,  sfmedir__v1__slave_status_reply__number_ranges,

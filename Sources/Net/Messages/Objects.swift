@@ -54,7 +54,7 @@ extension ObjectRecord {
   /// Changes with each re-coding. A re-coding names the revision that it replaces.
   public var revision: [UInt8] {
     let codes = pictures.map {
-      SearchablePicture(code: $0.code, sealedEmbedding: $0.sealedEmbedding, encoder: $0.encoder)
+      SearchablePicture(code: $0.code, sealedEmbedding: $0.embeddingMark, encoder: $0.encoder)
     }
     return sha256(ObjectRecord(pictures: codes).encoded())
   }
@@ -117,4 +117,11 @@ extension [SearchablePicture] {
     }
     return indices.min { distances[$0] < distances[$1] }.map { self[$0] }
   }
+}
+
+extension SearchablePicture {
+  public static let embeddingMarkBytes = 4
+
+  /// The end of the embedding's MAC. The masters' state has it in place of the embedding.
+  public var embeddingMark: [UInt8] { sealedEmbedding.suffix(Self.embeddingMarkBytes) }
 }

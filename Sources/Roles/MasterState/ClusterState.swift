@@ -359,19 +359,22 @@ package actor ClusterState: ReplicatedStateMachine {
     try machine.commit()
     try machine.database.query("ATTACH ? AS snapshot", [.text(snapshot)])
     defer { try? machine.database.execute("DETACH snapshot") }
-    let gone = try machine.database.all(
+    let changed = try machine.database.all(
       """
-      SELECT file_id, removed_at FROM files f WHERE salt != x'' AND NOT EXISTS (
-        SELECT 1 FROM snapshot.files g WHERE substr(g.file_id, 1, 6) = substr(f.file_id, 1, 6)
-        AND g.file_id = f.file_id AND g.salt = f.salt)
-      """, []
-    ) { (id: $0.blob(0), wasRemoved: $0.integer(1) > 0) }
+      SELECT place, names FROM files f
+      WHERE names IS NOT (SELECT names FROM snapshot.files g WHERE g.place = f.place)
+      """, [], FileGroup.init)
+    let others = try open(snapshot).fileTable
+    let gone = try changed.flatMap { try machine.fileTable.withRemovals($0.files, of: $0.object) }
+      .filter { file in
+        try file.isKept && !others.copies(of: file.fileID).contains { $0.file.salt == file.salt }
+      }
     guard !gone.isEmpty else { return }
     erasures.append(
       AuditEvent(
-        action: "erased", files: gone.map(\.id),
+        action: "erased", files: gone.map(\.fileID),
         detail: "\(gone.count) files are missing in another master's snapshot",
-        isAlarm: gone.contains { !$0.wasRemoved }, isLoss: true))
+        isAlarm: gone.contains(where: \.isVisible), isLoss: true))
   }
 
   /// Returns the nearest objects over all given codes, ordered by distance, then by id. After a

@@ -49,29 +49,27 @@ package struct RecordReader: StateTable {
   package let database: Database
   let audience: Audience
 
-  package enum Pictures: Sendable { case omitted, withoutRegions, whole }
-
   /// Returns nil also if the caller must not learn that the object exists.
   package func entry(_ id: [UInt8]) throws -> ObjectEntry? {
     try objectTable.entry(id).flatMap { audience.sees($0) ? $0 : nil }
   }
 
   /// The record with its usual files: the middle one, and those that have a picture or labels, or
-  /// are removed or gone.
+  /// are removed or gone. Its pictures lack their features.
   ///
   /// - Parameter isAdded: selects further files by their numbers.
   package func record(
-    _ id: [UInt8], pictures wanted: Pictures = .withoutRegions,
+    _ id: [UInt8], withPictures: Bool = true,
     adding isAdded: (UInt32) -> Bool = { _ in false }
   ) throws -> ObjectRecord? {
-    try entry(id).map { try record(of: $0, pictures: wanted, adding: isAdded) }
+    try entry(id).map { try record(of: $0, withPictures: withPictures, adding: isAdded) }
   }
 
   /// The record of an object that a search by codes has found.
   package func record(_ id: [UInt8], foundBy search: SearchCodesRequest) throws -> ObjectRecord? {
     guard let entry = try entry(id) else { return nil }
     guard search.idsOnlyFromFiles > 0, entry.keptFiles >= search.idsOnlyFromFiles else {
-      return try record(of: entry, pictures: .withoutRegions) { _ in false }
+      return try record(of: entry, withPictures: true) { _ in false }
     }
     guard let nearest = try pictureTable.visiblePictures(of: entry).nearest(to: search.codes),
       let file = try fileTable.file(nearest.file, of: entry)
@@ -83,19 +81,17 @@ package struct RecordReader: StateTable {
   }
 
   private func record(
-    of entry: ObjectEntry, pictures wanted: Pictures, adding isAdded: (UInt32) -> Bool
+    of entry: ObjectEntry, withPictures: Bool, adding isAdded: (UInt32) -> Bool
   ) throws -> ObjectRecord {
-    let pictures = try pictureTable.pictures(of: entry, withRegions: wanted == .whole)
+    let pictures = try pictureTable.pictures(of: entry)
     let pictured = Set(pictures.map(\.file))
     let hasLabels = try rowTable(of: entry.site).hasChild(.labels, of: entry.series)
     var record = try bareRecord(of: entry)
     if !hasLabels, case let count = record.fileCount, entry.visibleFiles == count {
       // Decoding all files would take most of the time of a listing.
       let numbers = pictured.union([count / 2] + (0..<count).filter(isAdded))
-      let known = audience.isUser ? try pictureTable.files(pictured, of: entry) : []
-      let others = try fileTable.files(numbers.subtracting(known.map(\.number)), of: entry)
-      record.files = (known + others.map(shown)).sorted { $0.number < $1.number }
-      if wanted != .omitted { record.pictures = pictures }
+      record.files = try fileTable.files(numbers, of: entry).map(shown)
+      if withPictures { record.pictures = pictures }
       return record
     }
     let files = try fileTable.files(of: entry)
@@ -108,7 +104,7 @@ package struct RecordReader: StateTable {
       record.files.append(shown(file))
       if let labels { record.rows.append(labels) }
     }
-    if wanted != .omitted {
+    if withPictures {
       record.pictures = pictures.filter { audience.isOwner || files[Int($0.file)].isVisible }
     }
     return record
@@ -118,7 +114,7 @@ package struct RecordReader: StateTable {
   package func sample(of id: [UInt8]) throws -> ObjectSample? {
     guard let entry = try objectTable.entry(id), entry.site == audience.site else { return nil }
     let stored = try objectTable.wholeRecord(of: entry)
-    var record = try record(of: entry, pictures: .whole) { _ in false }
+    var record = try record(of: entry, withPictures: true) { _ in false }
     record.sharedSummary = stored.sharedSummary
     record.rows = try record.rows.compactMap { try rowTable(of: entry.site).present($0.name) }
     let digest = stored.files.allSatisfy(\.isKept) ? stored.uploadDigest : []
@@ -181,20 +177,17 @@ package struct RecordReader: StateTable {
     return nil
   }
 
-  /// The regions of an object with the rows that open them; nil if it has none.
-  package func regions(of id: [UInt8]) throws -> ObjectRegions? {
+  /// The key slices of an object with the rows that open them; nil if it has none.
+  package func keySlices(of id: [UInt8]) throws -> ObjectRecord? {
     guard let entry = try entry(id) else { return nil }
-    let regions = try pictureTable.visiblePictures(of: entry, withRegions: true)
-      .filter { !$0.sealedRegions.isEmpty }.map {
-        DescribedRegions(
-          objectID: id, file: $0.file, frame: $0.frame, encoder: $0.encoder,
-          sealedRegions: $0.sealedRegions)
-      }
-    if regions.isEmpty { return nil }
-    let rows = try entry.rowNames.filter { $0.kind != .labels }
-      .compactMap { try row($0, at: entry.site) }
-    return ObjectRegions(
-      regions: regions, keys: [ObjectRecord(objectID: id, site: entry.site, rows: rows)])
+    let pictures = try pictureTable.visiblePictures(of: entry).filter {
+      !$0.sealedEmbedding.isEmpty
+    }
+    if pictures.isEmpty { return nil }
+    let rows = try entry.rowNames.filter { $0.kind != .labels }.compactMap {
+      try row($0, at: entry.site)
+    }
+    return ObjectRecord(objectID: id, site: entry.site, pictures: pictures, rows: rows)
   }
 
   /// The ids of all kinds that the caller sees. Those of its own site hide all others.

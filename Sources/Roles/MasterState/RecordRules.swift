@@ -105,7 +105,8 @@ package enum RecordRules {
     }
   }
 
-  static func check(_ pictures: [SearchablePicture]) throws(RPCError) {
+  /// - Parameter areStored: the pictures have only the marks of their embeddings.
+  static func check(_ pictures: [SearchablePicture], areStored: Bool = false) throws(RPCError) {
     guard pictures.count <= maximumPictures else {
       throw RPCError(
         .invalidArgument,
@@ -120,10 +121,10 @@ package enum RecordRules {
       throw RPCError(
         .invalidArgument, "a record may have \(maximumKeySlices) embeddings, all of one encoder")
     }
-    for picture in pictures { try check(picture) }
+    for picture in pictures { try check(picture, isStored: areStored) }
   }
 
-  private static func check(_ picture: SearchablePicture) throws(RPCError) {
+  private static func check(_ picture: SearchablePicture, isStored: Bool) throws(RPCError) {
     if let code = picture.code { try check(code) }
     let descriptor = picture.sealedDescriptor
     if !descriptor.isEmpty {
@@ -139,7 +140,11 @@ package enum RecordRules {
       }
     }
     let sizes = (picture.sealedEmbedding.count, picture.sealedRegions.count)
-    guard sizes == (0, 0) || sizes == (embeddingBytes, regionsBytes) && picture.encoder != 0 else {
+    // An owner sends the marks back if the features are lost.
+    let isValid =
+      sizes == (SearchablePicture.embeddingMarkBytes, 0)
+      ? descriptor.isEmpty : !isStored && sizes == (embeddingBytes, regionsBytes)
+    guard sizes == (0, 0) || isValid && picture.encoder != 0 else {
       throw RPCError(
         .invalidArgument,
         "a key slice needs an encoder, an embedding of \(embeddingBytes) bytes and regions of"
@@ -184,7 +189,9 @@ package enum RecordRules {
     var uploaded = record
     let salt = [UInt8](repeating: 0, count: ObjectLimits.saltBytes)
     uploaded.files = record.files.map {
-      ObjectFile(number: $0.number, fileID: $0.fileID, instanceToken: $0.instanceToken, salt: salt)
+      ObjectFile(
+        number: $0.number, fileID: $0.fileID, instanceToken: $0.instanceToken,
+        salt: $0.isKept || $0.isVisible ? $0.salt : salt)
     }
     return ObjectID.isMarked(record.objectID) && Identity.isName(record.site)
       && record.pictures.isEmpty

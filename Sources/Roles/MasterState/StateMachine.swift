@@ -202,7 +202,8 @@ package struct StateMachine: StateTable {
     case .raiseLevel(let raise): try apply(raise)
     case .setQuota(let quota): try siteTable.apply(quota)
     case .keepInventory(let keep): try keyTable.apply(keep)
-    case .continueCheckpoint(let step): try checkpoints.apply(step, of: command)
+    case .continueCheckpoint(let step):
+      return Applied(outcome: outcome, changed: try checkpoints.apply(step, of: command))
     case nil: outcome = LogOutcome(.invalidArgument, "unknown command")
     }
     return Applied(

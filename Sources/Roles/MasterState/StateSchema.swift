@@ -6,7 +6,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 17
+  static let version: Int64 = 18
 
   init(_ database: Database) { self.database = database }
 
@@ -42,23 +42,26 @@ struct StateSchema {
     CREATE INDEX objects_by_time ON objects (site, stored_at);
     CREATE INDEX objects_by_coding ON objects (site, coding, object_id)
       WHERE visible > 0 AND coding != x'';
-    -- Three parts of an ObjectRecord. A fetch reads only the first, the search index the second.
-    CREATE TABLE records (object INTEGER PRIMARY KEY, record BLOB NOT NULL);
-    CREATE TABLE pictures (
-      object INTEGER PRIMARY KEY, coding BLOB NOT NULL, file_ids BLOB NOT NULL, record BLOB NOT NULL
+    -- The ObjectRecord without files and pictures, in short pieces, which fill pages. A place is the
+    -- object's number, and then 10 bits for the piece.
+    CREATE TABLE records (place INTEGER PRIMARY KEY, piece BLOB NOT NULL);
+    CREATE TABLE pictures (object INTEGER PRIMARY KEY, coding BLOB NOT NULL, record BLOB NOT NULL);
+    -- See FeaturePlace. The table facts names the block.
+    CREATE TABLE features (
+      object INTEGER PRIMARY KEY, start INTEGER NOT NULL, regions_start INTEGER NOT NULL,
+      size INTEGER NOT NULL, digests BLOB NOT NULL
     );
-    CREATE TABLE regions (object INTEGER PRIMARY KEY, record BLOB NOT NULL);
-    -- There are hundreds of millions of files, so their indexes have only the first bytes. A file
-    -- that is gone has no salt and no instance token. removed_after is a RunningTime.
-    CREATE TABLE files (
-      object INTEGER NOT NULL, number INTEGER NOT NULL, file_id BLOB NOT NULL,
-      instance BLOB NOT NULL, salt BLOB NOT NULL, removed_at INTEGER NOT NULL,
-      erased INTEGER NOT NULL, removed_after INTEGER NOT NULL DEFAULT 0,
+    -- There may be a billion files. See FileGroup and FileIndex.
+    CREATE TABLE files (place INTEGER PRIMARY KEY, names BLOB NOT NULL);
+    CREATE TABLE file_index (least INTEGER PRIMARY KEY, keys BLOB NOT NULL);
+    -- The files that are not visible. removed_after is a RunningTime.
+    CREATE TABLE removals (
+      object INTEGER NOT NULL, number INTEGER NOT NULL, removed_at INTEGER NOT NULL,
+      removed_after INTEGER NOT NULL, gone INTEGER NOT NULL, erased INTEGER NOT NULL,
       PRIMARY KEY (object, number)
     ) WITHOUT ROWID;
-    \(fileIndexes.map(\.statement).joined())
-    CREATE INDEX gone_files ON files (object, erased) WHERE salt = x'';
-    CREATE INDEX files_by_removal ON files (removed_after) WHERE removed_at > 0 AND salt != x'';
+    CREATE INDEX gone_files ON removals (object, erased) WHERE gone;
+    CREATE INDEX removals_by_age ON removals (removed_after) WHERE NOT gone;
     -- All kept versions, as SealedRow. replaced_at is 0 for the present one.
     -- replaced_after is a RunningTime.
     CREATE TABLE rows (
@@ -194,10 +197,6 @@ struct StateSchema {
     CREATE INDEX requests_by_index ON requests (applied_index);
     """
 
-  /// The two indexes that are large, and in a random order.
-  static let fileIndexes = [("files_by_id", "file_id"), ("files_by_instance", "instance")].map {
-    (name: $0, statement: "CREATE INDEX IF NOT EXISTS \($0) ON files (substr(\($1), 1, 6));")
-  }
 }
 
 extension DatabaseValue {
@@ -207,12 +206,14 @@ extension DatabaseValue {
 extension Database {
   /// Decodes the first column of the first row.
   func message<Stored: WireMessage>(_ sql: String, _ values: [DatabaseValue]) throws -> Stored? {
-    try first(sql, values) { $0.blob(0) }.map {
-      guard let message = try? Stored(decoding: $0) else {
-        throw DatabaseError(code: 0, description: "a stored \(Stored.self) cannot be decoded")
-      }
-      return message
+    try first(sql, values) { $0.blob(0) }.map(decode)
+  }
+
+  func decode<Stored: WireMessage>(_ bytes: [UInt8]) throws -> Stored {
+    guard let message = try? Stored(decoding: bytes) else {
+      throw DatabaseError(code: 0, description: "a stored \(Stored.self) cannot be decoded")
     }
+    return message
   }
 
   /// A counter of the whole state; 0 if it is not set.

@@ -71,8 +71,43 @@ final class BlockStore: Sendable {
     }
   }
 
+  /// Returns parts of sealed blocks in a row, with zeros for those that this slave lacks.
+  func read(_ ranges: [BlockRange]) async throws(SegmentStoreError) -> [UInt8] {
+    var bytes: [UInt8] = []
+    var rest = ranges.map { range in
+      let start = StoredKey.dateBytes + Int(range.offset)
+      return (key: range.key, range: start..<start + Int(range.length))
+    }[...]
+    while let first = rest.first {
+      var parts = await segments.store.readFirst(of: rest.map { ($0.key, $0.range) })
+      if parts.isEmpty {
+        // An outage of the disk or the bucket must not look like a loss.
+        do {
+          parts = [
+            try await segments.store.readUnverified(key: first.key, range: first.range) ?? []
+          ]
+        } catch {
+          guard case .damaged = error else { throw error }
+          parts = [[]]
+        }
+      }
+      for part in parts {
+        let count = rest.removeFirst().range.count
+        bytes += part.count == count ? part : Array(repeating: 0, count: count)
+      }
+    }
+    return bytes
+  }
+
+  private var revision: UInt64 {
+    segments.instance &+ changes.withLock { $0 } &+ UInt64(damaged.count)
+  }
+
+  /// Unlike the revision, this also changes with new keys at the end.
+  var stamp: UInt64 { revision &+ UInt64(segments.store.statistics().keys) << 40 }
+
   func list(after key: [UInt8]) -> ListBlocksReply {
-    let revision = segments.instance &+ changes.withLock { $0 } &+ UInt64(damaged.count)
+    let revision = revision
     let keys = keys(after: key, limit: Self.maximumListed)
     return ListBlocksReply(keys: keys, more: keys.count == Self.maximumListed, revision: revision)
   }

@@ -15,7 +15,7 @@ public final class SlaveService: Sendable {
   private let disk: any Disk
   private let segments: ReopenableStore
   let maintenance: SegmentMaintenance
-  private let blocks: BlockStore
+  let blocks: BlockStore
   let journalMaintenance: SegmentMaintenance
   private let marks: MasterMarks
   /// Nil without a key control entity.
@@ -287,16 +287,21 @@ public final class SlaveService: Sendable {
   }
 
   private func getBlock(_ call: ServerCall<BlockRequest, BlockHeader>) async throws {
-    let key = try await call.receiveMessage().key
-    let size = blocks.segments.store.payloadSizeBytes(ofKey: key) ?? 0
+    let request = try await call.receiveMessage()
+    let key = request.key
+    let asked = request.ranges.reduce(0) { $0 + Int($1.length) }
+    guard request.ranges.count <= BlockName.maximumCount, asked <= 4 << 20,
+      request.ranges.allSatisfy({ $0.key.count == BlockName.keyBytes && $0.length > 0 })
+    else { throw RPCError(.invalidArgument, "the ranges are invalid, or exceed one call") }
+    let size = asked > 0 ? asked : blocks.segments.store.payloadSizeBytes(ofKey: key) ?? 0
     let memory = try await shadowsInMemory.enter(sizeBytes: 2 * size, for: call.context.caller)
     defer { memory.leave() }
     do {
-      guard let bytes = try await blocks.read(key) else {
+      guard let bytes = try await asked > 0 ? blocks.read(request.ranges) : blocks.read(key) else {
         throw RPCError(.noSuchShadow, "\(node) has no such block")
       }
       try await call.send(
-        BlockHeader(name: Array(key[..<BlockName.byteCount]), sizeBytes: UInt64(bytes.count)))
+        BlockHeader(name: Array(key.prefix(BlockName.byteCount)), sizeBytes: UInt64(bytes.count)))
       try await call.send(bulk: bytes)
     } catch let error as SegmentStoreError {
       throw error.rpcError(node)
@@ -409,6 +414,7 @@ public final class SlaveService: Sendable {
       instance: segments.instance, mark: mark, version: Build.version,
       deletedShadows: UInt64(trash.count), markIsVoid: isVoid)
     reply.runningSeconds = maintenance.running.seconds
+    reply.journalStamp = blocks.stamp
     reply.undoDays = UInt32(maintenance.configuration.undoDays)
     reply.oldestDeletionSeconds =
       [segments, blocks.segments].compactMap { $0.trash.period?.lowerBound }.min() ?? 0

@@ -69,6 +69,8 @@ struct LeaderState: Sendable {
   /// The index of this leader's first entry.
   var firstIndex: Index
   var nextHeartbeat: Tick
+  /// The last heartbeats in a row that all voters have answered in time, with the whole log.
+  var quietRounds = 0
   /// The number of the last heartbeat, and the send times of those that no quorum has answered.
   var round: UInt64 = 0
   var sentAt: [(round: UInt64, tick: Tick)] = []

@@ -31,10 +31,24 @@ extension Raft {
     }
   }
 
+  private static let roundsBeforeRest = 25
+
+  /// The leader's present interval between heartbeats.
+  var heartbeatTicks: Tick {
+    let rests = configuration.restsWhenIdle && leading!.quietRounds >= Self.roundsBeforeRest
+    return configuration.heartbeatTicks * (rests ? 2 : 1)
+  }
+
   mutating func heartbeat() {
+    let isQuiet =
+      leading!.transfer == nil && leading!.lastIndexAtHeartbeats.last == log.lastIndex
+      && leading!.progress.values.allSatisfy {
+        $0.round == leading!.round && $0.match == log.lastIndex
+      }
+    leading!.quietRounds = isQuiet ? leading!.quietRounds + 1 : 0
     leading!.round += 1
     leading!.sentAt.append((leading!.round, now))
-    leading!.nextHeartbeat = now + configuration.heartbeatTicks
+    leading!.nextHeartbeat = now + heartbeatTicks
     let (last, _) = leading!.lastIndexAtHeartbeats
     leading!.lastIndexAtHeartbeats = (log.lastIndex, last)
     updateAcknowledged()

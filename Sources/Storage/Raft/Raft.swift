@@ -173,7 +173,7 @@ public struct Raft: Sendable {
   /// The latest time for the next `.tick`.
   public var nextTick: Tick {
     switch role {
-    case .leader: min(leading!.nextHeartbeat, now + configuration.heartbeatTicks)
+    case .leader: min(leading!.nextHeartbeat, now + heartbeatTicks)
     case .preCandidate: min(electionDeadline, nextPreVote)
     case .follower, .candidate: electionDeadline
     }

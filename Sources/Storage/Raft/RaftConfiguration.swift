@@ -4,6 +4,8 @@ public struct RaftConfiguration: Sendable {
   public var mac: @Sendable (Entry, Index) -> [UInt8] = { _, _ in [] }
   /// The interval between a leader's heartbeats.
   public var heartbeatTicks: Tick = 40
+  /// Doubles that interval while the log does not grow and all voters answer.
+  public var restsWhenIdle = false
   /// The minimum election timeout. A voter that heard a leader within this time grants no votes.
   public var electionTicks: Tick = 200
   /// The random part of the election timeout.

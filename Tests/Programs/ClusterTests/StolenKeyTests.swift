@@ -377,7 +377,7 @@ private struct Attack: Sendable {
     try state.execute(
       """
       DELETE FROM objects; DELETE FROM pictures; DELETE FROM placements;
-      DELETE FROM records; DELETE FROM rows; DELETE FROM files;
+      DELETE FROM records; DELETE FROM rows; DELETE FROM files; DELETE FROM file_index;
       UPDATE meta SET value = \(index) WHERE key = 'applied_index';
       UPDATE meta SET value = \(view.term) WHERE key = 'applied_term';
       PRAGMA wal_checkpoint(TRUNCATE);

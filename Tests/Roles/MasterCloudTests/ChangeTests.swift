@@ -41,7 +41,8 @@ struct ChangeReader {
     let stream = ChangeStream(
       queries: StateQueries(
         state: state, keys: .unchanging(.master()),
-        gate: AdmissionGate(name: "queries", places: 16, bytes: 1, queueLimit: 16)),
+        gate: AdmissionGate(name: "queries", places: 16, bytes: 1, queueLimit: 16),
+        readFeatures: { $0.map { $0.unsent.flatMap($0.verified) } }),
       context: CallContext(method: "", caller: user, deadlineNanoseconds: .max))
     let request = StreamChangesRequest(
       position: position, maximumAgeMilliseconds: mayBeBehind ? 1 : 0)

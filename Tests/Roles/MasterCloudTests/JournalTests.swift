@@ -27,17 +27,23 @@ import Testing
     try await sample.state.read { try $0.blockTable.unsent(limit: .max, bytes: .max) }
   }
 
+  private func nextStep() async throws -> ContinueCheckpoint {
+    let places = try await sample.state.read { try $0.checkpoints.nextFeatures() }
+    return ContinueCheckpoint(
+      features: places.map { $0.fact(with: $0.unsent.flatMap($0.verified)) })
+  }
+
   private func checkpoint() async throws {
     repeat {
-      try await sample.apply(.continueCheckpoint(ContinueCheckpoint())).check()
+      try await sample.apply(.continueCheckpoint(nextStep())).check()
     } while try await sample.state.read({ try $0.checkpoints.areDue(at: 0) })
   }
 
   /// All that must outlast a restore, as sorted lines.
   private static func contents(of database: Database) throws -> [String] {
     let tables = """
-      objects records pictures regions files rows names rejections placements garbage roster \
-      slaves codings tombstones erasures orders facts
+      objects records pictures features files removals rows names rejections placements garbage \
+      roster slaves codings tombstones erasures orders facts
       """.split(separator: " ").map { (String($0), "1") }
     let counts = [
       ("sites", "files + maximum_files > 0"), ("collections", "files > 0"),
@@ -131,7 +137,7 @@ import Testing
     try await sample.apply(.setQuota(SetQuota(site: "north", maximumFiles: 9))).check()
     try await expectEqualRebuild()
     try await checkpoint()
-    #expect(try await blocks().count == 2)
+    #expect(try await blocks().count == 3)
     try await sample.forget(until: .max)
     try await expectEqualRebuild()
   }
@@ -139,8 +145,8 @@ import Testing
   @Test func eachStepOfACheckpointLeavesAWholeJournalWhileObjectsChange() async throws {
     let objects = (1...20).map(Self.large)
     for object in objects { try await sample.store(object) }
-    for step in 0..<4 {
-      try await sample.apply(.continueCheckpoint(ContinueCheckpoint())).check()
+    for step in 0..<5 {
+      try await sample.apply(.continueCheckpoint(nextStep())).check()
       for object in [objects[step], objects[19 - step]] {
         try await sample.apply(.erase(object.id)).check()
       }
@@ -167,6 +173,75 @@ import Testing
     try await checkpoint()
     #expect(try await !hasSalt())
     #expect(try await before.intersection(blocks().map(\.name)).count == 2)
+  }
+
+  @Test func aCheckpointTakesNoFalseAndNoOutdatedFeatures() async throws {
+    let object = SampleObject(1)
+    try await sample.store(object)
+    try await sample.apply(.continueCheckpoint(nextStep()))
+    let good = try await nextStep()
+    var bad = good
+    guard case .features(var features) = good.features.first?.value else {
+      throw CancellationError()
+    }
+    features.content[features.content.count - 1] ^= 1
+    bad.features[0].value = .features(features)
+    try await sample.apply(.continueCheckpoint(bad))
+    #expect(try await nextStep() == good)
+    try await checkpoint()
+    bad.features[0].value = nil
+    try await sample.apply(.continueCheckpoint(bad))
+    #expect(try await nextStep().features.map(\.value) == good.features.map(\.value))
+  }
+
+  @Test func anObjectThatHasLostItsFeaturesIsCodedAgain() async throws {
+    var object = SampleObject(1)
+    object.record.pictures[0].code?.model = 5
+    func models() async throws -> [UInt64?] {
+      try await sample.state.read { try $0.objectTable.codings(of: "main").map(\.coding?.model) }
+    }
+    try await sample.store(object)
+    try await sample.apply(.continueCheckpoint(nextStep()))
+    var step = try await nextStep()
+    step.features[0].value = nil
+    try await sample.apply(.continueCheckpoint(step))
+    try await checkpoint()
+    #expect(try await models() == [0])
+    try await expectEqualRebuild()
+    let again = RecodedObject(
+      objectID: object.id, previousDigest: object.record.revision, pictures: object.record.pictures)
+    try await sample.apply(.setCodes(SetCodes(site: "main", objects: [again])))
+    #expect(try await models() == [5])
+  }
+
+  @Test func theIndexOfFilesFollowsErasuresAndIsRebuilt() async throws {
+    let objects = (1...6).map { SampleObject($0, files: 70) }
+    for object in objects { try await sample.store(object) }
+    for object in objects[..<2] { try await sample.apply(.erase(object.id)).check() }
+    let names = objects.flatMap(\.record.files).flatMap { [$0.fileID, $0.instanceToken] }
+    @Sendable func found(in state: some StateTable) throws -> [Bool] {
+      try names.map { try state.fileTable.has($0, at: "main") }
+    }
+    let expected = names.indices.map { $0 >= 280 }
+    #expect(try await sample.state.read { try found(in: $0) } == expected)
+    let bytes = try await sample.state.read {
+      try $0.database.first("SELECT sum(length(keys)) FROM file_index", []) { $0.integer(0) }
+    }
+    #expect(bytes == 8 * 560)
+    let blocks = try await blocks()
+    #expect(try await blocking { try found(in: rebuild(from: blocks)) } == expected)
+  }
+
+  @Test func groupsWhosePlacesEndAlikeShareTheirKeys() throws {
+    let state = try StateMachine(path: ":memory:")
+    let first = SampleObject(1)
+    for (object, number) in [(first, 1), (first.copy(2), 1 + 3 << 26)] as [(SampleObject, Int64)] {
+      try state.objectTable.insert(
+        object.record, in: first.series, epoch: 1, threshold: [0, 0, 0, 1], number: number)
+    }
+    #expect(try state.fileTable.copies(of: first.fileID).count == 2)
+    try state.fileTable.deleteFiles(of: #require(try state.objectTable.entry(first.id)))
+    #expect(try state.fileTable.copies(of: first.fileID).map(\.objectID) == [first.copy(2).id])
   }
 
   @Test func aLostBlockCostsOnlyItsOwnFacts() async throws {
@@ -236,6 +311,42 @@ import Testing
     #expect(try await keys(2) == keys(0))
     #expect(try await keeper.status().completeCopies == 3)
     #expect(alarms.isEmpty)
+  }
+
+  private func pictures() async throws -> [SearchablePicture] {
+    try await harness.owner.ask(
+      MasterCloudMethods.listRecords, ListRecordsRequest(selection: .coding(object.record.coding))
+    ).records.flatMap(\.pictures)
+  }
+
+  @Test func anySlaveGivesTheFeaturesAlsoAfterACheckpoint() async throws {
+    let stored = try await harness.master.state.read {
+      try $0.reader(for: .person).record(object.id)
+    }
+    #expect(stored?.pictures.map { $0.encodedByteCount < 60 } == [true])
+    #expect(try await pictures() == object.record.pictures)
+    let old = try await keys(0)
+    #expect(try await keeper.slaves(havingForgotten: keeper.position()).count == 3)
+    for slave in harness.slaves { try await slave.destroy(blocks: old) }
+    await harness.slaves[0].kill()
+    try await harness.slaves[1].destroy(blocks: keys(1))
+    for _ in 0..<6 { #expect(try await pictures() == object.record.pictures) }
+  }
+
+  @Test func featuresAreLostOnlyIfNoSlaveCanHaveThem() async throws {
+    let old = try await keys(0)
+    let position = try await keeper.position()
+    for slave in harness.slaves { try await slave.destroy(blocks: old) }
+    await harness.slaves[2].kill()
+    await #expect(throws: RPCError.self) { try await pictures() }
+    await #expect(throws: RPCError.self) { try await keeper.slaves(havingForgotten: position) }
+    try await restart(2)
+    #expect(try await keeper.slaves(havingForgotten: position).count == 3)
+    #expect(
+      try await harness.master.state.read {
+        try $0.featureTable.place(of: object.id, withRegions: true)
+      } == nil)
+    #expect(try await harness.returns(object))
   }
 
   @Test func deletedBlocksReturnWithAnAlarm() async throws {

@@ -96,6 +96,12 @@ final class TestSlave: Sendable {
 
   func follow(_ bulletin: Bulletin) { running.withLock { $0 }?.service.follow(bulletin) }
 
+  func destroy(blocks keys: [[UInt8]]) async throws {
+    for key in keys {
+      _ = try await running.withLock { $0 }?.service.blocks.segments.store.delete(key: key)
+    }
+  }
+
   /// Removes a shadow for good. One that a master has deleted can still be read.
   func destroy(_ name: [UInt8]) async throws {
     try await running.withLock { $0 }?.service.maintenance.segments.parts.delete(name)

@@ -42,6 +42,7 @@ struct RandomSchedule {
     configuration.seed = seed
     configuration.mutant = bug?.mutant
     configuration.heartbeatTicks = random.chance(50) ? 20 : 60
+    configuration.restsWhenIdle = seed.isMultiple(of: 2)
     configuration.readsUseLease = random.chance(70)
     configuration.maximumAppendBytes = [40, 100, 1000].randomElement(using: &random)!
     hasFailingLeaders = random.chance(40)

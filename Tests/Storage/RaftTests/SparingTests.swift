@@ -47,6 +47,17 @@ import Testing
     #expect(node.step(.propose(id: 5, command: [5])).to("w").appends.isEmpty)
   }
 
+  @Test func anIdleLeaderHalvesItsHeartbeatsUntilAVoterIsSilent() {
+    var node = makeLeader { $0.restsWhenIdle = true }
+    let sent = (0..<50).map { _ in exchangeHeartbeat(&node, matched: 1).to("b").count }
+    #expect(sent.prefix(20).reduce(0, +) == 20 && sent.suffix(20).reduce(0, +) == 10)
+    for _ in 0..<4 {
+      node.now += 40
+      node.step(.tick)
+    }
+    #expect(node.raft.heartbeatTicks == 40)
+  }
+
   @Test func aSilentFollowerEndsSparing() {
     var node = makeLeader()
     for _ in 0..<2 {

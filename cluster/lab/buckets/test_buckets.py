@@ -281,7 +281,8 @@ def test_erased_bytes_can_be_restored_on_day_13_and_are_gone_on_day_15(lab, kind
     stored = dict([add_picture(lab, cluster)])
     image, pieces = add_and_watch(lab, cluster, server)
     with contextlib.closing(sqlite3.connect(cluster.folder / "state/mcs-1/state.sqlite")) as state:
-        pieces += state.execute(f"SELECT salt FROM files WHERE file_id = x'{image}'").fetchone()
+        salt = f"SELECT substr(names, -16) FROM files WHERE instr(names, x'{image}')"
+        pieces += state.execute(salt).fetchone()
     before = int(1000 * time.time())
 
     def restore(*options):

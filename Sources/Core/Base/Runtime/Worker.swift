@@ -30,7 +30,7 @@ public struct Worker: Sendable {
   let name: String
   let interval: Duration
   let delay: Duration
-  let wakeup: Wakeup
+  let wakeup: Wakeup?
   let backoff: Backoff
   let priority: TaskPriority?
   let severity: Logger.Level
@@ -44,7 +44,7 @@ public struct Worker: Sendable {
   ///   - severity: the level at which failures are logged.
   public init(
     _ name: String, every interval: Duration, after delay: Duration = .zero,
-    wakeOn wakeup: Wakeup = Wakeup(), backoff: Backoff? = nil, priority: TaskPriority? = nil,
+    wakeOn wakeup: Wakeup? = nil, backoff: Backoff? = nil, priority: TaskPriority? = nil,
     severity: Logger.Level = .warning
   ) {
     (self.name, self.interval, self.delay) = (name, interval, delay)
@@ -103,7 +103,11 @@ public final class Workers: Sendable {
     var (pause, failures) = (worker.delay, 0)
     while true {
       board.withLock { $0[worker.name]?.isBusy = false }
-      if pause > .zero { await worker.wakeup.wait(atMost: pause, on: clock) }
+      if pause > .zero, let wakeup = worker.wakeup {
+        await wakeup.wait(atMost: pause, on: clock)
+      } else if pause > .zero {
+        try? await clock.sleep(for: pause)
+      }
       if Task.isCancelled { return }
       board.withLock { $0[worker.name]?.isBusy = true }
       do {
@@ -111,7 +115,7 @@ public final class Workers: Sendable {
         failures = 0
         record(nil, of: worker)
         switch next {
-        case .idle: pause = worker.interval
+        case .idle: pause = coalesced(worker.interval)
         case .busy: pause = .zero
         case .after(let duration): pause = duration
         case .done: return
@@ -123,6 +127,13 @@ public final class Workers: Sendable {
         pause = worker.backoff.delay(afterFailures: failures)
       }
     }
+  }
+
+  /// Shortens the pauses of frequent workers, so that they end together and share one wake-up.
+  private func coalesced(_ interval: Duration) -> Duration {
+    guard (Duration.milliseconds(500) ... .seconds(5)).contains(interval) else { return interval }
+    let grid = min(interval, .seconds(1)).wholeNanoseconds
+    return interval - .nanoseconds(clock.monotonicNanoseconds() % grid)
   }
 
   private func record(_ problem: String?, of worker: Worker) {

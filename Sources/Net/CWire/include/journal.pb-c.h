@@ -19,6 +19,7 @@ typedef struct Sfmedir__V1__ObjectFact Sfmedir__V1__ObjectFact;
 typedef struct Sfmedir__V1__ShadowPlacement Sfmedir__V1__ShadowPlacement;
 typedef struct Sfmedir__V1__SharingFact Sfmedir__V1__SharingFact;
 typedef struct Sfmedir__V1__PicturesFact Sfmedir__V1__PicturesFact;
+typedef struct Sfmedir__V1__FeaturesFact Sfmedir__V1__FeaturesFact;
 typedef struct Sfmedir__V1__TombstoneFact Sfmedir__V1__TombstoneFact;
 typedef struct Sfmedir__V1__ErasedFact Sfmedir__V1__ErasedFact;
 typedef struct Sfmedir__V1__GarbageFact Sfmedir__V1__GarbageFact;
@@ -70,7 +71,11 @@ typedef enum _Sfmedir__V1__FactKind {
   /*
    * scope: the site.
    */
-  SFMEDIR__V1__FACT_KIND__FACT_KIND_QUOTA = 10
+  SFMEDIR__V1__FACT_KIND__FACT_KIND_QUOTA = 10,
+  /*
+   * id: that of an object.
+   */
+  SFMEDIR__V1__FACT_KIND__FACT_KIND_FEATURES = 11
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FACT_KIND)
 } Sfmedir__V1__FactKind;
 typedef enum _Sfmedir__V1__BlockKind {
@@ -164,6 +169,10 @@ struct  Sfmedir__V1__SharingFact
     , 0, {0,NULL}, 0,NULL }
 
 
+/*
+ * If the object has a FeaturesFact, its pictures lack what that has, except for the last four bytes
+ * of each embedding.
+ */
 struct  Sfmedir__V1__PicturesFact
 {
   ProtobufCMessage base;
@@ -173,6 +182,25 @@ struct  Sfmedir__V1__PicturesFact
 #define SFMEDIR__V1__PICTURES_FACT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__pictures_fact__descriptor) \
     , 0,NULL }
+
+
+/*
+ * The sealed parts of the pictures of an object that an encoder has seen. Masters keep only their
+ * place in the journal.
+ */
+struct  Sfmedir__V1__FeaturesFact
+{
+  ProtobufCMessage base;
+  uint32_t regions_start;
+  /*
+   * Two encoded PicturesFact: descriptors and embeddings, and from `regions_start` on the regions.
+   * It must stay the last field.
+   */
+  ProtobufCBinaryData content;
+};
+#define SFMEDIR__V1__FEATURES_FACT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__features_fact__descriptor) \
+    , 0, {0,NULL} }
 
 
 struct  Sfmedir__V1__TombstoneFact
@@ -249,7 +277,8 @@ typedef enum {
   SFMEDIR__V1__FACT__VALUE_ERASED = 9,
   SFMEDIR__V1__FACT__VALUE_GARBAGE = 10,
   SFMEDIR__V1__FACT__VALUE_SLAVE = 11,
-  SFMEDIR__V1__FACT__VALUE_QUOTA = 12
+  SFMEDIR__V1__FACT__VALUE_QUOTA = 12,
+  SFMEDIR__V1__FACT__VALUE_FEATURES = 13
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FACT__VALUE__CASE)
 } Sfmedir__V1__Fact__ValueCase;
 
@@ -268,6 +297,7 @@ struct  Sfmedir__V1__Fact
   union {
     Sfmedir__V1__ErasedFact *erased;
     Sfmedir__V1__ErasureOrder *order;
+    Sfmedir__V1__FeaturesFact *features;
     Sfmedir__V1__GarbageFact *garbage;
     Sfmedir__V1__ObjectFact *object;
     Sfmedir__V1__PicturesFact *pictures;
@@ -379,6 +409,9 @@ void   sfmedir__v1__sharing_fact__init
 /* Sfmedir__V1__PicturesFact methods */
 void   sfmedir__v1__pictures_fact__init
                      (Sfmedir__V1__PicturesFact         *message);
+/* Sfmedir__V1__FeaturesFact methods */
+void   sfmedir__v1__features_fact__init
+                     (Sfmedir__V1__FeaturesFact         *message);
 /* Sfmedir__V1__TombstoneFact methods */
 void   sfmedir__v1__tombstone_fact__init
                      (Sfmedir__V1__TombstoneFact         *message);
@@ -416,6 +449,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__object_fact__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__shadow_placement__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__sharing_fact__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__pictures_fact__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__features_fact__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__tombstone_fact__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erased_fact__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__garbage_fact__descriptor;

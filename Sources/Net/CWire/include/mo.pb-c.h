@@ -255,10 +255,14 @@ struct  Sfmedir__V1__FileIdentity
    * With the file's digest it gives the salt (docs/formats/object.md). A large file has none.
    */
   ProtobufCBinaryData salt_seed;
+  /*
+   * A GMAC of the original under a key from the seed. A viewer verifies it in place of the digest.
+   */
+  ProtobufCBinaryData file_mac;
 };
 #define SFMEDIR__V1__FILE_IDENTITY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_identity__descriptor) \
-    , NULL, {0,NULL}, {0,NULL}, 0, {0,NULL} }
+    , NULL, {0,NULL}, {0,NULL}, 0, {0,NULL}, {0,NULL} }
 
 
 /*

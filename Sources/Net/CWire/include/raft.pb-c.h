@@ -407,10 +407,16 @@ struct  Sfmedir__V1__ContinueCheckpoint
    */
   size_t n_lost;
   uint64_t *lost;
+  /*
+   * The next features to copy, as the leader has read them. `position` is the sequence number of
+   * their block. A fact without a value is lost.
+   */
+  size_t n_features;
+  Sfmedir__V1__Fact **features;
 };
 #define SFMEDIR__V1__CONTINUE_CHECKPOINT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__continue_checkpoint__descriptor) \
-    , 0,NULL }
+    , 0,NULL, 0,NULL }
 
 
 /*

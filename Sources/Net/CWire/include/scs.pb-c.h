@@ -23,6 +23,7 @@ typedef struct Sfmedir__V1__MasterMark Sfmedir__V1__MasterMark;
 typedef struct Sfmedir__V1__StoredMark Sfmedir__V1__StoredMark;
 typedef struct Sfmedir__V1__PutBlocksHeader Sfmedir__V1__PutBlocksHeader;
 typedef struct Sfmedir__V1__BlockRequest Sfmedir__V1__BlockRequest;
+typedef struct Sfmedir__V1__BlockRange Sfmedir__V1__BlockRange;
 typedef struct Sfmedir__V1__ListBlocksReply Sfmedir__V1__ListBlocksReply;
 typedef struct Sfmedir__V1__SlaveStatusReply Sfmedir__V1__SlaveStatusReply;
 
@@ -215,10 +216,28 @@ struct  Sfmedir__V1__BlockRequest
    * A block's name and its checksum, 48 bytes. ListBlocks returns the keys after it.
    */
   ProtobufCBinaryData key;
+  /*
+   * Instead of `key`, for GetBlock: at most 1000 parts of sealed blocks, with 4 MiB in all. They
+   * follow each other in the bulk. A missing part has zeros, so the caller must verify each.
+   */
+  size_t n_ranges;
+  Sfmedir__V1__BlockRange **ranges;
 };
 #define SFMEDIR__V1__BLOCK_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__block_request__descriptor) \
-    , {0,NULL} }
+    , {0,NULL}, 0,NULL }
+
+
+struct  Sfmedir__V1__BlockRange
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData key;
+  uint32_t offset;
+  uint32_t length;
+};
+#define SFMEDIR__V1__BLOCK_RANGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__block_range__descriptor) \
+    , {0,NULL}, 0, 0 }
 
 
 struct  Sfmedir__V1__ListBlocksReply
@@ -308,10 +327,14 @@ struct  Sfmedir__V1__SlaveStatusReply
    */
   uint64_t oldest_deletion_seconds;
   uint32_t undo_days;
+  /*
+   * Changes whenever the list of blocks does.
+   */
+  uint64_t journal_stamp;
 };
 #define SFMEDIR__V1__SLAVE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, NULL, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, NULL, 0, 0, 0, 0 }
 
 
 /* Sfmedir__V1__PutShadowHeader methods */
@@ -347,6 +370,9 @@ void   sfmedir__v1__put_blocks_header__init
 /* Sfmedir__V1__BlockRequest methods */
 void   sfmedir__v1__block_request__init
                      (Sfmedir__V1__BlockRequest         *message);
+/* Sfmedir__V1__BlockRange methods */
+void   sfmedir__v1__block_range__init
+                     (Sfmedir__V1__BlockRange         *message);
 /* Sfmedir__V1__ListBlocksReply methods */
 void   sfmedir__v1__list_blocks_reply__init
                      (Sfmedir__V1__ListBlocksReply         *message);
@@ -366,6 +392,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__master_mark__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_mark__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_blocks_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__block_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__block_range__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_blocks_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__slave_cloud__descriptor;

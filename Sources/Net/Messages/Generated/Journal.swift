@@ -17,6 +17,7 @@ public struct FactKind: WireEnum {
   public static let garbage = FactKind(rawValue: 8)
   public static let slave = FactKind(rawValue: 9)
   public static let quota = FactKind(rawValue: 10)
+  public static let features = FactKind(rawValue: 11)
 }
 
 public struct FactKey: WireMessage, Equatable {
@@ -146,6 +147,25 @@ public struct PicturesFact: WireMessage, Equatable {
   }
 }
 
+public struct FeaturesFact: WireMessage, Equatable {
+  public var regionsStart: UInt32 = 0
+  public var content: [UInt8] = []
+
+  public init() {}
+  public init(
+    regionsStart: UInt32 = 0, content: [UInt8] = []
+  ) {
+    self.regionsStart = regionsStart
+    self.content = content
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FeaturesFact>) { sfmedir__v1__features_fact__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FeaturesFact, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&regionsStart, &c.regions_start)
+    try a.copy(&content, &c.content)
+  }
+}
+
 public struct TombstoneFact: WireMessage, Equatable {
   public var isInstance: Bool = false
 
@@ -267,6 +287,7 @@ public struct Fact: WireMessage, Equatable {
     case garbage(GarbageFact)
     case slave(SlaveFact)
     case quota(QuotaFact)
+    case features(FeaturesFact)
   }
 
   public var key: FactKey?
@@ -318,6 +339,9 @@ public struct Fact: WireMessage, Equatable {
       case .quota(let v):
         c.value_case.rawValue = 12
         c.quota = v.wire(in: a)
+      case .features(let v):
+        c.value_case.rawValue = 13
+        c.features = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -332,6 +356,7 @@ public struct Fact: WireMessage, Equatable {
       case 10: value = .garbage(try .init(wire: c.garbage, in: a))
       case 11: value = .slave(try .init(wire: c.slave, in: a))
       case 12: value = .quota(try .init(wire: c.quota, in: a))
+      case 13: value = .features(try .init(wire: c.features, in: a))
       default: break
       }
     }

@@ -225,17 +225,19 @@ public struct FileIdentity: WireMessage, Equatable {
   public var subjectDigest: [UInt8] = []
   public var lossy: Bool = false
   public var saltSeed: [UInt8] = []
+  public var fileMac: [UInt8] = []
 
   public init() {}
   public init(
     metadata: FileMetadata? = nil, contentDigest: [UInt8] = [], subjectDigest: [UInt8] = [],
-    lossy: Bool = false, saltSeed: [UInt8] = []
+    lossy: Bool = false, saltSeed: [UInt8] = [], fileMac: [UInt8] = []
   ) {
     self.metadata = metadata
     self.contentDigest = contentDigest
     self.subjectDigest = subjectDigest
     self.lossy = lossy
     self.saltSeed = saltSeed
+    self.fileMac = fileMac
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileIdentity>) { sfmedir__v1__file_identity__init(c) }
@@ -245,6 +247,7 @@ public struct FileIdentity: WireMessage, Equatable {
     try a.copy(&subjectDigest, &c.subject_digest)
     try a.copy(&lossy, &c.lossy)
     try a.copy(&saltSeed, &c.salt_seed)
+    try a.copy(&fileMac, &c.file_mac)
   }
 }
 

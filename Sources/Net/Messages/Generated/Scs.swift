@@ -211,17 +211,42 @@ public struct PutBlocksHeader: WireMessage, Equatable {
 
 public struct BlockRequest: WireMessage, Equatable {
   public var key: [UInt8] = []
+  public var ranges: [BlockRange] = []
 
   public init() {}
   public init(
-    key: [UInt8] = []
+    key: [UInt8] = [], ranges: [BlockRange] = []
   ) {
     self.key = key
+    self.ranges = ranges
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BlockRequest>) { sfmedir__v1__block_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__BlockRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&key, &c.key)
+    try a.copy(&ranges, &c.ranges, &c.n_ranges)
+  }
+}
+
+public struct BlockRange: WireMessage, Equatable {
+  public var key: [UInt8] = []
+  public var offset: UInt32 = 0
+  public var length: UInt32 = 0
+
+  public init() {}
+  public init(
+    key: [UInt8] = [], offset: UInt32 = 0, length: UInt32 = 0
+  ) {
+    self.key = key
+    self.offset = offset
+    self.length = length
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BlockRange>) { sfmedir__v1__block_range__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__BlockRange, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&key, &c.key)
+    try a.copy(&offset, &c.offset)
+    try a.copy(&length, &c.length)
   }
 }
 
@@ -270,6 +295,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
   public var runningSeconds: UInt64 = 0
   public var oldestDeletionSeconds: UInt64 = 0
   public var undoDays: UInt32 = 0
+  public var journalStamp: UInt64 = 0
 
   public init() {}
   public init(
@@ -279,7 +305,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     badShadows: UInt64 = 0, reserveBytes: UInt64 = 0, instance: UInt64 = 0, mark: MasterMark? = nil,
     version: String = "", deletedShadows: UInt64 = 0, markIsVoid: Bool = false,
     bucket: SlaveBucket? = nil, runningSeconds: UInt64 = 0, oldestDeletionSeconds: UInt64 = 0,
-    undoDays: UInt32 = 0
+    undoDays: UInt32 = 0, journalStamp: UInt64 = 0
   ) {
     self.node = node
     self.shadows = shadows
@@ -303,6 +329,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     self.runningSeconds = runningSeconds
     self.oldestDeletionSeconds = oldestDeletionSeconds
     self.undoDays = undoDays
+    self.journalStamp = journalStamp
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveStatusReply>) { sfmedir__v1__slave_status_reply__init(c) }
@@ -329,6 +356,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     try a.copy(&runningSeconds, &c.running_seconds)
     try a.copy(&oldestDeletionSeconds, &c.oldest_deletion_seconds)
     try a.copy(&undoDays, &c.undo_days)
+    try a.copy(&journalStamp, &c.journal_stamp)
   }
 }
 

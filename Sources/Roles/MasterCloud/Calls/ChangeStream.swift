@@ -76,7 +76,8 @@ struct ChangeStream: Sendable {
     message.files = opened.values.reduce(0, +)
     var rest = page.objectIDs[...]
     repeat {
-      message.changes = try await queries.nextBatch(of: &rest, context) { state, id in
+      var parts = try await queries.records(with: .withoutRegions, context).nextParts(of: &rest) {
+        state, id -> ObjectChange? in
         if let record = try state.reader(for: audience).record(id) {
           return ObjectChange(objectID: id, record: record)
         }
@@ -85,14 +86,30 @@ struct ChangeStream: Sendable {
         let mayHave = try state.objectTable.entry(id).map { sites.contains($0.site) }
         return mayHave ?? !sites.isEmpty ? ObjectChange(objectID: id) : nil
       }
+      let last = parts.removeLast()
+      for part in parts {
+        message.changes = part
+        if page.isListing {
+          message.position = page.next.position
+          message.position?.listedThrough = part[part.count - 1].objectID
+        }
+        try await send(&message, to: take)
+      }
+      message.changes = last
       // A position names a log entry, so it advances only after all changes of that entry.
       if rest.isEmpty || page.isListing { message.position = page.next.position }
       if page.isListing, !rest.isEmpty {
         message.position?.listedThrough = page.objectIDs[rest.startIndex - 1]
       }
-      message.position?.grants = access.digest
-      try await take(message)
-      message.startsAgain = false
+      try await send(&message, to: take)
     } while !rest.isEmpty
+  }
+
+  private func send(_ message: inout ObjectChanges, to take: (ObjectChanges) async throws -> Void)
+    async throws
+  {
+    message.position?.grants = access.digest
+    try await take(message)
+    message.startsAgain = false
   }
 }

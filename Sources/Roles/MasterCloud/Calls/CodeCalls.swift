@@ -41,10 +41,11 @@ struct CodeCalls: Sendable {
       scanned = step.last
       var rest = step.selected[...]
       while !rest.isEmpty {
-        let batch = try await queries.nextBatch(of: &rest, context) {
-          try $0.record($1, pictures: request.withoutRegions ? .withoutRegions : .whole)
-        }
-        for record in batch {
+        let parts = try await queries.records(
+          with: request.withoutRegions ? .withoutRegions : .whole, context
+        )
+        .nextParts(of: &rest) { try $0.record($1) }
+        for record in parts.joined() {
           room -= record.encodedByteCount
           guard records.isEmpty || room >= 0 && records.count < CallLimits.pageLimit(request.limit)
           else { return ListFilesReply(records: records, more: true) }

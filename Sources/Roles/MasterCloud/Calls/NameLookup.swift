@@ -79,9 +79,10 @@ struct NameLookup: Sendable {
     async throws -> Set<[UInt8]>
   {
     var sent: Set<[UInt8]> = []
-    try await queries.stream(files.keys.inOrder, context) { reader, id in
+    try await queries.records(with: .withoutRegions, context).stream(files.keys.inOrder) {
+      reader, id in
       let numbers = files[id, default: []]
-      return try reader.record(id, pictures: request.withPictures ? .withoutRegions : .omitted) {
+      return try reader.record(id, withPictures: request.withPictures) {
         request.withAllFiles || numbers.contains($0)
       }
     } send: { records in

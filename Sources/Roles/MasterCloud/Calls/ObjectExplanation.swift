@@ -30,7 +30,7 @@ struct ObjectExplanation: Sendable {
       throw RPCError(.notStored, "\(request.id.hex) is not stored")
     }
     let record = try await state.read {
-      try $0.reader(for: .person).record(id.bytes, pictures: .omitted)
+      try $0.reader(for: .person).record(id.bytes, withPictures: false)
     }
     let sharing = try await OpenedSharing(object, keys: keys)
     var problems: [UInt32: String] = [:]

@@ -89,7 +89,10 @@ struct ReadCalls: Sendable {
       try await queries.state.search(request.codes, count: Int(request.count)) { access.opens($0) }
     }
     var rank: UInt32 = 0
-    try await queries.stream(hits, call.context) { reader, hit in
+    // A caller that accepts mere ids compares no descriptors.
+    let records = queries.records(
+      with: request.idsOnlyFromFiles > 0 ? .omitted : .withoutRegions, call.context)
+    try await records.stream(hits) { reader, hit in
       // The object may have been removed or moved meanwhile.
       try reader.record(hit.id.bytes, foundBy: request).map {
         SearchResult(distance: UInt32(hit.distance), record: $0)
@@ -109,10 +112,19 @@ struct ReadCalls: Sendable {
     try CallLimits.check(ids: request.objectIDs)
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     call.context.audit(detail: "regions of \(request.objectIDs.count) objects")
-    try await queries.stream(request.objectIDs, call.context) {
-      try $0.regions(of: $1)
-    } send: {
-      try await call.send(ObjectRegions(regions: $0.flatMap(\.regions), keys: $0.flatMap(\.keys)))
+    try await queries.records(with: .whole, call.context).stream(request.objectIDs) {
+      try $0.keySlices(of: $1)
+    } send: { records in
+      var reply = ObjectRegions()
+      for var record in records {
+        reply.regions += exchange(&record.pictures, with: []).map {
+          DescribedRegions(
+            objectID: record.objectID, file: $0.file, frame: $0.frame, encoder: $0.encoder,
+            sealedRegions: $0.sealedRegions)
+        }
+        reply.keys.append(record)
+      }
+      try await call.send(reply)
     }
   }
 }

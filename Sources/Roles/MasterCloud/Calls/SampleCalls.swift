@@ -59,9 +59,21 @@ struct SampleCalls: Sendable {
     send: (ObjectSample) async throws -> Void
   ) async throws {
     let found = try await queries.read(context) { reader in
-      try reader.sample(of: id).map { ($0, try reader.requestedFiles(of: id, where: \.isVisible)) }
+      try reader.sample(of: id).map {
+        try (
+          $0, reader.requestedFiles(of: id, where: \.isVisible),
+          reader.featureTable.place(of: id, withRegions: true)
+        )
+      }
     }
-    guard case (var first, var files)? = found else { return }
+    guard case (var first, var files, let place)? = found else { return }
+    if let place, var record = first.record {
+      do { try await queries.readFeatures([place])[0]?.attach(to: &record.pictures) } catch {
+        return try await send(
+          ObjectSample(objectID: id, problem: RPCError(answering: error).message))
+      }
+      first.record = record
+    }
     // With both seals, the labels of all files may not fit a message.
     while first.encodedByteCount > CallLimits.replyBytes, let rows = first.record?.rows,
       let place = rows.indices.filter({

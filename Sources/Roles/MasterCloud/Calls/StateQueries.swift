@@ -9,10 +9,16 @@ struct StateQueries: Sendable {
   let state: ClusterState
   let keys: KeySource
   let gate: AdmissionGate
+  /// See ``FeatureReader/read(_:)``.
+  let readFeatures: @Sendable ([FeaturePlace]) async throws -> [FeaturesFact?]
 
   static let itemsAtOnce = 100
-  private static let batchBytes = 256 << 10
+  static let batchBytes = 256 << 10
   private static let maximumSelected = 2_000_000
+
+  func records(with features: RecordQueries.Features, _ context: CallContext) -> RecordQueries {
+    RecordQueries(queries: self, features: features, context: context)
+  }
 
   func audience(of context: CallContext) -> Audience {
     Audience(context.identity, grants: keys.ring.grants)

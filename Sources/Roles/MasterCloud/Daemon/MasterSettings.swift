@@ -107,6 +107,7 @@ package struct MasterSettings: Sendable {
     consensus.electionTicks = UInt64(election)
     consensus.electionSpreadTicks = UInt64(election / 2)
     consensus.heartbeatTicks = UInt64(election / 5)
+    consensus.restsWhenIdle = true
     consensus.readsUseLease = try file.boolean("lease_reads", default: true)
     consensus.maximumWitnessLogBytes =
       UInt64(try file.integer("witness_log_mib", default: 256, in: 1...65_536)) << 20

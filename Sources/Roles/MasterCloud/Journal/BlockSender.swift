@@ -34,6 +34,8 @@ final class BlockSender: Sendable {
     self.placement = placement
   }
 
+  var features: FeatureReader { FeatureReader(slaves: slaves, keys: keys) }
+
   /// The number of slaves that must have a block.
   var copies: Int { (placement.minimumTolerance ?? 1) + 1 }
 

@@ -9,13 +9,15 @@ struct JournalKeeper: Sendable {
   private let audit: JournalAudit
   private let log: any ReplicatedLog
   private let leadership: LeadershipWatch
+  private let mastersFollow: @Sendable () async -> Bool
 
   private var state: ClusterState { sender.state }
 
   init(
     sender: BlockSender, log: any ReplicatedLog, leadership: LeadershipWatch,
-    trail: (any AuditTrail)?
+    trail: (any AuditTrail)?, mastersFollow: @escaping @Sendable () async -> Bool = { true }
   ) {
+    self.mastersFollow = mastersFollow
     self.sender = sender
     self.log = log
     self.leadership = leadership
@@ -28,20 +30,49 @@ struct JournalKeeper: Sendable {
     @Sendable func isCurrent() async -> Bool {
       (try? await log.readBarrier(noOlderThan: 2000)) != nil && restores.isSound
     }
-    workers.start(Worker("journal", every: .milliseconds(500))) {
-      if await isCurrent() { try await sender.flush() }
+    workers.start(Worker("journal", every: .seconds(1))) {
+      if try await state.read({ try $0.blockTable.lastUnsent() }) != nil, await isCurrent() {
+        try await sender.flush()
+      }
       return .idle
     }
+    var compared: (situation: Situation, until: Instant)?
     workers.start(Worker("journal copies", every: .seconds(2))) {
+      let present = try await situation()
+      if let compared, compared.situation == present, .now < compared.until { return .idle }
       guard await isCurrent() else { return .after(.milliseconds(250)) }
+      compared = nil
       try await compare()
+      if audit.findings.withLock({ Set($0.keys) }).isSuperset(of: present.stamps.keys) {
+        compared = (present, .now + .seconds(30))
+      }
       return .idle
     }
     guard let roots = sender.roots else { return }
-    workers.start(Worker("root", every: .milliseconds(500))) {
+    workers.start(Worker("root", every: .seconds(1))) {
       if roots.isBehind { try await roots.fetch() }
       return .idle
     }
+  }
+
+  /// All on which the result of a comparison depends.
+  private struct Situation: Equatable {
+    let sequences: [UInt64]
+    let root: [UInt8]?
+    let period: Int?
+    /// Of each slave that answers.
+    var stamps: [String: UInt64] = [:]
+  }
+
+  private func situation() async throws -> Situation {
+    let position = try await state.read { try $0.blockTable.position() }
+    var situation = Situation(
+      sequences: [position.last, position.sentThrough], root: sender.roots?.latest?.key,
+      period: leadership.period)
+    for slave in sender.holders where sender.slaves.isReachable(slave.node) {
+      situation.stamps[slave.node] = sender.slaves.status(of: slave.node)?.journalStamp
+    }
+    return situation
   }
 
   /// Compares all slaves that answer. Throws the first failure after all have ended.
@@ -75,7 +106,13 @@ struct JournalKeeper: Sendable {
     try Task.checkCancellation()
     // Parts must not pile up in the state while the slaves fail.
     try await sender.flush()
-    try await log.propose(.continueCheckpoint(ContinueCheckpoint())).check()
+    let places = try await state.read { try $0.checkpoints.nextFeatures() }
+    // Features pass through the log, which the witness keeps for a master that is behind.
+    if !places.isEmpty, await !mastersFollow() {
+      throw RPCError(.unavailable, "the checkpoint waits for the other master")
+    }
+    let features = zip(places, try await sender.features.read(places)).map { $0.fact(with: $1) }
+    try await log.propose(.continueCheckpoint(ContinueCheckpoint(features: features))).check()
   }
 
   /// The sequence number of the last block.

@@ -99,7 +99,7 @@ struct LeaderDuties: Sendable {
 
   private func startStoringInventory() {
     var (isSent, stored): (Bool, [UInt8]?) = (false, nil)
-    workers.start(Worker("key inventory", every: .milliseconds(500), priority: .utility)) {
+    workers.start(Worker("key inventory", every: .seconds(1), priority: .utility)) {
       // The key control entity rotates keys only after a master has sent it the inventory.
       if !exchange(&isSent, with: true) {
         try await keys.refresh(inventory: try? await state.inventory())

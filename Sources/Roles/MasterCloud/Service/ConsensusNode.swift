@@ -76,6 +76,12 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
     get async { await driver.status().membership.everyone.map(\.id.name).sorted() }
   }
 
+  /// For a leader: whether the other masters lack only a few entries.
+  func mastersFollow() async -> Bool {
+    let status = await driver.status()
+    return status.peers.allSatisfy { $0.voter.role != .data || $0.match + 64 >= status.commit }
+  }
+
   /// Whether the log names no other voter.
   var isAlone: Bool {
     get async { await driver.status().membership.everyone.map(\.id) == [driver.node] }

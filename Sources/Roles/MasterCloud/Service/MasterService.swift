@@ -107,7 +107,9 @@ public final class MasterService: Sendable {
       state: state, slaves: slaves, roots: RootSource(keyControl, keys: keys, bulletin: bulletin),
       keys: keys, restores: restores, placement: configuration.placement)
     log = GuardedLog(log: consensusLog, restores: restores, state: state, blocks: blocks)
-    journal = JournalKeeper(sender: blocks, log: log, leadership: leadership, trail: audit)
+    journal = JournalKeeper(
+      sender: blocks, log: log, leadership: leadership, trail: audit,
+      mastersFollow: voter.mastersFollow)
     let screen = EntryScreen(
       keys: keys, bulletin: bulletin, undoDays: configuration.undoDays, audit: audit,
       applied: { try await state.read { try $0.runningTime() } })
@@ -242,7 +244,7 @@ public final class MasterService: Sendable {
   func startLog() async {
     voter.start()
     // An installed snapshot fills its own index. The later steps only retry after a failure.
-    workers.start(Worker("search index", every: .seconds(1))) { [self] in
+    workers.start(Worker("search index", every: .seconds(5))) { [self] in
       let begin = workers.clock.monotonicNanoseconds()
       guard await !state.canSearch, try await state.fillIndex() else { return .idle }
       let milliseconds = (workers.clock.monotonicNanoseconds() - begin) / 1_000_000
@@ -298,7 +300,8 @@ public final class MasterService: Sendable {
   }
 
   public func register(on router: inout Router) {
-    let queries = StateQueries(state: state, keys: keys, gate: queries)
+    let queries = StateQueries(
+      state: state, keys: keys, gate: queries, readFeatures: journal.sender.features.read)
     UploadCalls(
       undoDays: configuration.undoDays, log: log, queries: queries, survey: survey,
       progress: repair.progress, uploads: uploads, uploadsInMemory: uploadsInMemory,

@@ -19,6 +19,8 @@ final class RestoreGuard: Sendable {
 
   private static let largestStep: UInt64 = 1000
   private let verdict = Locked(Verdict.unknown)
+  /// The slaves' marks at the last comparison, if the state had all of them.
+  private let confirmed = Locked<[MasterMark]>([])
   private let log: any ReplicatedLog
   private let state: ClusterState
   private let slaves: SlaveDirectory
@@ -52,6 +54,13 @@ final class RestoreGuard: Sendable {
     }
   }
 
+  /// Omits the comparison if the slaves only repeat marks that the state has.
+  func compareIfChanged() async throws(RPCError) {
+    let known = confirmed.withLock { $0 }
+    if isSound, slaves.marks(withVoidOnes: true).marks.allSatisfy(known.contains) { return }
+    try await compare()
+  }
+
   /// Compares the state with the marks of the last poll. Throws if this master may lack entries
   /// that were committed by then.
   func compare() async throws(RPCError) {
@@ -79,6 +88,7 @@ final class RestoreGuard: Sendable {
         lacking += 1
         if newest.map({ mark.isNewer(than: $0) }) ?? true { newest = mark }
       }
+      confirmed.withLock { [lacking] in $0 = lacking == 0 ? marks : [] }
       guard let newest, 2 * lacking > answers.count else { return set(.sound) }
       set(
         .outdated(

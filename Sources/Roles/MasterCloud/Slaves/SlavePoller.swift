@@ -14,7 +14,7 @@ struct SlavePoller: Sendable {
       try await poll(sendsMark: false)
       return .idle
     }
-    workers.start(Worker("marks", every: .milliseconds(500))) {
+    workers.start(Worker("marks", every: .seconds(1))) {
       await sendMark()
       return .idle
     }
@@ -34,9 +34,9 @@ struct SlavePoller: Sendable {
     }
     // Compare the marks of the last poll once more: by now a follower has the entries that were
     // committed then.
-    try? await restores.compare()
+    try? await restores.compareIfChanged()
     await slaves.poll(timeout: timeout)
-    try? await restores.compare()
+    try? await restores.compareIfChanged()
     if sendsMark { await sendMark() }
   }
 }

@@ -214,6 +214,7 @@ struct BlockWriter: StateTable {
         .number(text.count), stage.value,
       ])
     try database.query("INSERT INTO outbox VALUES (?, ?)", [.number(sequence), .blob(text)])
+    try featureTable.notePlaces(in: block)
     try database.setConsensus("last_block", name.bytes)
     if block.kind == .change {
       try Checkpoints(database: database).noteChange(at: block.atMilliseconds)

@@ -47,16 +47,77 @@ package struct Checkpoints: StateTable {
       [Stage.loose.value, .number(sequence)])
   }
 
-  func apply(_ step: ContinueCheckpoint, of command: LogCommand) throws {
+  /// The features that the leader must supply for the next step. They fill one part.
+  package func nextFeatures() throws -> [FeaturePlace] {
+    guard try database.meta("checkpoint_kind") == FactKind.features.rawValue else { return [] }
+    var places: [FeaturePlace] = []
+    var bytes = 0
+    for fact in try leaving(Int64(FactKind.features.rawValue), limit: 2000)
+    where bytes < BlockWriter.fullBytes {
+      guard
+        let place = try featureTable.place(of: FactKey(decoding: fact.key).id, withRegions: true)
+      else { continue }
+      places.append(place)
+      bytes += place.range.count + Self.leastFactBytes
+    }
+    return places
+  }
+
+  /// What a fact of features takes besides its content.
+  private static let leastFactBytes = 28
+
+  /// Returns the objects whose features are lost.
+  func apply(_ step: ContinueCheckpoint, of command: LogCommand) throws -> Set<[UInt8]> {
     for sequence in step.lost.prefix(1000) { try loosen(sequence) }
-    if try database.meta("checkpoint_kind") == 0 { try begin() }
+    let kind = try database.meta("checkpoint_kind")
+    // Features can wait long for a master or a slave. Other lost facts must not wait with them.
+    let isUrgent =
+      try kind == FactKind.features.rawValue
+      && step.lost.prefix(1000).contains {
+        try database.hasRow("facts WHERE block = ? AND kind < ?", [.number($0), .integer(kind)])
+      }
+    if kind == 0 || isUrgent { try begin() }
     var part = try BlockWriter(.part, for: command, in: database)
-    while !part.isFull, let key = try nextFact() {
+    let lost = try copy(step.features, to: &part)
+    while !part.isFull, let key = try nextFact(), key.kind != .features {
       try part.add(FactSource(database: database).fact(key))
     }
-    let isComplete = !part.isFull
+    let isComplete = try !part.isFull && nextFact() == nil
     try part.finish()
     if isComplete { try end(command) }
+    return lost
+  }
+
+  /// Skips the features that have changed or moved since the leader has read them.
+  private func copy(_ supplied: [Fact], to part: inout BlockWriter) throws -> Set<[UInt8]> {
+    var lost: Set<[UInt8]> = []
+    for fact in supplied where !part.isFull {
+      guard let id = fact.key?.id, let entry = try objectTable.entry(id),
+        let place = try featureTable.place(of: id, withRegions: true),
+        place.block.sequence == fact.position
+      else { continue }
+      if case .features(let read) = fact.value, let features = place.verified(read.content) {
+        try part.add(Fact(key: FactKey(kind: .features, id: id), value: .features(features)))
+      } else if fact.value == nil {
+        try featureTable.delete(of: entry)
+        lost.insert(id)
+      }
+    }
+    return lost
+  }
+
+  private func leaving(_ kind: Int64, limit: Int) throws -> [(key: [UInt8], block: Int64)] {
+    try database.all(
+      """
+      SELECT key, sequence FROM blocks CROSS JOIN facts INDEXED BY facts_by_block
+      ON block = sequence AND kind = ? WHERE stage = ? AND sequence >= ?
+      ORDER BY sequence, key LIMIT ?
+      """,
+      [
+        .integer(kind), Stage.leaving.value, .integer(database.meta("checkpoint_block")),
+        .number(limit),
+      ]
+    ) { ($0.blob(0), $0.integer(1)) }
   }
 
   private func begin() throws {
@@ -69,19 +130,14 @@ package struct Checkpoints: StateTable {
     }
     try database.setMeta("checkpoint_begun", Int64(blockTable.position().last))
     try database.setMeta("checkpoint_kind", Int64(FactKind.row.rawValue))
+    try database.setMeta("checkpoint_block", 0)
     try database.setMeta("unchecked_blocks", 0)
   }
 
-  /// Takes one kind after the other. Then a label or a repair loosens no part with large pictures.
+  /// Takes one kind after the other. Then a label or a repair loosens no part with large features.
   private func nextFact() throws -> FactKey? {
-    while case let kind = try database.meta("checkpoint_kind"), kind <= FactKind.quota.rawValue {
-      let found = try database.first(
-        """
-        SELECT key, sequence FROM blocks CROSS JOIN facts INDEXED BY facts_by_block
-        ON block = sequence AND kind = ? WHERE stage = ? AND sequence >= ?
-        ORDER BY sequence, key LIMIT 1
-        """, [.integer(kind), Stage.leaving.value, .integer(database.meta("checkpoint_block"))]
-      ) { (key: $0.blob(0), block: $0.integer(1)) }
+    while case let kind = try database.meta("checkpoint_kind"), kind <= FactKind.features.rawValue {
+      let found = try leaving(kind, limit: 1).first
       try database.setMeta("checkpoint_block", found?.block ?? 0)
       if let found { return try FactKey(decoding: found.key) }
       try database.setMeta("checkpoint_kind", kind + 1)

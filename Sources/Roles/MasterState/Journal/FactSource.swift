@@ -24,7 +24,8 @@ struct FactSource: StateTable {
       kind: .row, table: "rows", events: ["INSERT", "DELETE"],
       key: "@.site, @.kind, @.id, @.version"),
     Watch(kind: .object, table: "objects", events: ["INSERT", "DELETE"], key: ofObject),
-    Watch(kind: .object, table: "files", events: ["UPDATE"], key: byNumber),
+    Watch(kind: .object, table: "removals", key: byNumber),
+    Watch(kind: .features, table: "features", events: ["INSERT", "DELETE"], key: byNumber),
     Watch(
       kind: .sharing, table: "objects",
       events: ["INSERT", "UPDATE OF encrypted_threshold", "DELETE"], key: ofObject),
@@ -48,6 +49,7 @@ struct FactSource: StateTable {
       PRAGMA temp_store = MEMORY;
       CREATE TEMP TABLE touched (
         kind INTEGER, scope TEXT, row_kind INTEGER, id BLOB, number INTEGER);
+      CREATE TEMP TABLE new_features (object_id BLOB PRIMARY KEY, fact BLOB);
       """
     for watch in Self.watches {
       for event in watch.events {
@@ -78,7 +80,8 @@ struct FactSource: StateTable {
     return keys
   }
 
-  /// Returns a fact without a value if the state has none with this key.
+  /// Returns a fact without a value if the state has none with this key. Features
+  /// have one only in the command that has brought them.
   func fact(_ key: FactKey) throws -> Fact {
     var fact = Fact(key: key)
     let named: [DatabaseValue] = [.text(key.scope), .blob(key.id)]
@@ -99,8 +102,9 @@ struct FactSource: StateTable {
           epoch: sharing.epoch, encryptedThreshold: sharing.encryptedThreshold, placements: places))
     case .pictures:
       guard let entry = try objectTable.entry(key.id) else { break }
-      let pictures = try pictureTable.pictures(of: entry, withRegions: true)
+      let pictures = try pictureTable.pictures(of: entry)
       if !pictures.isEmpty { fact.value = .pictures(PicturesFact(pictures: pictures)) }
+    case .features: fact.value = try featureTable.takeNew(of: key.id).map { .features($0) }
     case .tombstone:
       fact.value = try database.first(
         "SELECT is_instance FROM tombstones WHERE site = ? AND name = ?", named

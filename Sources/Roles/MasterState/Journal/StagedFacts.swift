@@ -31,7 +31,12 @@ package struct StagedFacts {
 
   package func add(_ block: JournalBlock, from sealed: SealedBlock) throws {
     try database.begin()
-    for fact in block.facts { try add(fact, sequence: sealed.name.sequence) }
+    let starts = block.featureStarts
+    for var fact in block.facts {
+      // The position of staged features is their offset in the block.
+      if let key = fact.key, key.kind == .features { fact.position = UInt64(starts[key.id] ?? 0) }
+      try add(fact, sequence: sealed.name.sequence)
+    }
     var outline = block
     outline.facts = []
     let isFull = block.kind == .part && sealed.bytes.count >= BlockWriter.fullBytes

@@ -39,10 +39,7 @@ package struct StateBuilder: StateTable {
     machine = try StateMachine(path: path)
     self.path = path
     try database.execute("PRAGMA wal_autocheckpoint = 16000")
-    // Inserting at random places would write two pages for each file.
-    for index in StateSchema.fileIndexes where try builtFacts() == 0 && appliedIndex() == 0 {
-      try database.execute("DROP INDEX IF EXISTS \(index.name)")
-    }
+    if try builtFacts() == 0, try appliedIndex() == 0 { try fileIndex.suspend() }
   }
 
   package func builtFacts() throws -> Int { Int(try database.meta("built_facts")) }
@@ -127,10 +124,8 @@ package struct StateBuilder: StateTable {
   private func indexFiles() throws {
     let sorter = try Database(path: path)
     defer { sorter.close() }
-    try sorter.execute("PRAGMA temp_store = FILE")
-    for index in StateSchema.fileIndexes {
-      try sorter.execute("PRAGMA wal_checkpoint(TRUNCATE); \(index.statement)")
-    }
+    try sorter.execute("PRAGMA temp_store = FILE; PRAGMA wal_checkpoint(TRUNCATE)")
+    try FileIndex(database: sorter).rebuild()
   }
 
   /// The last block that has removed a slave or declared one lost; 0 if there is none.
@@ -176,6 +171,14 @@ package struct StateBuilder: StateTable {
       return try insert(object, key, position: Int64(fact.position), staged)
     case (.sharing, .sharing): return try objectTable.entry(key.id) != nil
     case (.pictures, .pictures(let stated)): return try insert(stated.pictures, of: key.id)
+    case (.features, .features(let features)):
+      guard key == FactKey(kind: .features, id: key.id), let entry = try objectTable.entry(key.id),
+        features.content.count <= FeatureOutline.maximumBytes, features.regionsStart > 0,
+        features.regionsStart <= features.content.count,
+        try pictureTable.pictures(of: entry).first?.encoder ?? 0 != 0
+      else { return false }
+      try featureTable.insert(features, at: fact.position, of: entry)
+      try objectTable.refresh([key.id])
     case (.tombstone, .tombstone(let tombstone)):
       try database.query(
         "INSERT OR IGNORE INTO tombstones (site, name, is_instance) VALUES (?, ?, ?)",
@@ -235,17 +238,6 @@ package struct StateBuilder: StateTable {
     try objectTable.insert(
       record, in: fact.seriesID, epoch: sharing.epoch, threshold: sharing.encryptedThreshold,
       number: position)
-    for file in record.files where !file.isVisible {
-      try database.query(
-        """
-        UPDATE files SET removed_at = ?, erased = ?
-        WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
-        """,
-        [
-          .number(file.removedAtMilliseconds), .integer(file.erased ? 1 : 0), .blob(key.id),
-          .number(file.number),
-        ])
-    }
     for placement in sharing.placements {
       try placementTable.insert(placement, of: key.id, epoch: sharing.epoch)
     }
@@ -256,7 +248,9 @@ package struct StateBuilder: StateTable {
   }
 
   private func insert(_ pictures: [SearchablePicture], of id: [UInt8]) throws -> Bool {
-    guard let entry = try objectTable.entry(id), (try? RecordRules.check(pictures)) != nil else {
+    guard let entry = try objectTable.entry(id),
+      (try? RecordRules.check(pictures, areStored: true)) != nil
+    else {
       return false
     }
     let count = try objectTable.record(of: entry).fileCount

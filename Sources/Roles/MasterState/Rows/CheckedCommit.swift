@@ -166,7 +166,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
     let files = toggled.map(\.file)
     let freed = Set(files.filter(\.isVisible).map(key.value))
     var taken: Set<[UInt8]> = []
-    var added: [ArraySlice<UInt8>: Int] = [:]
+    var added: [Int64: Int] = [:]
     for file in (record?.files ?? []) + files.filter({ !$0.isVisible }) {
       let name = key.value(of: file)
       if name.isEmpty { continue }
@@ -177,7 +177,7 @@ struct CheckedCommit: StateTable, CheckedUpload {
       }
       // A restored file is in the index already.
       guard file.isVisible else { continue }
-      let prefix = name.prefix(FileTable.indexedBytes)
+      let prefix = FileIndex.prefix(of: name)
       added[prefix, default: 0] += 1
       guard alike.count + added[prefix, default: 0] <= FileTable.maximumAlike else {
         throw RPCError(

@@ -15,62 +15,85 @@ package struct FileTable: StateTable {
     package let file: ObjectFile
   }
 
-  /// The columns by which files are found.
-  enum Key: String, CaseIterable {
-    case id = "file_id"
-    case instance
+  /// The names by which files are found.
+  enum Key: CaseIterable {
+    case id, instance
 
     func value(of file: ObjectFile) -> [UInt8] { self == .id ? file.fileID : file.instanceToken }
   }
 
-  /// Of ids and tokens, as in the indexes.
-  static let indexedBytes = 6
   /// For each site. Bounds a lookup, because an owner could choose ids that begin alike.
   static let maximumAlike = 64
-  private static let columns = "f.number, file_id, removed_at, erased, instance, salt"
-  private static let byNumber = "SELECT \(columns) FROM files f WHERE object = ? AND number = ?"
-  private static let byID = selection(by: .id)
-  private static let byInstance = selection(by: .instance)
-
-  private static func selection(by key: Key) -> String {
-    """
-    SELECT \(columns), object_id, site FROM files f CROSS JOIN objects o ON o.number = object
-    WHERE substr(\(key.rawValue), 1, \(indexedBytes)) = ? ORDER BY object, f.number
-    """
-  }
-
   // MARK: Reads
 
-  private static func file(_ row: Database.Row) -> ObjectFile {
-    ObjectFile(
-      number: UInt32(row.integer(0)), fileID: row.blob(1),
-      removedAtMilliseconds: UInt64(row.integer(2)), erased: row.integer(3) != 0,
-      instanceToken: row.blob(4), salt: row.blob(5))
+  private func groups(of entry: ObjectEntry) throws -> [FileGroup] {
+    try database.all(
+      "SELECT place, names FROM files WHERE place BETWEEN ? AND ? ORDER BY place",
+      FileGroup.places(of: entry.number), FileGroup.init)
+  }
+
+  private func group(at place: Int64) throws -> FileGroup {
+    try database.first(
+      "SELECT place, names FROM files WHERE place = ?", [.integer(place)], FileGroup.init)
+      ?? FileGroup(place: place)
+  }
+
+  /// - Parameter files: in the order of their numbers.
+  func withRemovals(_ files: [ObjectFile], of object: Int64) throws -> [ObjectFile] {
+    guard let first = files.first, let last = files.last else { return [] }
+    var files = files
+    var at = 0
+    try database.query(
+      "SELECT number, removed_at, erased FROM removals"
+        + " WHERE object = ? AND number BETWEEN ? AND ? ORDER BY number",
+      [.integer(object), .number(first.number), .number(last.number)]
+    ) { (row) throws(DatabaseError) in
+      while files[at].number < row.integer(0) { at += 1 }
+      guard files[at].number == row.integer(0) else { return }
+      files[at].removedAtMilliseconds = UInt64(row.integer(1))
+      files[at].erased = row.integer(2) != 0
+    }
+    return files
   }
 
   /// All files in the order of their numbers, also those that are gone.
   package func files(of entry: ObjectEntry) throws -> [ObjectFile] {
-    try database.all(
-      "SELECT \(Self.columns) FROM files f WHERE object = ? ORDER BY number",
-      [.integer(entry.number)], Self.file)
+    try withRemovals(groups(of: entry).flatMap(\.files), of: entry.number)
   }
 
   /// The files with these numbers, in their order.
   func files(_ numbers: Set<UInt32>, of entry: ObjectEntry) throws -> [ObjectFile] {
-    try numbers.sorted().compactMap { try file($0, of: entry) }
+    try withRemovals(names(of: numbers, in: entry.number), of: entry.number)
+  }
+
+  private func names(of numbers: Set<UInt32>, in object: Int64) throws -> [ObjectFile] {
+    let places = numbers.filter { $0 < ObjectLimits.files }.map {
+      FileGroup.place(ofFile: $0, in: object)
+    }
+    return try Set(places).sorted().flatMap { try group(at: $0).files }.filter {
+      numbers.contains($0.number)
+    }
   }
 
   func file(_ number: UInt32, of entry: ObjectEntry) throws -> ObjectFile? {
-    try database.first(
-      Self.byNumber, [.integer(entry.number), .integer(Int64(number))], Self.file)
+    try files([number], of: entry).first
   }
 
-  /// The files of all sites with the same indexed bytes, the oldest first.
+  /// The files of all sites whose names have the same indexed digits, the oldest first.
   func copies(_ key: Key, startingLike name: [UInt8]) throws -> [Copy] {
     if name.isEmpty { return [] }
-    return try database.all(
-      key == .id ? Self.byID : Self.byInstance, [.blob(Array(name.prefix(Self.indexedBytes)))]
-    ) { Copy(objectID: $0.blob(6), site: $0.text(7), file: Self.file($0)) }
+    return try fileIndex.groups(like: name).flatMap { group -> [Copy] in
+      let alike = group.files.filter {
+        !key.value(of: $0).isEmpty
+          && FileIndex.prefix(of: key.value(of: $0)) == FileIndex.prefix(of: name)
+      }
+      let files = try withRemovals(alike, of: group.object)
+      return try database.first(
+        "SELECT object_id, site FROM objects WHERE number = ?", [.integer(group.object)]
+      ) { row in
+        files.map { Copy(objectID: row.blob(0), site: row.text(1), file: $0) }
+      } ?? []
+    }
   }
 
   /// The files of all sites with this id, also those that are gone.
@@ -98,18 +121,18 @@ package struct FileTable: StateTable {
   func wasRemoved(_ copy: Copy, before time: UInt64) throws -> Bool {
     try database.hasRow(
       """
-      files WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
-        AND removed_at > 0 AND removed_after < ?
+      removals WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
+      AND removed_after < ?
       """, [.blob(copy.objectID), .number(copy.file.number), .number(time)])
   }
 
   /// The kept files that were removed before this running time.
   package func removedFiles(until time: UInt64, limit: Int) throws -> [[UInt8]] {
     try database.all(
-      "SELECT file_id FROM files WHERE removed_at > 0 AND salt != x'' AND removed_after < ?"
-        + " LIMIT ?",
+      "SELECT object, number FROM removals WHERE NOT gone AND removed_after < ? LIMIT ?",
       [.number(time), .number(limit)]
-    ) { $0.blob(0) }
+    ) { (object: $0.integer(0), number: UInt32($0.integer(1))) }
+    .flatMap { try names(of: [$0.number], in: $0.object).map(\.fileID) }
   }
 
   /// The files that a new version of an object's row removes or restores, as they are now.
@@ -125,28 +148,48 @@ package struct FileTable: StateTable {
 
   // MARK: Changes
 
+  private func replace(_ old: FileGroup, by new: FileGroup) throws {
+    try fileIndex.replace(old, by: new)
+    if new.files.isEmpty {
+      return try database.query("DELETE FROM files WHERE place = ?", [.integer(new.place)])
+    }
+    try database.query(
+      "INSERT OR REPLACE INTO files VALUES (?, ?)", [.integer(new.place), .blob(new.bytes)])
+  }
+
+  /// - Parameter files: all files of the object. Only those from the journal can be removed or gone.
   func insert(_ files: [ObjectFile], of entry: ObjectEntry) throws {
-    for file in files {
+    for first in stride(from: 0, to: files.count, by: FileGroup.size) {
+      let place = FileGroup.place(ofFile: UInt32(first), in: entry.number)
+      try replace(
+        FileGroup(place: place),
+        by: FileGroup(place: place, files: Array(files[first...].prefix(FileGroup.size))))
+    }
+    for file in files where !file.isVisible {
       try database.query(
-        "INSERT INTO files VALUES (?, ?, ?, ?, ?, 0, 0, 0)",
+        "INSERT INTO removals VALUES (?, ?, ?, 0, ?, ?)",
         [
-          .integer(entry.number), .number(file.number), .blob(file.fileID),
-          .blob(file.instanceToken), .blob(file.salt),
+          .integer(entry.number), .number(file.number), .number(file.removedAtMilliseconds),
+          .integer(file.isKept ? 0 : 1), .integer(file.erased ? 1 : 0),
         ])
     }
   }
 
+  func deleteFiles(of entry: ObjectEntry) throws {
+    for group in try groups(of: entry) { try replace(group, by: FileGroup(place: group.place)) }
+    try database.query("DELETE FROM removals WHERE object = ?", [.integer(entry.number)])
+  }
+
   /// Removes a visible file, or restores a removed one.
   func toggle(_ copy: Copy, at time: UInt64) throws {
+    let object = "(SELECT number FROM objects WHERE object_id = ?)"
+    let key: [DatabaseValue] = [.blob(copy.objectID), .number(copy.file.number)]
+    guard copy.file.isVisible else {
+      return try database.query("DELETE FROM removals WHERE object = \(object) AND number = ?", key)
+    }
     try database.query(
-      """
-      UPDATE files SET removed_at = ?, removed_after = \(RunningTime.now)
-      WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
-      """,
-      [
-        .number(copy.file.isVisible ? max(1, time) : 0), .blob(copy.objectID),
-        .number(copy.file.number),
-      ])
+      "INSERT OR REPLACE INTO removals VALUES (\(object), ?, ?, \(RunningTime.now), 0, 0)",
+      key + [.number(max(1, time))])
   }
 
   /// Deletes the salts, without which files cannot be decrypted, and their pictures. Labels go with
@@ -155,17 +198,22 @@ package struct FileTable: StateTable {
   /// - Parameter isOrdered: an owner must write the object anew at once.
   func forget(_ files: [ObjectFile], of entry: ObjectEntry, isOrdered: Bool) throws {
     for file in files {
+      let old = try group(at: FileGroup.place(ofFile: file.number, in: entry.number))
+      var new = old
+      new.files[Int(file.number) % FileGroup.size] = ObjectFile(
+        number: file.number, fileID: file.fileID)
+      try replace(old, by: new)
       try database.query(
         """
-        UPDATE files SET instance = x'', salt = x'', removed_at = max(1, removed_at), erased = ?
-        WHERE object = ? AND number = ?
-        """, [.integer(isOrdered ? 1 : 0), .integer(entry.number), .number(file.number)])
+        INSERT INTO removals VALUES (?, ?, 1, 0, 1, ?)
+        ON CONFLICT DO UPDATE SET gone = 1, erased = excluded.erased
+        """, [.integer(entry.number), .number(file.number), .integer(isOrdered ? 1 : 0)])
       if try copies(named: file.fileID, at: entry.site).isEmpty {
         try rowTable(of: entry.site).drop(RowName(.labels, file.fileID))
       }
     }
     let numbers = Set(files.map(\.number))
-    let old = try pictureTable.pictures(of: entry, withRegions: true)
+    let old = try pictureTable.pictures(of: entry)
     try pictureTable.replace(old, by: old.filter { !numbers.contains($0.file) }, of: entry)
   }
 }

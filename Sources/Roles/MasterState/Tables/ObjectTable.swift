@@ -63,8 +63,20 @@ package struct ObjectTable: StateTable {
 
   /// The part of the record that never changes: no files, pictures, tokens or rows.
   func record(of entry: ObjectEntry) throws -> ObjectRecord {
-    try database.message("SELECT record FROM records WHERE object = ?", [.integer(entry.number)])
-      ?? ObjectRecord()
+    var bytes: [UInt8] = []
+    try database.query(
+      "SELECT piece FROM records WHERE place BETWEEN ? AND ? ORDER BY place", Self.pieces(of: entry)
+    ) {
+      (row) throws(DatabaseError) in bytes += row.blob(0)
+    }
+    return try database.decode(bytes)
+  }
+
+  private static let pieceBytes = 396
+  private static let pieceBits: Int64 = 10
+
+  private static func pieces(of entry: ObjectEntry) -> [DatabaseValue] {
+    [.integer(entry.number << pieceBits), .integer((entry.number + 1) << pieceBits - 1)]
   }
 
   /// The record with all files and tokens, but without pictures and rows.
@@ -134,10 +146,18 @@ package struct ObjectTable: StateTable {
     fixed.files = []
     fixed.tokens = []
     fixed.rejected = []
-    try database.query(
-      "INSERT INTO records VALUES (?, ?)", [.integer(entry.number), .blob(fixed.encoded())])
+    let bytes = fixed.encoded()
+    let size = max(Self.pieceBytes, bytes.count >> Self.pieceBits + 1)
+    for (place, start) in zip(
+      (entry.number << Self.pieceBits)..., stride(from: 0, to: bytes.count, by: size))
+    {
+      try database.query(
+        "INSERT INTO records VALUES (?, ?)",
+        [.integer(place), .blob(Array(bytes[start...].prefix(size)))])
+    }
     try fileTable.insert(record.files, of: entry)
-    try pictureTable.replace([], by: record.pictures, of: entry)
+    try pictureTable.replace(
+      [], by: featureTable.detach(from: record.pictures, of: entry), of: entry)
     try exclusionTable.reject(record.rejected, by: entry)
     try keyTable.count([KeyID(sealing: threshold)], of: entry.site, by: 1)
     try siteTable.count(files: 0, bytes: Int64(record.sealedBytes), of: entry.site)
@@ -171,13 +191,9 @@ package struct ObjectTable: StateTable {
     new.isWithheld = try study.consents.contains { try rows.facts(.consent, $0).withheld }
     new.share = !new.isWithheld && object.collection == series.collection ? object.collection : ""
     new.coding = try pictureTable.coding(of: old)
-    try database.query(
-      "SELECT sum(salt != x''), sum(removed_at = 0) FROM files WHERE object = ?",
-      [.integer(old.number)]
-    ) { (row) throws(DatabaseError) in
-      new.keptFiles = Int(row.integer(0))
-      new.visibleFiles = Int(row.integer(1))
-    }
+    let files = try fileTable.files(of: old)
+    new.keptFiles = files.count(where: \.isKept)
+    new.visibleFiles = files.count(where: \.isVisible)
     return new
   }
 
@@ -200,9 +216,9 @@ package struct ObjectTable: StateTable {
     try placementTable.discardPlacements(of: entry.id, epoch: sharing.epoch)
     try keyTable.count([KeyID(sealing: sharing.encryptedThreshold)], of: entry.site, by: -1)
     try siteTable.count(files: 0, bytes: -Int64(sharing.sealedBytes), of: entry.site)
-    for table in ["records", "files", "rejections"] {
-      try database.query("DELETE FROM \(table) WHERE object = ?", [.integer(entry.number)])
-    }
+    try fileTable.deleteFiles(of: entry)
+    try database.query("DELETE FROM records WHERE place BETWEEN ? AND ?", Self.pieces(of: entry))
+    try database.query("DELETE FROM rejections WHERE object = ?", [.integer(entry.number)])
     try database.query("DELETE FROM objects WHERE number = ?", [.integer(entry.number)])
     try rowTable(of: entry.site).drop(RowName(.object, entry.id))
   }

@@ -8,75 +8,66 @@ import SQLite
 package struct PictureTable: StateTable {
   package let database: Database
 
-  package func pictures(of entry: ObjectEntry, withRegions: Bool = false) throws
-    -> [SearchablePicture]
-  {
-    var pictures = try stored(in: "pictures", entry)
-    guard withRegions else { return pictures }
-    for (place, picture) in zip(pictures.indices, try stored(in: "regions", entry)) {
-      pictures[place].sealedRegions = picture.sealedRegions
+  /// The pictures without what the ``FeatureTable`` has detached.
+  package func pictures(of entry: ObjectEntry) throws -> [SearchablePicture] {
+    let stored: PicturesFact? = try database.message(
+      "SELECT record FROM pictures WHERE object = ?", [.integer(entry.number)])
+    guard var pictures = stored?.pictures, let first = pictures.first else { return [] }
+    for at in pictures.indices {
+      pictures[at].encoder = first.encoder
+      guard let short = pictures[at].code, short.bits == 0 else { continue }
+      pictures[at].code = first.code
+      pictures[at].code?.code = short.code
     }
     return pictures
   }
 
+  /// Omits the models that pictures share with the first one.
+  private static func shortened(_ pictures: [SearchablePicture]) -> PicturesFact {
+    var pictures = pictures
+    var like = pictures[0].code ?? MaskedCode()
+    for at in pictures.indices.dropFirst() {
+      pictures[at].encoder = 0
+      like.code = pictures[at].code?.code ?? 0
+      if pictures[at].code == like { pictures[at].code = MaskedCode(code: like.code) }
+    }
+    return PicturesFact(pictures: pictures)
+  }
+
   /// The pictures of the files that are not removed.
-  func visiblePictures(of entry: ObjectEntry, withRegions: Bool = false) throws
-    -> [SearchablePicture]
-  {
+  func visiblePictures(of entry: ObjectEntry) throws -> [SearchablePicture] {
     if entry.visibleFiles == 0 { return [] }
-    let all = try pictures(of: entry, withRegions: withRegions)
+    let all = try pictures(of: entry)
     if entry.visibleFiles == entry.keptFiles { return all }
     let files = try fileTable.files(of: entry)
     return all.filter { files[Int($0.file)].isVisible }
   }
 
-  /// The numbers and ids of the files with pictures, if these are several. This copy saves a
-  /// listing from reading `files`, which is most of the state.
-  ///
-  /// - Parameter numbers: the files of all pictures of the object.
-  func files(_ numbers: Set<UInt32>, of entry: ObjectEntry) throws -> [ObjectFile] {
-    guard numbers.count > 1 else { return [] }
-    let ids = try database.first(
-      "SELECT file_ids FROM pictures WHERE object = ?", [.integer(entry.number)]
-    ) { $0.blob(0) }
-    guard let ids, ids.count == numbers.count * FileID.byteCount else { return [] }
-    return zip(numbers.sorted(), stride(from: 0, to: ids.count, by: FileID.byteCount)).map {
-      ObjectFile(number: $0, fileID: Array(ids[$1..<$1 + FileID.byteCount]))
-    }
-  }
-
+  /// An object whose features are lost has no model, so its owner codes it again.
   func coding(of entry: ObjectEntry) throws -> [UInt8] {
-    try database.first("SELECT coding FROM pictures WHERE object = ?", [.integer(entry.number)]) {
-      $0.blob(0)
-    } ?? []
+    var coding: Coding =
+      try database.message("SELECT coding FROM pictures WHERE object = ?", [.integer(entry.number)])
+      ?? Coding()
+    if coding.encoder != 0, try featureTable.outline(of: entry) == nil { coding.model = 0 }
+    return coding.encoded()
   }
 
-  private func stored(in table: String, _ entry: ObjectEntry) throws -> [SearchablePicture] {
-    let record: ObjectRecord? = try database.message(
-      "SELECT record FROM \(table) WHERE object = ?", [.integer(entry.number)])
-    return record?.pictures ?? []
-  }
-
+  /// Takes pictures as ``pictures(of:)`` returns them.
   func replace(_ old: [SearchablePicture], by new: [SearchablePicture], of entry: ObjectEntry)
     throws
   {
     let number = DatabaseValue.integer(entry.number)
     try keyTable.count(old.indexKeys, of: entry.site, by: -1)
     try keyTable.count(new.indexKeys, of: entry.site, by: 1)
-    for table in ["pictures", "regions"] where !old.isEmpty {
-      try database.query("DELETE FROM \(table) WHERE object = ?", [number])
-    }
+    if !old.isEmpty { try database.query("DELETE FROM pictures WHERE object = ?", [number]) }
+    if new.first?.encoder ?? 0 == 0 { try featureTable.delete(of: entry) }
     if new.isEmpty { return }
-    var record = ObjectRecord(pictures: new)
-    for place in new.indices { record.pictures[place].sealedRegions = [] }
-    let pictured = Set(new.map(\.file))
-    let ids = pictured.count > 1 ? try fileTable.files(pictured, of: entry).flatMap(\.fileID) : []
     try database.query(
-      "INSERT INTO pictures VALUES (?, ?, ?, ?)",
-      [number, .blob(record.coding.encoded()), .blob(ids), .blob(record.encoded())])
-    if new.allSatisfy(\.sealedRegions.isEmpty) { return }
-    record.pictures = new.map { SearchablePicture(sealedRegions: $0.sealedRegions) }
-    try database.query("INSERT INTO regions VALUES (?, ?)", [number, .blob(record.encoded())])
+      "INSERT INTO pictures VALUES (?, ?, ?)",
+      [
+        number, .blob(ObjectRecord(pictures: new).coding.encoded()),
+        .blob(Self.shortened(new).encoded()),
+      ])
   }
 
   func apply(_ set: SetCodes) throws -> Applied {
@@ -87,9 +78,14 @@ package struct PictureTable: StateTable {
     var outcome = LogOutcome()
     var changed: Set<[UInt8]> = []
     for (new, entry) in zip(set.objects, entries) {
-      let old = try entry.map { try pictures(of: $0, withRegions: true) }
+      let old = try entry.map { try pictures(of: $0) }
       // A retry finds its own pictures.
-      if old == new.pictures { continue }
+      if let entry, old == new.pictures.withoutFeatures,
+        try featureTable.outline(of: entry)
+          == FeaturesFact(of: new.pictures).map(FeatureOutline.init)
+      {
+        continue
+      }
       guard let entry, let old, ObjectRecord(pictures: old).revision == new.previousDigest,
         let pictures = try result(of: new, on: old, entry),
         try !new.pictures.indexKeys.contains(where: keyTable.isClosed)
@@ -97,7 +93,8 @@ package struct PictureTable: StateTable {
         outcome.skipped += 1
         continue
       }
-      try replace(old, by: pictures, of: entry)
+      try replace(
+        old, by: new.adds ? pictures : featureTable.detach(from: pictures, of: entry), of: entry)
       changed.insert(entry.id)
     }
     return Applied(outcome: outcome, changed: changed)
@@ -112,12 +109,12 @@ package struct PictureTable: StateTable {
     }
     let coding = ObjectRecord(pictures: old).coding
     for picture in change.pictures {
-      guard ObjectRecord(pictures: [picture]).coding == coding,
+      guard ObjectRecord(pictures: [picture]).coding == coding, picture.sealedEmbedding.isEmpty,
         try fileTable.file(picture.file, of: entry)?.isKept == true
       else { return nil }
     }
     let all = (old + change.pictures).sorted { $0.index < $1.index }
-    return (try? RecordRules.check(all)) == nil ? nil : all
+    return (try? RecordRules.check(all, areStored: true)) == nil ? nil : all
   }
 }
 

@@ -107,9 +107,9 @@ struct Replacement: StateTable, CheckedUpload {
     for (file, origin) in zip(record.files, origins) where !origin.file.isVisible {
       try database.query(
         """
-        UPDATE files SET (removed_at, removed_after) =
-          (SELECT removed_at, removed_after FROM files WHERE object = ? AND number = ?)
-        WHERE object = (SELECT number FROM objects WHERE object_id = ?) AND number = ?
+        INSERT INTO removals
+        SELECT o.number, ?4, removed_at, removed_after, 0, 0 FROM removals r, objects o
+        WHERE object = ?1 AND r.number = ?2 AND object_id = ?3
         """,
         [
           .integer(origin.entry.number), .number(origin.file.number), .blob(record.objectID),
@@ -120,8 +120,8 @@ struct Replacement: StateTable, CheckedUpload {
     if old.count == 1 { try copyTimesOfVersions() }
     for entry in old {
       try pictureTable.replace(pictureTable.pictures(of: entry), by: [], of: entry)
-      // `ObjectTable.refresh` deletes an object whose files are all gone.
-      try database.query("UPDATE files SET salt = x'' WHERE object = ?", [.integer(entry.number)])
+      // `ObjectTable.refresh` deletes an object without files.
+      try fileTable.deleteFiles(of: entry)
     }
     return Applied(
       outcome: LogOutcome(commit: CommitReply()), changed: Set(old.map(\.id) + [record.objectID]))

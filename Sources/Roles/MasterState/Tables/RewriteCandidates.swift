@@ -47,9 +47,9 @@ package struct RewriteCandidates: StateTable {
   private func withGoneFiles(at site: String, after id: [UInt8]) throws -> [[UInt8]] {
     try database.all(
       """
-      SELECT DISTINCT object_id FROM files INDEXED BY gone_files
+      SELECT DISTINCT object_id FROM removals INDEXED BY gone_files
       CROSS JOIN objects o ON o.number = object
-      WHERE salt = x'' AND site = ? AND object_id > ? AND (erased OR kept = visible)
+      WHERE gone AND site = ? AND object_id > ? AND (erased OR kept = visible)
       ORDER BY object_id LIMIT 1000
       """, [.text(site), .blob(id)]
     ) { $0.blob(0) }

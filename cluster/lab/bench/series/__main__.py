@@ -19,7 +19,7 @@ STEPS = {
     for step in (
         storage.minio, queries.queries, storage.sizes, storage.singly, storage.rebuild,
         storage.earlier, storage.repair, large.large, precision.precision, hospital.hospital,
-        hospital.journal, kills.kills)
+        hospital.journal, kills.kills, storage.master, storage.idle)
 }
 
 
@@ -31,10 +31,10 @@ class Run:
     scratch: pathlib.Path
     figures: dict
 
-    def cluster(self, *options, before=False):
+    def cluster(self, *options, before=False, web=False):
         programs = self.options.before if before else self.options.programs
         folder = self.scratch / ("before" if before else "now")
-        return DevCluster(programs, folder, "--no-web", "--wait", 300, *options)
+        return DevCluster(programs, folder, *["--no-web"] * (not web), "--wait", 300, *options)
 
     def report(self, key, text, value, goal=None, detail=""):
         """All goals are upper limits."""
@@ -57,17 +57,18 @@ def arguments():
     parser.add_argument("--dir", default=".", help="a folder on the disk to use")
     options = parser.parse_args()
     options.programs = os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release"
-    options.steps = options.steps or [one for one in STEPS if options.before or one != "earlier"]
+    options.steps = options.steps or [
+        one for one in STEPS if options.before or one not in ("earlier", "idle")]
     if unknown := set(options.steps) - set(STEPS):
         parser.error(f"there is no step {min(unknown)}")
     if not os.path.isdir(options.series):
         parser.error("SERIES must be a folder with the slices of one series")
     if {"queries", "precision"} & set(options.steps) and not options.data:
         parser.error("the steps queries and precision need DATA, the folder with tmri and flair")
-    if "earlier" in options.steps and not options.before:
-        parser.error("the step earlier needs --before")
-    if "precision" in options.steps and not options.encoder:
-        parser.error("the step precision needs --encoder; see 'sfmedir admin model fetch'")
+    if {"earlier", "idle"} & set(options.steps) and not options.before:
+        parser.error("the steps earlier and idle need --before")
+    if {"precision", "master"} & set(options.steps) and not options.encoder:
+        parser.error("precision and master need --encoder; see 'sfmedir admin model fetch'")
     if "minio" in options.steps and not shutil.which("minio"):
         parser.error(
             "the step minio needs the program minio on the PATH. With micromamba"

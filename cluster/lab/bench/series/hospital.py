@@ -111,7 +111,7 @@ def _filled(run):
 
 def hospital(run):
     with _filled(run) as (cluster, paths):
-        (cluster.folder / "state/mu-1/pictures.index").unlink(missing_ok=True)
+        shutil.rmtree(cluster.folder / "state/mu-1/index", ignore_errors=True)
         _start(run, cluster, "listing_seconds", "from the master")
         cluster.dev("down")
         _start(run, cluster, "start_seconds", "from its disk")

@@ -38,8 +38,8 @@ class Meter:
     """`pids` maps names to processes. Names that differ only after a last hyphen are one role."""
 
     def __init__(self, pids, idle_seconds=IDLE_SECONDS):
-        self._pids, self._idle = pids, {}
-        self._idle = self.by_role(lambda: time.sleep(idle_seconds), idle_seconds)
+        self._pids, self.idle = pids, {}
+        self.idle = self.by_role(lambda: time.sleep(idle_seconds), idle_seconds)
 
     def _totals(self):
         totals = {}
@@ -54,7 +54,7 @@ class Meter:
         work()
         seconds, after = time.monotonic() - began, self._totals()
         return {
-            role: (after[role] - before[role] - seconds * self._idle.get(role, 0)) / count
+            role: (after[role] - before[role] - seconds * self.idle.get(role, 0)) / count
             for role in after
         }
 

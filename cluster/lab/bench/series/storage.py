@@ -124,14 +124,35 @@ def sizes(run):
             run.report(f"stored_{key}", f"stored bytes for each byte, {text}", stored / total, goal)
         each = (state_bytes(cluster) - state) / (2 * count)
         run.report("master_bytes", "a master's bytes for each slice", each, 300)
-    if not run.options.encoder:
-        return
+
+
+def master(run):
+    """The first series fills the first pages of the tables, so it does not count."""
+    sources, sizes = slices.real(run.options.series), []
     with run.cluster("--encoder", run.options.encoder) as cluster:
-        state, meter = state_bytes(cluster), Meter(nodes(cluster))
-        cost = meter.by_role(lambda: _store_series(run, cluster, "--wait"), count)
-        run.report("encoder_ms", "ms to store a slice, with the encoder", sum(cost.values()))
-        each = (state_bytes(cluster) - state) / count
-        run.report("master_bytes_encoder", "a master's bytes for each slice, with it", each, 300)
+        for _ in range(run.options.rounds + 1):
+            paths = slices.write(sources, run.scratch / "series", len(sources))
+            cluster.command("upload", "--wait", *paths)
+            shutil.rmtree(run.scratch / "series")
+            wait_for("the journal", lambda: not ask(cluster, "count(*) FROM outbox"))
+            sizes.append(state_bytes(cluster))
+        embedded = ask(cluster, "sum(size - regions_start) / 2141 FROM features") / len(sizes)
+    run.report("master_bytes_encoder", "a master's bytes for each slice, with the encoder",
+               (sizes[-1] - sizes[0]) / run.options.rounds / len(sources), 130,
+               f"{embedded:.0f} key slices in {len(sources)}")
+
+
+def idle(run):
+    """Both clusters have a series and a web server, and are measured in turn."""
+    paths = slices.write(slices.real(run.options.series), run.scratch / "series", 40)
+    with run.cluster(web=True) as now, run.cluster(web=True, before=True) as before:
+        for cluster in (now, before):
+            cluster.command("upload", *paths)
+        time.sleep(OPENING_SECONDS)
+        rounds = [[Meter(nodes(cluster), 10).idle for cluster in (now, before)]
+                  for _ in range(run.options.rounds)]
+    ratio, detail = compare(*zip(*rounds))
+    run.report("idle_vs_before", "a second of an idle cluster, to before", ratio, 0.5, detail)
 
 
 def singly(run):

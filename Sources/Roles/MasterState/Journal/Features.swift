@@ -1,0 +1,124 @@
+import Base
+import Enrollment
+import Messages
+
+/// The sizes of an object's features, and digests of their two parts.
+package struct FeatureOutline: Equatable, Sendable {
+  let regionsStart: Int
+  let size: Int
+  let digests: [UInt8]
+
+  /// Above the largest valid features.
+  static let maximumBytes = 104 << 10
+  /// A slave cannot read the digests, so it can only guess.
+  private static let digestBytes = 8
+
+  fileprivate static func digests(of features: FeaturesFact) -> [UInt8] {
+    features.parts.filter { !$0.isEmpty }.flatMap { sha256($0).prefix(digestBytes) }
+  }
+}
+
+extension FeatureOutline {
+  init(_ features: FeaturesFact) {
+    self.init(
+      regionsStart: Int(features.regionsStart), size: features.content.count,
+      digests: Self.digests(of: features))
+  }
+}
+
+/// Where the journal has the features of an object (docs/design/archive.md#features).
+package struct FeaturePlace: Sendable {
+  package let objectID: [UInt8]
+  package let block: BlockName
+  package let keyVersion: UInt32
+  /// The block's key on the slaves. Nil until this master has sent it.
+  package let key: [UInt8]?
+  /// The wanted bytes of the block's plain text.
+  package let range: Range<Int>
+  /// These bytes, while the block is not sent.
+  package let unsent: [UInt8]?
+  let outline: FeatureOutline
+
+  /// What the leader tells a checkpoint. Nil means that no slave has the features.
+  package func fact(with read: FeaturesFact?) -> Fact {
+    Fact(
+      key: FactKey(kind: .features, id: objectID), position: block.sequence,
+      value: read.map { .features($0) })
+  }
+
+  /// Returns nil unless these are the bytes of ``range``.
+  package func verified(_ bytes: [UInt8]) -> FeaturesFact? {
+    let features = FeaturesFact(regionsStart: UInt32(outline.regionsStart), content: bytes)
+    return bytes.count == range.count
+      && outline.digests.starts(with: FeatureOutline.digests(of: features)) ? features : nil
+  }
+}
+
+extension FeaturesFact {
+  /// Returns nil unless an encoder has seen the pictures. Pictures without descriptors have lost
+  /// their features.
+  init?(of pictures: [SearchablePicture]) {
+    guard pictures.first?.encoder ?? 0 != 0, !pictures.contains(where: \.sealedDescriptor.isEmpty)
+    else { return nil }
+    let first = PicturesFact(
+      pictures: pictures.map {
+        SearchablePicture(
+          file: $0.file, frame: $0.frame, sealedDescriptor: $0.sealedDescriptor,
+          sealedEmbedding: $0.sealedEmbedding)
+      }
+    ).encoded()
+    let regions = pictures.filter { !$0.sealedRegions.isEmpty }.map {
+      SearchablePicture(file: $0.file, frame: $0.frame, sealedRegions: $0.sealedRegions)
+    }
+    self.init(
+      regionsStart: UInt32(first.count), content: first + PicturesFact(pictures: regions).encoded())
+  }
+
+  fileprivate var parts: [[UInt8]] {
+    [Array(content.prefix(Int(regionsStart))), Array(content.dropFirst(Int(regionsStart)))]
+  }
+
+  /// Gives the pictures of the state their features back.
+  package func attach(to pictures: inout [SearchablePicture]) {
+    // Two encoded lists in a row decode as one.
+    for part in (try? PicturesFact(decoding: content))?.pictures ?? [] {
+      guard let at = pictures.firstIndex(where: { $0.index == part.index }) else { continue }
+      if part.sealedRegions.isEmpty {
+        pictures[at].sealedDescriptor = part.sealedDescriptor
+        pictures[at].sealedEmbedding = part.sealedEmbedding
+      } else {
+        pictures[at].sealedRegions = part.sealedRegions
+      }
+    }
+  }
+}
+
+extension [SearchablePicture] {
+  /// The pictures as the state keeps them.
+  var withoutFeatures: [SearchablePicture] {
+    map {
+      $0.encoder == 0
+        ? $0
+        : SearchablePicture(
+          file: $0.file, frame: $0.frame, code: $0.code, sealedEmbedding: $0.embeddingMark,
+          encoder: $0.encoder)
+    }
+  }
+}
+
+extension JournalBlock {
+  /// The offset of the content of all features in the encoded block, by their object's id.
+  var featureStarts: [[UInt8]: Int] {
+    var starts: [[UInt8]: Int] = [:]
+    guard facts.contains(where: { $0.key?.kind == .features }) else { return starts }
+    // Facts are the last field of such a block, and the content is the last one of its fact.
+    var end = encodedByteCount
+    for fact in facts.reversed() {
+      if case .features(let features) = fact.value, let id = fact.key?.id {
+        starts[id] = end - features.content.count
+      }
+      end -= JournalBlock(facts: [fact]).encodedByteCount
+    }
+    return starts
+  }
+}
