@@ -9,7 +9,7 @@
 #define CLONES
 #endif
 
-enum { FRACTION_BITS = 22, COLUMNS = 64 };
+enum { FRACTION_BITS = 22, COLUMNS = 64, STRIP_LINES = 8, STRIP_WIDTH = 2048 };
 
 #define CLAMPED(sum, white)                                                                        \
   ((sum) < 0 ? 0                                                                                   \
@@ -59,26 +59,39 @@ ACROSS(across_16, int64_t)
 DOWN(down_8, int32_t)
 DOWN(down_16, int64_t)
 
-// With few taps, the loop over them costs more than their products. So four lines share it.
-static void across_four_lines(
+// With few taps, the loop over them costs more than their products. So a strip of lines is turned,
+// and shares it.
+CLONES static void across_strip(
     const uint16_t *in, size_t width, const SfmedirTaps *taps, size_t count, uint16_t white,
     uint16_t *out) {
+  typedef uint16_t samples __attribute__((vector_size(2 * STRIP_LINES)));
+  typedef int64_t sums __attribute__((vector_size(8 * STRIP_LINES)));
+  samples turned[STRIP_WIDTH];
+  for (size_t x = 0; x < width; x++) {
+    samples column = {0};
+    for (size_t line = 0; line < STRIP_LINES; line++) column[line] = in[line * width + x];
+    turned[x] = column;
+  }
   for (size_t column = 0; column < count; column++) {
     const SfmedirTaps source = taps[column];
-    const int64_t half = 1 << (FRACTION_BITS - 1);
-    int64_t sums[4] = {half, half, half, half};
+    sums sum = (sums){0} + (1 << (FRACTION_BITS - 1));
     for (size_t tap = 0; tap < source.count; tap++)
-      for (size_t line = 0; line < 4; line++)
-        sums[line] += (int64_t)source.weights[tap] * in[line * width + source.first + tap];
-    for (size_t line = 0; line < 4; line++) out[line * count + column] = CLAMPED(sums[line], white);
+      sum += __builtin_convertvector(turned[source.first + tap], sums) * source.weights[tap];
+    sum = __builtin_elementwise_max(sum, (sums){0}) >> FRACTION_BITS;
+    const samples result =
+        __builtin_convertvector(__builtin_elementwise_min(sum, (sums){0} + white), samples);
+    for (size_t line = 0; line < STRIP_LINES; line++) out[line * count + column] = result[line];
   }
 }
 
 void sfmedir_scale_across(
     const uint16_t *in, size_t width, size_t lines, const SfmedirTaps *taps, size_t count,
     uint16_t white, uint16_t *out) {
-  for (; lines >= 4 && width < 4 * count; lines -= 4, in += 4 * width, out += 4 * count)
-    across_four_lines(in, width, taps, count, white, out);
+  for (; lines >= STRIP_LINES && width <= STRIP_WIDTH; lines -= STRIP_LINES) {
+    across_strip(in, width, taps, count, white, out);
+    in += STRIP_LINES * width;
+    out += STRIP_LINES * count;
+  }
   (white <= 255 ? across_8 : across_16)(in, width, lines, taps, count, white, out);
 }
 

@@ -70,7 +70,8 @@ struct GrayPixels: Sendable {
   private func displayedFrame(_ geometry: Geometry, exclusion: Exclusion?) -> Frame {
     guard isHounsfield else { return Frame(measured: displayed(), geometry, exclusion: exclusion) }
     let measured = hounsfield(through: Hounsfield.fraction)
-    let isAir = measured.samples.count { $0 > Hounsfield.airLevel } <= values.count / 1000
+    let air = Hounsfield.airLevel
+    let isAir = measured.samples.reduce(0) { $0 &+ ($1 > air ? 1 : 0) } <= values.count / 1000
     return Frame(measured: measured, geometry, exclusion: isAir ? exclusion ?? .blank : exclusion) {
       display(for: GrayRange(black: -1000, white: 3000)).map { display in
         [hounsfield { isInverted ? 1 - display($0) : display($0) }]

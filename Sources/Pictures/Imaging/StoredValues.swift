@@ -87,7 +87,12 @@ enum StoredValues: Sendable {
       if greatest - least > codes.count { return codes.map { level(Double(Int($0) + first)) } }
       let levels = (least...greatest).map { level(Double($0 + first)) }
       return [UInt16](unsafeUninitializedCapacity: codes.count) { out, count in
-        for at in codes.indices { out[at] = levels[Int(codes[at]) &- least] }
+        let target = out
+        levels.withUnsafeBufferPointer { levels in
+          codes.withUnsafeBufferPointer { codes in
+            for at in codes.indices { target[at] = levels[Int(codes[at]) &- least] }
+          }
+        }
         count = codes.count
       }
     }

@@ -5,6 +5,9 @@ import Base
 ///
 /// Nonces are random, so one key seals at most 2^32 texts (NIST SP 800-38D, 8.3).
 public enum SealedRecord {
+  /// What a seal without a key version adds to its text.
+  public static let overheadBytes = 1 + AES256GCM.nonceBytes + AES256GCM.macBytes
+
   static let version: UInt8 = 1
   private static let keyVersionBytes = 4
 
@@ -15,8 +18,20 @@ public enum SealedRecord {
     var record = [version]
     if let keyVersion { record.append(bigEndian: keyVersion) }
     let nonce = entropy.bytes(AES256GCM.nonceBytes)
-    return record + nonce
-      + key.withBytes { AES256GCM.seal(text, key: $0, nonce: nonce, authenticating: additional) }
+    record += nonce
+    record.reserveCapacity(record.count + text.count + AES256GCM.macBytes)
+    record += text
+    let mac = record.withUnsafeMutableBytes { record in
+      key.withBytes { key in
+        additional.withUnsafeBytes {
+          AES256GCM.seal(
+            inPlace: .init(rebasing: record.suffix(text.count)), key: key, nonce: nonce,
+            authenticating: $0)
+        }
+      }
+    }
+    record += mac
+    return record
   }
 
   /// Returns the text, which the caller must zero if it is secret. Returns nil if the record was
@@ -30,10 +45,17 @@ public enum SealedRecord {
     guard record.first == version, record.count >= sealedStart + AES256GCM.macBytes else {
       return nil
     }
-    return key.withBytes {
-      try? AES256GCM.open(
-        Array(record[sealedStart...]), key: $0, nonce: Array(record[nonceStart..<sealedStart]),
-        authenticating: additional)
+    let size = record.count - sealedStart - AES256GCM.macBytes
+    return try? [UInt8](unsafeUninitializedCapacity: max(1, size)) { text, count in
+      try record.withUnsafeBytes { record in
+        try additional.withUnsafeBytes {
+          try AES256GCMOpener(key: key).open(
+            .init(rebasing: record[sealedStart...]),
+            nonce: .init(rebasing: record[nonceStart..<sealedStart]),
+            authenticating: $0, into: UnsafeMutableRawBufferPointer(text))
+        }
+      }
+      count = size
     }
   }
 }

@@ -81,9 +81,12 @@ public final class OpenedFile: Sendable {
 
   /// Decrypts the file, or prepares to read a large one in parts.
   ///
-  /// - Parameter sealed: the encrypted content, if it has come with the record.
+  /// - Parameters:
+  ///   - sealed: the encrypted content, if it has come with the record.
+  ///   - trustsOwner: the owner's MAC may stand in for the digest, which takes longer.
   public func content(
-    sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int
+    sealed: [UInt8]? = nil, from source: @escaping SealedSource, wholeFileBytes: Int,
+    trustsOwner: Bool = false
   ) async throws -> PlainFile {
     let stored = try stored(at: source)
     guard !isLarge(for: wholeFileBytes) else {
@@ -94,34 +97,45 @@ public final class OpenedFile: Sendable {
     // The size of the file does not bound the work on a remainder.
     return .whole(
       try await compute(sizeBytes: description.needsRemainder ? .max : contentBytes) {
-        try self.decrypt(bytes, verifyingBothForms: false)
+        try self.decrypt(bytes, verifying: trustsOwner ? .mac : .digest)
       })
   }
 
   /// Returns the file that the metadata describe. This takes time in proportion to its size, so do
   /// not call it on an event loop.
   public func decrypt(_ sealed: [UInt8]) throws(PipelineError) -> [UInt8] {
-    try decrypt(sealed, verifyingBothForms: true)
+    try decrypt(sealed, verifying: .all)
   }
 
-  /// A reader of the original does not need the digest of the form for other sites.
-  private func decrypt(_ sealed: [UInt8], verifyingBothForms: Bool) throws(PipelineError)
-    -> [UInt8]
-  {
+  /// What proves a decrypted file. `all` also covers its form for other sites.
+  private enum Proof { case mac, digest, all }
+
+  private func decrypt(_ sealed: [UInt8], verifying proof: Proof) throws(PipelineError) -> [UInt8] {
     var file = try storedContent(sealed)
     let attached = Array(file.suffix(Int(description.shared.attachedBytes)))
     if !attached.isEmpty { file.removeLast(attached.count) }
-    let hashesShared = verifyingBothForms || !description.needsRemainder
-    guard !hashesShared || sha256(file) == description.shared.fileDigest else {
+    guard description.needsRemainder else {
+      guard holds(proof, for: file, digest: description.shared.fileDigest) else {
+        throw .digestMismatch
+      }
+      return file
+    }
+    guard proof != .all || sha256(file) == description.shared.fileDigest else {
       throw .digestMismatch
     }
-    guard description.needsRemainder else { return file }
     let stated = description.remainder
     let remainder = try AttachedRemainder(key: stated)?.open(attached) ?? stated
     guard let original = Remainder.apply(remainder, to: file),
-      sha256(original) == metadata.fileDigest
+      holds(proof, for: original, digest: metadata.fileDigest)
     else { throw .malformedRecord("its remainder does not give the original file") }
     return original
+  }
+
+  private func holds(_ proof: Proof, for file: [UInt8], digest: [UInt8]) -> Bool {
+    if proof == .mac, let identity, constantTimeEqual(identity.mac(of: file), identity.fileMac) {
+      return true
+    }
+    return sha256(file) == digest
   }
 
   /// Decrypts the first stripe in the beginning of the encrypted content, or the whole file if it

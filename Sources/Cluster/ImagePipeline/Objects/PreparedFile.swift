@@ -108,7 +108,7 @@ public struct PreparedFile: Sendable {
       description.identity = identity
       description.shared.fileName = "\(id).\(format.rawValue)"
     }
-    if !isLarge { description.identity?.saltSeed = Runtime.entropy.bytes(ObjectLimits.saltBytes) }
+    if !isLarge { description.identity?.bind(to: file.bytes) }
   }
 
   /// A stored file of one frame, for another object. This is CPU-bound too.
@@ -277,6 +277,20 @@ extension DataSet {
 }
 
 extension FileIdentity {
+  fileprivate mutating func bind(to original: [UInt8]) {
+    saltSeed = Runtime.entropy.bytes(ObjectLimits.saltBytes)
+    fileMac = mac(of: original)
+  }
+
+  /// Each seed is random and belongs to one file, so the nonce can be fixed.
+  func mac(of original: [UInt8]) -> [UInt8] {
+    var key = hmacSHA256(key: saltSeed, parts: [Array("SFMedIR/original/1".utf8)])
+    defer { zero(&key) }
+    let mac = GMAC(key: key, nonce: Array(repeating: 0, count: AES256GCM.nonceBytes))
+    original.withUnsafeBytes(mac.update)
+    return mac.finalize()
+  }
+
   /// Masters let no rewrite change a file's salt. So it binds an owner to the original's digest.
   var salt: [UInt8] {
     let mac = hmacSHA256(key: saltSeed, parts: [metadata?.fileDigest ?? []])

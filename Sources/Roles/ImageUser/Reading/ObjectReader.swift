@@ -77,10 +77,16 @@ struct ObjectReader: Sendable {
     let name = ObjectCache.unpacked(file.id, in: view.id)
     defer { if access.use.isViewed { cache.folder.noteViewed(view.id) } }
     if sealed == nil, let bytes = await cache.folder.read(name, key: file.cacheKey) {
+      if access.use.isViewed { return .whole(bytes) }
+      guard try await compute({ sha256(bytes) }) == file.metadata.fileDigest else {
+        throw PipelineError.digestMismatch
+      }
       return .whole(bytes)
     }
+    // Only the digest shows that an owner has exchanged a file when it wrote the object anew.
     let content = try await file.content(
-      sealed: sealed, from: source(of: file, in: view), wholeFileBytes: user.limits.wholeFileBytes)
+      sealed: sealed, from: source(of: file, in: view), wholeFileBytes: user.limits.wholeFileBytes,
+      trustsOwner: access.use.isViewed && view.record.fileDelays.isEmpty)
     if case .whole(let bytes) = content, unpacks(file), !view.isWithheld {
       await cache.write(
         [.init(name: name, key: file.cacheKey, bytes: bytes)], askedAt: access.firstRevision)
