@@ -224,7 +224,7 @@ package.targets += layer(
   .target(name: "ImageOwner", dependencies: ["Base", "DaemonSupport", "Dicom", "Enrollment",
     "ImageCipher", "ImageEncoder", "ImagePipeline", "Inference", "Keys", "Messages", "Monitoring",
     "PictureReading", "RPC", "Similarity", logging]),
-  .target(name: "Catalogue", dependencies: ["Base", "Dicom", "Enrollment",
+  .target(name: "Catalogue", dependencies: ["Base", "Dicom", "Enrollment", "ImageCipher",
     "ImagePipeline", "Keys", "Messages", "PostgreSQL", "RPC", "SQLite", "Similarity", "Words"]),
   .target(name: "ImageUser", dependencies: ["Base", "Catalogue", "DaemonSupport", "Dicom",
     "DicomWeb", "Enrollment", "ImageCipher", "ImagePipeline", "Imaging", "Keys",

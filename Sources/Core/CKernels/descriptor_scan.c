@@ -85,3 +85,76 @@ void sfmedir_descriptor_distances(const int8_t *blocks, size_t block_count, cons
     for (int i = 0; i < BLOCK; i++) distances[i] = (uint32_t)all[i];
   }
 }
+
+typedef float floats __attribute__((vector_size(4 * BLOCK), aligned(4)));
+typedef uint32_t keys __attribute__((vector_size(4 * BLOCK), aligned(4)));
+typedef uint8_t block_marks __attribute__((vector_size(BLOCK), aligned(1)));
+
+// These scans wait for memory, and the processor does not prefetch across pages.
+enum { AHEAD = 6 };
+
+SFMEDIR_VECTOR_CLONES
+void sfmedir_descriptor_estimates(const int8_t *blocks, size_t block_count, const int8_t *views,
+                                  size_t pair_count, uint32_t *distances) {
+  int32_t view_lengths[GROUP], pairs[VIEWED_PAIRS][GROUP];
+  for (int v = 0; v < GROUP; v++, views += 2 * VIEWED_PAIRS) {
+    view_lengths[v] = squared_length(views, 2 * (int)pair_count);
+    for (size_t i = 0; i < pair_count; i++) pairs[i][v] = pair(views + 2 * i);
+  }
+  const size_t size = 2 * BLOCK * ALL_PAIRS;
+  for (size_t block = 0; block < block_count; block++, blocks += size, distances += BLOCK) {
+    const int8_t *ahead = block + AHEAD < block_count ? blocks + AHEAD * size : blocks;
+    words length = {0}, viewed[GROUP] = {0};
+    for (size_t i = 0; i < pair_count; i++) {
+      __builtin_prefetch(ahead + 2 * BLOCK * i, 0, 1);
+      const short_pairs values =
+          __builtin_convertvector(*(const byte_pairs *)(blocks + 2 * BLOCK * i), short_pairs);
+      ADD_PRODUCTS(length, values, values);
+#pragma clang loop unroll(full)
+      for (int v = 0; v < GROUP; v++) ADD_PRODUCTS(viewed[v], values, REPEATED(pairs[i][v]));
+    }
+    words least = INT32_MAX - (words){0};
+    for (int v = 0; v < GROUP; v++)
+      least = __builtin_elementwise_min(least, view_lengths[v] - 2 * viewed[v]);
+    *(keys *)distances = (keys)(length + least);
+  }
+}
+
+SFMEDIR_VECTOR_CLONES
+void sfmedir_sketch_distances(const int8_t *blocks, size_t block_count, size_t pair_count,
+                              const float *squares, const int16_t *weights, float scale,
+                              float offset, float *distances) {
+  int32_t pairs[ALL_PAIRS];
+  __builtin_memcpy(pairs, weights, pair_count * sizeof pairs[0]);
+  const size_t size = 2 * BLOCK * pair_count;
+  for (size_t block = 0; block < block_count; block++, blocks += size) {
+    const int8_t *ahead = block + AHEAD < block_count ? blocks + AHEAD * size : blocks;
+    words product = {0};
+    for (size_t i = 0; i < pair_count; i++) {
+      __builtin_prefetch(ahead + 2 * BLOCK * i, 0, 1);
+      const short_pairs values =
+          __builtin_convertvector(*(const byte_pairs *)(blocks + 2 * BLOCK * i), short_pairs);
+      ADD_PRODUCTS(product, values, REPEATED(pairs[i]));
+    }
+    const floats sum = ((const floats *)squares)[block] + offset +
+                       scale * __builtin_convertvector(product, floats);
+    ((keys *)distances)[block] = (keys)sum & (keys)(sum > 0);
+  }
+}
+
+SFMEDIR_VECTOR_CLONES
+void sfmedir_block_minima(const uint32_t *p, const float *e, const uint8_t *marks,
+                          size_t block_count, uint16_t *minima) {
+  for (size_t block = 0; block < block_count; block++, minima += 3) {
+    const words mark = __builtin_convertvector(((const block_marks *)marks)[block], words);
+    const keys excluded = (keys)(mark == SFMEDIR_PICTURE_EXCLUDED);
+    const keys doubted = (keys)(mark != SFMEDIR_PICTURE_ADMITTED);
+    const floats descriptors = __builtin_convertvector((words)((const keys *)p)[block], floats);
+    const floats embeddings = ((const floats *)e)[block];
+    // The bits of a positive float rise with its value.
+    const keys fused = (keys)(embeddings * embeddings * (descriptors + 20));
+    minima[0] = (uint16_t)(__builtin_reduce_min((keys)descriptors | excluded) >> 16);
+    minima[1] = (uint16_t)(__builtin_reduce_min(fused | excluded) >> 16);
+    minima[2] = (uint16_t)(__builtin_reduce_min((keys)embeddings | doubted) >> 16);
+  }
+}

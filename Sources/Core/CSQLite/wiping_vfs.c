@@ -25,20 +25,23 @@ static int header_size(const unsigned char *page) {
   return page[0] == 10 || page[0] == 13 ? 8 : 0;
 }
 
-static int write_page(sqlite3_file *file, const void *bytes, int size, sqlite3_int64 offset) {
-  const sqlite3_io_methods *system = ((const file_methods *)file->pMethods)->system;
-  const unsigned char *page = bytes;
-  if (size < 512 || offset % size != 0 || header_size(page) == 0) {
-    return system->xWrite(file, bytes, size, offset);
-  }
+void sfm_sqlite_wipe_page(unsigned char *page, int size) {
+  if (header_size(page) == 0) return;
   int start = header_size(page) + 2 * (page[3] << 8 | page[4]);
   int end = page[5] << 8 | page[6];
   if (end == 0) end = 65536;
-  if (start >= end || end > size) return system->xWrite(file, bytes, size, offset);
+  if (start < end && end <= size) memset(page + start, 0, (size_t)(end - start));
+}
+
+static int write_page(sqlite3_file *file, const void *bytes, int size, sqlite3_int64 offset) {
+  const sqlite3_io_methods *system = ((const file_methods *)file->pMethods)->system;
+  if (size < 512 || offset % size != 0 || header_size(bytes) == 0) {
+    return system->xWrite(file, bytes, size, offset);
+  }
   unsigned char *copy = sqlite3_malloc(size);
   if (copy == NULL) return SQLITE_IOERR_NOMEM;
-  memcpy(copy, page, (size_t)size);
-  memset(copy + start, 0, (size_t)(end - start));
+  memcpy(copy, bytes, (size_t)size);
+  sfm_sqlite_wipe_page(copy, size);
   int result = system->xWrite(file, copy, size, offset);
   sqlite3_free(copy);
   return result;

@@ -20,7 +20,7 @@ package enum DatabaseValue: Equatable, Sendable {
 
 /// One SQLite connection with its prepared statements. Only one thread may use it.
 package final class Database {
-  private var connection: OpaquePointer?
+  private(set) var connection: OpaquePointer?
   private var statements: [StatementKey: OpaquePointer] = [:]
 
   /// Hashes only the length, because statements are long and few.
@@ -30,7 +30,7 @@ package final class Database {
     func hash(into hasher: inout Hasher) { hasher.combine(sql.utf8.count) }
   }
 
-  private init(name: String, vfs: UnsafePointer<CChar>?) throws(DatabaseError) {
+  init(name: String, vfs: UnsafePointer<CChar>?) throws(DatabaseError) {
     assertMayBlock("SQLite")
     let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX
     guard sqlite3_open_v2(name, &connection, flags, vfs) == SQLITE_OK else {
@@ -44,11 +44,17 @@ package final class Database {
   /// A database that writes no file, not even to sort. It cannot roll back.
   package static func inMemory() throws(DatabaseError) -> Database {
     let database = try Database(name: ":memory:", vfs: nil)
-    // Use large pages, because each page wastes about half a row.
-    try database.execute(
-      "PRAGMA page_size = 32768; PRAGMA temp_store = MEMORY; PRAGMA journal_mode = OFF")
+    try database.execute(Self.memorySettings)
     return database
   }
+
+  /// A database in memory has large pages, because each page wastes about half a row.
+  package static let memoryPageBytes = 32 << 10
+
+  static let memorySettings = """
+    PRAGMA page_size = \(memoryPageBytes); PRAGMA temp_store = MEMORY; PRAGMA journal_mode = OFF;
+    PRAGMA secure_delete = ON
+    """
 
   /// Opens or creates the file in write-ahead mode.
   ///
@@ -85,7 +91,7 @@ package final class Database {
     refusal = DatabaseError(code: SQLITE_MISUSE, description: "SQLite: the database is closed")
   }
 
-  private func failure(_ what: String) -> DatabaseError {
+  func failure(_ what: String) -> DatabaseError {
     let text = connection.map { String(cString: sqlite3_errmsg($0)) } ?? "out of memory"
     return DatabaseError(
       code: connection.map { sqlite3_extended_errcode($0) } ?? SQLITE_NOMEM,

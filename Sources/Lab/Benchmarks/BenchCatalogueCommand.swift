@@ -11,7 +11,7 @@ struct BenchCatalogueCommand: ToolCommand {
     abstract: "Measure the catalogue of a user's daemon with synthetic records, without a cluster.",
     discussion: """
       The start decodes and decrypts all records and fills catalogue and descriptors, as a daemon \
-      does with its index file. Each figure of a filter is the median of nine runs, for a page \
+      does at its first start. Each figure of a filter is the median of nine runs, for a page \
       of 100 series and for the selection before a ranking.
 
       EXAMPLE

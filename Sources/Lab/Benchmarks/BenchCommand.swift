@@ -20,7 +20,7 @@ package struct BenchCommand: AsyncParsableCommand {
       BenchShadowsCommand.self,
       BenchSegmentsCommand.self, BenchMetadataCommand.self, BenchFailoverCommand.self,
       BenchModelCommand.self, BenchCatalogueCommand.self, BenchVectorsCommand.self,
-      BenchFillCommand.self,
+      BenchIndexCommand.self, BenchFillCommand.self,
       BenchAuditCommand.self,
       BenchTheoremsCommand.self,
     ])

@@ -33,11 +33,13 @@ struct SyntheticArchive {
     naming = try SiteNaming(site: Self.site, keys: keys)
   }
 
+  /// Uses a key that is no secret, so that a later run can open what this one saves.
   init() throws {
+    let key = SecretBytes(Array(repeating: 1, count: KeyRing.keyBytes))
     try self.init(
       keys: KeyRing(keys: [
-        KeyID(.image(CollectionName(site: Self.site)), 1): Self.newKey(),
-        KeyID(.identity(of: Self.site), 1): Self.newKey(),
+        KeyID(.image(CollectionName(site: Self.site)), 1): key,
+        KeyID(.identity(of: Self.site), 1): key,
       ]))
   }
 
@@ -67,22 +69,30 @@ struct SyntheticArchive {
 
   /// A file whose frames have these descriptors and embeddings. Here a patient has two series. The
   /// labels `tenth` and `rare` are those of 10 % and 0.5 % of the patients.
-  mutating func change(series: Int, pictures: [(descriptor: [UInt8], embedding: [UInt8])]) throws
+  ///
+  /// - Parameter files: with more than one, the pictures are key slices among these.
+  mutating func change(
+    series: Int, files: UInt32 = 1, pictures: [(descriptor: [UInt8], embedding: [UInt8])]
+  ) throws
     -> ObjectChange
   {
     let patient = series / 2
     var metadata = metadata(series: 12 * patient + series % 4, file: 0)
     if patient % 10 == 0 { metadata.labels.append(Label(key: "tenth", value: "yes")) }
     if patient % 200 == 1 { metadata.labels.append(Label(key: "rare", value: "yes")) }
-    metadata.frames = UInt32(pictures.count)
-    var record = ObjectRecord(fileCount: 1, files: [ObjectFile()])
+    let count = UInt32(pictures.count)
+    let places = (0..<count).map { (file: $0 * files / count, frame: files == 1 ? $0 : 0) }
+    metadata.frames = files == 1 ? count : 1
+    var record = ObjectRecord(
+      fileCount: files, files: Set(places.map(\.file)).sorted().map { ObjectFile(number: $0) })
     let cipher = try seal(metadata, into: &record)
-    record.pictures = zip(UInt32(0)..., pictures).map { frame, picture in
-      var sealed = SearchablePicture(frame: frame, code: MaskedCode(codeSpace: Self.codeSpace))
+    record.pictures = zip(places, pictures).map { place, picture in
+      var sealed = SearchablePicture(
+        file: place.file, frame: place.frame, code: MaskedCode(codeSpace: Self.codeSpace))
       sealed.encoder = Self.encoder
-      cipher.add(descriptor: picture.descriptor, to: &sealed)
       let regions = [UInt8](repeating: 0, count: PatchCells.byteCount)
       cipher.add(embedding: picture.embedding, regions: regions, to: &sealed)
+      cipher.add(descriptor: picture.descriptor, to: &sealed)
       sealed.sealedRegions = []
       return sealed
     }

@@ -34,7 +34,8 @@ package struct BenchSearchCommand: ToolCommand {
       region_without_box, nothing_alike, unknown_noticed, unknown_auroc, alarms, \
       attack_robust_clean, attack_robust, attack_clean, attack_unguarded, \
       attack_guarded, attack_no_labels, attack_alarms; then one line {"type":"search"} with \
-      model, encoder, encode_ms, query_ms_1m, robust_ms_1m, open_seconds_1m, memory_mib_1m.
+      model, encoder, encode_ms, query_ms_1m, robust_ms_1m, open_seconds_1m, memory_mib_1m. \
+      With --recall, only {"type":"recall"} with pictures, recall, scaled_recall, scaled_reads.
 
       Exit codes: 0 done; 65 invalid manifest or model; 66 no such folder.
       """)
@@ -60,6 +61,9 @@ package struct BenchSearchCommand: ToolCommand {
     help: ArgumentHelp("Keep embeddings and attacked pictures here, unencrypted.", valueName: "dir")
   )
   var cache: String?
+
+  @Flag(help: "Only compare the search in two stages with the exact scan.")
+  var recall = false
 
   private static let names: KeyValuePairs<SearchEvaluation.Figure, String> = [
     .chance: "P@10 by chance", .byCode: "P@10 with --by-code", .robust: "P@10 with --robust",
@@ -87,7 +91,10 @@ package struct BenchSearchCommand: ToolCommand {
 
   package init() {}
 
-  package func validate() throws { try (0...1000).check(attacks, of: "--attacks") }
+  package func validate() throws {
+    try (0...1000).check(attacks, of: "--attacks")
+    if recall, data.isEmpty { throw ValidationError("--recall needs --data.") }
+  }
 
   package func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
@@ -104,6 +111,7 @@ package struct BenchSearchCommand: ToolCommand {
       let encoder = try encoderPath.flatMap { $0.isEmpty ? nil : try Self.encoder(in: $0) }
       let networks = SearchNetworks(
         model: try HashModel(path: path), encoder: encoder, cache: cache)
+      if recall { return try showRecall(networks, output) }
       if !data.isEmpty { show(try evaluate(networks, output).sets, to: output) }
       var report = SearchSpeed.report(encoder?.model)
       report.add("type", "search")
@@ -112,6 +120,25 @@ package struct BenchSearchCommand: ToolCommand {
       report.show("processor time on one core", to: output)
       return .success
     }
+  }
+
+  private func showRecall(_ networks: SearchNetworks, _ output: Output) throws -> ExitStatus {
+    let line = ProgressLine(output, messageSeconds: 60)
+    let found = try ShortlistRecall(SearchManifest(folders: data), networks) { done, total in
+      if Interruption.happened { throw CancellationError() }
+      line.show("\(done) of \(total)")
+    }
+    line.end()
+    var report = BenchReport()
+    report.add("type", "recall")
+    report.add("pictures", found.pictures)
+    report.add("recall", found.usual, "with the usual shortlist", digits: 3, "")
+    report.add(
+      "scaled_recall", found.scaled, "with a hospital's share of the pictures", digits: 3, "")
+    report.add("scaled_reads", found.scaledReads, "which reads", digits: 0, "embeddings")
+    report.show(
+      "recall of ten patients: \(found.pictures) pictures, \(found.queries) queries", to: output)
+    return .success
   }
 
   private static func encoder(in path: String) throws -> SearchNetworks.Encoder {

@@ -12,6 +12,20 @@ public struct DescriptorQuery: Sendable {
     return [views.prefix(size)] + (viewCount > 1 ? [views.suffix(size)] : [])
   }
 
+  /// Four views that are far apart, the unchanged one first: [4][48].
+  var coveringViews: [Int8] {
+    let size = Descriptor.appearanceBytes
+    let all = (0..<viewCount).map {
+      Descriptor(appearance: views[$0 * size..<($0 + 1) * size], content: content)
+    }
+    var chosen = [all[0]]
+    while chosen.count < 4 {
+      let gaps = all.map { chosen.map($0.distance).min() ?? 0 }
+      chosen.append(all[gaps.indices.max { gaps[$0] < gaps[$1] } ?? 0])
+    }
+    return chosen.flatMap { $0.values.prefix(size) }
+  }
+
   /// The descriptor of the unchanged picture.
   public var descriptor: Descriptor {
     Descriptor(appearance: views[..<Descriptor.appearanceBytes], content: content)
@@ -58,8 +72,10 @@ public struct DescriptorQuery: Sendable {
   }
 
   /// Creates a query with one view, for a picture of which only the descriptor is known.
-  public init(_ descriptor: Descriptor) {
-    views = Array(descriptor.values[..<Descriptor.appearanceBytes])
+  public init(_ descriptor: Descriptor) { self.init(descriptor, otherViews: []) }
+
+  package init(_ descriptor: Descriptor, otherViews: [Descriptor]) {
+    views = ([descriptor] + otherViews).flatMap { $0.values[..<Descriptor.appearanceBytes] }
     content = Array(descriptor.values[Descriptor.appearanceBytes...])
   }
 }

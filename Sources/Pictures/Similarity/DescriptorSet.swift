@@ -56,18 +56,22 @@ public struct DescriptorSet: Sendable {
       places.reserveCapacity(Self.entryCount)
     }
 
+    static func descriptor(_ entry: Int, in values: [Int8]) -> Descriptor {
+      let own = (0..<Descriptor.byteCount).map { values[position(entry, $0)] }
+      return Descriptor(
+        appearance: own[..<Descriptor.appearanceBytes],
+        content: Array(own[Descriptor.appearanceBytes...]))
+    }
+
     private static func position(_ entry: Int, _ value: Int) -> Int {
       (entry / block * Descriptor.byteCount + value & ~1) * block + entry % block * 2 + value % 2
     }
 
     subscript(entry: Int) -> Entry {
       get {
-        let values = (0..<Descriptor.byteCount).map { self.values[Self.position(entry, $0)] }
-        return Entry(
+        Entry(
           object: objects[entry], file: files[entry], frame: frames[entry],
-          descriptor: Descriptor(
-            appearance: values[..<Descriptor.appearanceBytes],
-            content: Array(values[Descriptor.appearanceBytes...])),
+          descriptor: Self.descriptor(entry, in: values),
           patient: patients[entry], place: places[entry], embedding: embeddings[entry])
       }
       set {
@@ -132,7 +136,7 @@ public struct DescriptorSet: Sendable {
     set { chunks[position / Chunk.entryCount][position % Chunk.entryCount] = newValue }
   }
 
-  mutating func append(_ entry: Entry) {
+  public mutating func append(_ entry: Entry) {
     if count % Chunk.entryCount == 0 { chunks.append(Chunk()) }
     chunks[chunks.count - 1].append(entry)
     count += 1

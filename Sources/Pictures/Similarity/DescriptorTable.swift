@@ -16,6 +16,8 @@ public struct DescriptorTable: Sendable {
 
   public init() {}
 
+  public var objects: [ObjectID] { firsts.sorted { $0.value < $1.value }.map(\.key) }
+
   public func contains(_ object: ObjectID) -> Bool { firsts[object] != nil }
 
   /// The pictures of an object, in no order.

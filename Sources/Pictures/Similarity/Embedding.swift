@@ -11,7 +11,9 @@ public struct Embedding: Sendable, Equatable {
   let scale: Float
 
   /// Nil unless there are 768 bytes, and not all are 0.
-  public init?(bytes: [UInt8]) { self.init(values: bytes.map(Int8.init(bitPattern:))) }
+  public init?(bytes: [UInt8]) {
+    self.init(values: bytes.withUnsafeBytes { Array($0.bindMemory(to: Int8.self)) })
+  }
 
   init?(values: [Int8]) {
     guard values.count == Self.count else { return nil }
@@ -23,10 +25,23 @@ public struct Embedding: Sendable, Equatable {
 
   init(values: [Int8], scale: Float) { (self.values, self.scale) = (values, scale) }
 
-  public var bytes: [UInt8] { values.map(UInt8.init(bitPattern:)) }
+  public var bytes: [UInt8] { values.withUnsafeBytes(Array.init) }
 
   /// The values, scaled to length 1.
   public var unit: [Float] { values.map { Float($0) * scale } }
+
+  /// The same for many: [embedding][768].
+  static func units(of embeddings: [Embedding]) -> [Float] {
+    [Float](unsafeUninitializedCapacity: max(1, embeddings.count * count)) { rows, written in
+      for embedding in embeddings {
+        let row = rows.baseAddress! + written
+        embedding.values.withUnsafeBufferPointer { [scale = embedding.scale] in
+          for at in $0.indices { row[at] = Float($0[at]) * scale }
+        }
+        written += count
+      }
+    }
+  }
 
   /// e = 2 - 2 cos, from 0 to 4.
   public func distance(to other: Embedding) -> Float {

@@ -15,14 +15,7 @@ struct PictureSample {
 
   init(_ pictures: [(embedding: Embedding, descriptor: Descriptor, patient: UInt64)]) {
     (patients, descriptors) = (pictures.map(\.patient), pictures.map(\.descriptor))
-    rows = [Float](unsafeUninitializedCapacity: pictures.count * Embedding.count) { rows, written in
-      for (embedding, _, _) in pictures {
-        for (at, value) in embedding.values.enumerated() {
-          rows[written + at] = Float(value) * embedding.scale
-        }
-        written += Embedding.count
-      }
-    }
+    rows = Embedding.units(of: pictures.map(\.embedding))
   }
 
   func compare(_ queries: [Int], _ visit: (_ query: Int, Distances) -> Void) {

@@ -20,6 +20,10 @@ public struct Search: Sendable {
       self.spread = Float(spread)
       self.weighting = weighting
     }
+
+    func replaced(by example: Feedback.Example) -> Encoded? {
+      example.embedding.map { Encoded($0, spread: Double(spread), weighting: weighting) }
+    }
   }
 
   public struct Result: Sendable {
@@ -39,9 +43,9 @@ public struct Search: Sendable {
   private let scope: SearchScope
 
   /// The guard and the examples see this many of the nearest pictures of each ranking.
-  private static let shortlist = 1024
+  static let shortlist = 1024
   /// The guard needs this many patients in each shortlist.
-  private static let shortlistUnits = 32
+  static let shortlistUnits = 32
 
   public init(
     _ pictures: DescriptorSet, for query: DescriptorQuery, in scope: SearchScope = SearchScope()
@@ -60,12 +64,12 @@ public struct Search: Sendable {
   ) -> Result {
     let scan = Scan(pictures, query, encoded, scope)
     func robust() -> Result {
-      let matches = scan.nearest(.descriptors, limit, unit).map(scan.match)
+      let matches = scan.distances.nearest(.descriptors, limit, unit).map(scan.match)
       return Result(matches: unit.first(limit, of: matches.sorted()))
     }
     guard let encoded, limit > 0 else { return robust() }
-    let lists = [Scan.Order.fused, .embeddedByDescriptors].flatMap {
-      scan.nearest($0, max(limit, Self.shortlistUnits), unit, pictures: Self.shortlist)
+    let lists = [Distances.Order.fused, .embeddedByDescriptors].flatMap {
+      scan.distances.nearest($0, max(limit, Self.shortlistUnits), unit, pictures: Self.shortlist)
     }
     let entries = Set(lists).sorted().compactMap(scan.embeddedMatch)
     if entries.isEmpty { return robust() }
@@ -73,7 +77,7 @@ public struct Search: Sendable {
     var matches = entries.map(\.match)
     let copyBelow = Self.copyLimit(matches.map(\.distance), in: sample)
     for at in matches.indices { matches[at].standsOut = matches[at].distance < copyBelow }
-    let others = scan.nearest(.withoutEmbedding, limit, unit).map(scan.match)
+    let others = scan.distances.nearest(.withoutEmbedding, limit, unit).map(scan.match)
     var result: Result
     if isGuarded,
       QueryGuard.objects(to: matches, in: sample, isFused: encoded.weighting != .embeddings)
@@ -106,17 +110,14 @@ public struct Search: Sendable {
     by examples: [Feedback.Example], units: Int, of unit: ResultUnit, encoded: Encoded?
   ) -> [Match] {
     let scan = Scan(pictures, query, encoded, scope)
-    let order = encoded == nil ? Scan.Order.descriptors : .fused
-    var positions = Set(scan.nearest(order, units + examples.count, unit, pictures: Self.shortlist))
+    let order = encoded == nil ? Distances.Order.descriptors : .fused
+    var positions = Set(
+      scan.distances.nearest(order, units + examples.count, unit, pictures: Self.shortlist))
     for example in Feedback.scanned(among: examples) {
-      let own = encoded.flatMap { query in
-        example.embedding.map {
-          Encoded($0, spread: Double(query.spread), weighting: query.weighting)
-        }
-      }
+      let own = encoded?.replaced(by: example)
       positions.formUnion(
         Scan(pictures, DescriptorQuery(example.descriptor), own, scope)
-          .nearest(order, 1, .picture, pictures: Self.shortlist / 16))
+          .distances.nearest(order, 1, .picture, pictures: Self.shortlist / 16))
     }
     let candidates = positions.sorted()
     let first = Feedback.Example(

@@ -81,10 +81,12 @@ public struct SearchScope: Sendable {
   var admitsAll: Bool {
     series == nil && planes == .max && omittedPatient == nil && omittedSeries == nil
   }
+  func doubts(_ place: SeriesPlace) -> Bool { place.traits & doubted != 0 }
+
   var hasDoubts: Bool { doubted != 0 }
 
   func postpones(_ place: SeriesPlace, _ distance: UInt32, embeddings: Float?) -> Bool {
-    guard place.traits & doubted != 0 else { return false }
+    guard doubts(place) else { return false }
     guard let embeddings else { return distance >= Self.doubtedFrom }
     return Likeness(distance: Int(distance), embeddings: embeddings) == .hardlyAlike
   }

@@ -19,6 +19,9 @@ package actor CatalogueIndex {
   private let lists: WordLists
   /// Nil if the index is in memory.
   package nonisolated let tables: SharedTables?
+  /// Nil unless the index is embedded, and is saved.
+  private let folder: IndexFolder?
+  package nonisolated let damage = IndexDamage()
   private let queue = BlockingQueue()
   private var opened: SQLCatalogue?
   private var progress = IndexProgress()
@@ -29,7 +32,11 @@ package actor CatalogueIndex {
     queue.asUnownedSerialExecutor()
   }
 
-  package init(coding: Coding, lists: WordLists = .builtIn, in database: IndexDatabase? = nil) {
+  package init(
+    coding: Coding, lists: WordLists = .builtIn, in database: IndexDatabase? = nil,
+    savedIn folder: IndexFolder? = nil
+  ) {
+    self.folder = folder
     self.lists = lists
     self.coding = coding
     tables = database.map { SharedTables($0, coding: coding, lists: lists) }
@@ -39,7 +46,8 @@ package actor CatalogueIndex {
     get throws {
       if let opened { return opened }
       let catalogue = SQLCatalogue(
-        try tables.map { PostgreSQLEngine($0, lists) } ?? EmbeddedEngine(lists))
+        try tables.map { PostgreSQLEngine($0, lists) }
+          ?? EmbeddedEngine(lists, PictureStore(in: folder, damage: damage)))
       opened = catalogue
       return catalogue
     }
@@ -116,6 +124,9 @@ package actor CatalogueIndex {
         "UPDATE records SET listing = ? WHERE id = ?", [.integer(progress.listing), key])
     }
     let opened = record.map { OpenedRecord($0, id: id, keys: keys) }
+    if let object = opened?.object, !object.isOwn {
+      progress.noteGrant(of: object.common, in: keys)
+    }
     // A new listing may come from restored masters, so the versions before it do not bind.
     let binding = old?.listing == progress.listing ? old?.versions : nil
     if let former = old?.versions ?? watch.formerVersions[id],
@@ -201,6 +212,47 @@ package actor CatalogueIndex {
 
   /// Does the work now that the next read would do first.
   package func commit() throws { _ = try committed() }
+
+  // MARK: Checkpoints
+
+  /// Replaces the index by the checkpoint in its folder. Returns nil if there is none.
+  package func load(keys: KeyRing) throws -> (progress: IndexProgress, mark: ObjectChanges)? {
+    guard let saved = try folder?.read(schema: IndexSchema.name(coding, lists), keys: keys) else {
+      return nil
+    }
+    guard !saved.0.progress.hasOpenedMore(than: keys) else {
+      throw RPCError(.failedPrecondition, "a grant has ended")
+    }
+    let mark = try ObjectChanges(decoding: saved.0.mark)
+    opened = SQLCatalogue(
+      try EmbeddedEngine(lists, PictureStore(in: folder, damage: damage), from: saved))
+    progress = saved.0.progress
+    return (progress, mark)
+  }
+
+  /// Writes a checkpoint. The caller must apply no change until this returns.
+  ///
+  /// - Parameters:
+  ///   - mark: ``load(keys:)`` returns it.
+  ///   - purges: the catalogue must keep no word of a deleted row.
+  package func save(at mark: ObjectChanges, keys: KeyRing, purges: Bool = false) async throws {
+    guard let folder, let engine = try committed().engine as? EmbeddedEngine else { return }
+    if purges { try engine.texts.forgetDeletedTerms() }
+    var (manifest, files) = try await engine.save(in: folder, on: self)
+    manifest.progress = progress
+    manifest.mark = mark.encoded()
+    try folder.write(manifest, with: files, schema: IndexSchema.name(coding, lists), keys: keys)
+  }
+
+  /// Writes the segments anew that have lost pictures. Other calls go on between them.
+  package func compact() async throws {
+    guard let store = try (engine as? EmbeddedEngine)?.store else { return }
+    for number in store.segmentsWithRemovals {
+      try Task.checkCancellation()
+      try store.dissolve(number)
+      await Task.yield()
+    }
+  }
 
   // MARK: Reads
 
@@ -327,10 +379,13 @@ package actor CatalogueIndex {
 }
 
 extension CatalogueIndex {
-  package init(for models: ModelSet, lists: WordLists, in database: IndexDatabase? = nil) {
+  package init(
+    for models: ModelSet, lists: WordLists, in database: IndexDatabase? = nil,
+    savedIn folder: IndexFolder? = nil
+  ) {
     let coding = Coding(
       codeSpace: models.model.codeSpace, model: models.model.id, encoder: models.encoder?.id ?? 0)
-    self.init(coding: coding, lists: lists, in: database)
+    self.init(coding: coding, lists: lists, in: database, savedIn: folder)
   }
 
 }

@@ -9,8 +9,8 @@ import Words
 protocol IndexEngine: AnyObject {
   /// Runs a statement that both dialects understand, with `?` for each value.
   func query(_ sql: String, _ values: [DatabaseValue], _ row: (any SQLRow) -> Void) throws
-  /// It has a secret seed, so an owner cannot make two values collide.
-  func hash(_ parts: [String]) -> Int64
+  /// The secret of ``hash(_:)``, so that an owner cannot make two values collide.
+  var seed: [UInt8] { get }
 
   var words: WordReader { get }
   /// Makes a series findable under its position.
@@ -45,16 +45,6 @@ struct SeriesTexts {
 /// Returns the pictures that a search must compare.
 typealias CandidateSource = @Sendable (CandidateQuery) async throws -> DescriptorSet
 
-struct CandidateQuery: Sendable {
-  let descriptor: DescriptorQuery
-  /// The embeddings of the query and of its liked examples.
-  let embeddings: [Embedding]
-  let scope: SearchScope
-  /// The search wants this many different units.
-  let count: Int
-  let unit: ResultUnit
-}
-
 /// It is valid only inside the function that receives it.
 protocol SQLRow {
   func integer(_ column: Int32) -> Int64
@@ -77,6 +67,15 @@ extension IndexEngine {
     -> Value?
   {
     try all(sql, values, read).first
+  }
+
+  func hash(_ parts: [String]) -> Int64 {
+    var bytes = seed
+    for part in parts {
+      bytes.append(bigEndian: UInt32(part.utf8.count))
+      bytes += part.utf8
+    }
+    return Int64(bigEndian: sha256(bytes), at: 0) ?? 0
   }
 
   func token(_ facet: Facet) -> String {

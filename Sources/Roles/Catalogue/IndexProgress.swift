@@ -43,6 +43,8 @@ package struct IndexProgress: Codable, Sendable {
   var labels = LabelLedger()
   /// Keys that records of this listing have needed in vain.
   private var missing: Set<MissingKey> = []
+  /// The collections of other sites that this listing has opened, by site.
+  private var granted: [String: Set<String>] = [:]
   private var encodedPosition: [UInt8] = []
 
   package init() {}
@@ -62,6 +64,18 @@ package struct IndexProgress: Codable, Sendable {
     missing.contains {
       keys.key(.image(CollectionName(site: $0.site, name: $0.collection)), version: $0.version)
         != nil
+    }
+  }
+
+  mutating func noteGrant(of file: FileEntry, in keys: KeyRing) {
+    let name = CollectionName(site: file.site, stated: file.collection)
+    if keys.current(.image(name)) != nil { granted[name.site, default: []].insert(name.name) }
+  }
+
+  /// Whether a grant has ended under which records were opened.
+  func hasOpenedMore(than keys: KeyRing) -> Bool {
+    granted.contains { site, names in
+      names.contains { keys.current(.image(CollectionName(site: site, name: $0))) == nil }
     }
   }
 

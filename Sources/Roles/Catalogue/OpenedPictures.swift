@@ -10,14 +10,11 @@ package struct SearchedPictures: Sendable {
 
   /// Fetches what is needed to rank `count` units.
   package func search(
-    for query: DescriptorQuery, _ embedding: Embedding?, count: Int, of unit: ResultUnit,
+    for query: DescriptorQuery, _ encoded: Search.Encoded?, count: Int, of unit: ResultUnit,
     examples: [Feedback.Example] = []
   ) async throws -> Search {
-    let all = [embedding] + Feedback.scanned(among: examples).map(\.embedding)
     let pictures = try await source(
-      CandidateQuery(
-        descriptor: query, embeddings: embedding == nil ? [] : all.compactMap { $0 }, scope: scope,
-        count: count, unit: unit))
+      CandidateQuery(query, encoded, examples: examples, in: scope, count: count, of: unit))
     return Search(pictures, for: query, in: scope)
   }
 }

@@ -61,7 +61,7 @@ public final class ImageUser: Sendable {
   let listing: FileListing
   let centralFiles = CentralFiles()
 
-  /// - Parameter indexPath: file that keeps the sealed index over restarts. Nil keeps it only in
+  /// - Parameter indexPath: folder that keeps the sealed index over restarts. Nil keeps it only in
   ///   memory.
   init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
@@ -108,7 +108,8 @@ public final class ImageUser: Sendable {
       models: models, keys: keys, master: master)
     listing = FileListing(masters: reads, keys: keys)
     index = IndexKeeper(
-      models: models, lists: wordLists, keys: keys, path: indexPath, database: database,
+      models: models, lists: wordLists, keys: keys, site: identity.site, path: indexPath,
+      database: database,
       sources: Self.sources(leader: master, any: anyMaster), alarms: alarms, opener: opener,
       link: link,
       logger: logger)
@@ -202,7 +203,7 @@ public final class ImageUser: Sendable {
 
   /// Removes erased files and retired keys from the index, the cache, the lists and the queries.
   public func purge(through logIndex: UInt64) async throws -> [String] {
-    let remarks = try await index.purge()
+    let remarks = try await index.purge(isErasure: logIndex > 0)
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot)
     try await cache.removeAll()

@@ -67,7 +67,7 @@ extension NodeDaemon {
           node.certificates.identity.expiresAtMilliseconds
         }, models: models, readers: readers, keys: keys, master: leader,
         anyMaster: anyMaster, queries: queries, cache: cache, limits: limits,
-        indexPath: settings.stateDirectory + "/pictures.index", database: database,
+        indexPath: settings.stateDirectory + "/index", database: database,
         wordLists: wordLists,
         summaryLabels: summaryLabels,
         pageURL: pageURL, audit: node.audit, logger: node.logger)

@@ -98,20 +98,4 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func aPurgeLeavesNothingOfARemovedFileInTheIndexFile() async throws {
-    let folder = try TemporaryDirectory("index")
-    let fixture = try UserFixture(indexPath: folder.path("pictures.index"), network: network)
-    let gone = try await fixture.store(TestImages.png(0))
-    let record = try await fixture.site.view(of: gone).record
-    let kept = try await fixture.store(TestImages.png(1))
-    #expect(await indexed(fixture) == 2)
-    try await fixture.remove(gone)
-    let traces = [gone.bytes, record.pictures[0].sealedDescriptor]
-    for trace in traces { #expect(try folder.files(containing: trace) != []) }
-    // A purge can time out on a busy machine. The daemon retries it too.
-    await eventually { (try? await fixture.user.purge(through: 0)) == [] }
-    for trace in traces { #expect(try folder.files(containing: trace) == []) }
-    #expect(try folder.files(containing: kept.bytes) == ["pictures.index"])
-    await fixture.stop()
-  }
 }

@@ -224,3 +224,5 @@ def test_the_recall_stays_high_with_many_pictures(lab, options):
         print(f"  {names.get(line['engine'], 'exact scan'):11} {line['filter']:6} "
               f"recall {line['recall']:.3f} {line['ms']:6.0f} ms")
     assert all(line.get("recall", 1) >= 0.97 for line in lines), "the goal is 0.97"
+    alone, sharded = ([line["ms"] for line in lines if line.get("engine") == url] for url in names)
+    assert all(two <= 1.5 * one for one, two in zip(alone, sharded)), "the goal is 1.5"

@@ -28,6 +28,7 @@ struct SearchDatabase: Sendable {
   /// By set. Nil if it has too few labels.
   private(set) var heads: [Head?] = []
   /// The frame and the series of an entry are the number of its row.
+  private(set) var entries: [DescriptorSet.Entry] = []
   private var pictures = DescriptorSet()
 
   init(
@@ -43,14 +44,14 @@ struct SearchDatabase: Sendable {
     }
     // Image ids are random. They order equal distances, and choose the pictures of a head.
     var random = SplitMix64(seed: 1)
-    var table = DescriptorTable()
+
     for case (let row, let picture?) in Array(zip(manifest.rows, described)).shuffled(
       using: &random)
     {
       var id = [UInt8](repeating: 0, count: 8)
       id.append(bigEndian: UInt64(rows.count))
       guard let image = ObjectID(id) else { preconditionFailure("16 bytes are not an image id") }
-      table.insert(
+      entries.append(
         .init(
           object: image, frame: UInt32(rows.count), descriptor: picture.query.descriptor,
           patient: row.patient,
@@ -58,7 +59,7 @@ struct SearchDatabase: Sendable {
       rows.append(row)
       stored.append(picture)
     }
-    pictures = table.pictures
+    for entry in entries { pictures.append(entry) }
     heads = manifest.sets.enumerated().map { set, name in
       let labelled = zip(rows, stored).filter { $0.0.set == set && $0.0.isLabelled }.compactMap {
         row, picture in
@@ -112,7 +113,7 @@ struct SearchDatabase: Sendable {
     return ResultUnit.patient.first(10, of: refined.filter { !patients.contains($0.patient) })
   }
 
-  private func encoded(_ query: Described, head: Head? = nil) -> Search.Encoded? {
+  func encoded(_ query: Described, head: Head? = nil) -> Search.Encoded? {
     let usual: Search.Weighting = networks.encoder?.model == nil ? .embeddings : .both
     return query.embedding.map {
       Search.Encoded(

@@ -5,24 +5,57 @@ import Words
 
 extension Database.Row: SQLRow {}
 
-/// An SQLite database and tables of descriptors, both in memory. After an error it is discarded.
+/// An SQLite database in memory, and a ``PictureStore``. After an error it is discarded.
 final class EmbeddedEngine: IndexEngine {
   private let database: Database
-  private let texts: TextIndex
-  private var table = DescriptorTable()
-
+  let texts: TextIndex
+  let store: PictureStore
   let words: WordReader
+  let seed: [UInt8]
 
-  init(_ lists: WordLists) throws {
+  /// - Parameter saved: a checkpoint with its files, or nil for an empty index.
+  init(
+    _ lists: WordLists, _ store: PictureStore,
+    from saved: (IndexFolder.Manifest, [SealedFile])? = nil
+  ) throws {
+    self.store = store
     words = WordReader(lists)
+    seed = saved?.0.seed ?? Runtime.entropy.bytes(16)
     database = try Database.inMemory()
-    try database.execute(
-      IndexSchema.text(
-        replacing: ["OBJECT_ROW": "rowid INTEGER PRIMARY KEY", "NO_ROW": "WITHOUT ROWID"])
-    )
+    if let (manifest, files) = saved {
+      let copy = try DatabaseCopy(
+        of: database, in: files[0].open(), loadedPages: manifest.cataloguePages)
+      while try copy.step() {}
+      for (segment, file) in zip(manifest.segments, files.dropFirst()) {
+        try store.load(segment, from: file)
+      }
+    } else {
+      try database.execute(
+        IndexSchema.text(replacing: [
+          "OBJECT_ROW": "rowid INTEGER PRIMARY KEY", "NO_ROW": "WITHOUT ROWID",
+        ]) + TextIndex.schema)
+    }
     texts = try TextIndex(in: database, words: words)
     // Changes share one transaction, because a commit in memory visits every page.
     try database.begin()
+  }
+
+  /// Writes the files of a checkpoint. The actor's reads go on meanwhile, but nothing may change.
+  func save(in folder: IndexFolder, on actor: isolated any Actor) async throws -> (
+    IndexFolder.Manifest, [SealedFile]
+  ) {
+    var manifest = IndexFolder.Manifest(seed: seed)
+    let file = SealedFile(kind: "catalogue", in: folder)
+    let pages = try database.first("PRAGMA page_count", []) { Int($0.integer(0)) } ?? 0
+    let access = try file.create(expectingBytes: pages * Database.memoryPageBytes)
+    let segments = try store.save(in: folder, to: &manifest)
+    try database.commit()
+    defer { try? database.begin() }
+    let copy = try DatabaseCopy(of: database, in: access)
+    while try copy.step() { await Task.yield() }
+    manifest.cataloguePages = copy.pageCount
+    try await blocking { try access.file.synchronizeData() }
+    return (manifest, [file] + segments)
   }
 
   /// FTS5 merges its changes at a commit.
@@ -34,8 +67,6 @@ final class EmbeddedEngine: IndexEngine {
   func query(_ sql: String, _ values: [DatabaseValue], _ row: (any SQLRow) -> Void) throws {
     try database.query(sql, values) { row($0) }
   }
-
-  func hash(_ parts: [String]) -> Int64 { Int64(parts.hashValue) }
 
   // MARK: Series
 
@@ -71,21 +102,13 @@ final class EmbeddedEngine: IndexEngine {
 
   // MARK: Pictures
 
-  func insert(_ pictures: [DescriptorSet.Entry]) -> Bool {
-    let count = table.pictures.count + pictures.count
-    guard count <= DescriptorTable.maximumCount else { return false }
-    for picture in pictures { table.insert(picture) }
-    return true
-  }
+  func insert(_ pictures: [DescriptorSet.Entry]) -> Bool { store.insert(pictures) }
 
   func removePictures(of object: ObjectID, isKnown: Bool) {
-    if isKnown { table.remove(object) }
+    if isKnown { store.remove(object) }
   }
 
-  func pictures(of object: ObjectID) -> [DescriptorSet.Entry] {
-    table.entries(of: object)
-  }
+  func pictures(of object: ObjectID) -> [DescriptorSet.Entry] { store.pictures(of: object) }
 
-  /// All pictures as they are now, so the search is exact.
-  var candidates: CandidateSource { { [pictures = table.pictures] _ in pictures } }
+  var candidates: CandidateSource { store.candidates }
 }

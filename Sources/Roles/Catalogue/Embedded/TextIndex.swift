@@ -19,28 +19,48 @@ final class TextIndex {
   /// Keeps the terms of two clauses too far apart for NEAR. No term is an x alone.
   private static let gap = String(repeating: " x", count: Terms.clauseTerms - 1) + " "
 
+  private static let columns = "terms, content = '', columnsize = 0, tokenize = 'ascii'"
+
+  static let schema = """
+    CREATE VIRTUAL TABLE series_terms USING fts5 (\(columns));
+    CREATE VIRTUAL TABLE report_terms USING fts5 (\(columns));
+    CREATE TABLE shared_reports (number INTEGER PRIMARY KEY, name TEXT UNIQUE, series INTEGER);
+    """
+
+  /// All series of the database must be indexed.
   init(in database: Database, words: WordReader) throws {
     self.database = database
     self.words = words
-    let columns = "terms, content = '', columnsize = 0, tokenize = 'ascii'"
-    try database.execute(
+    try database.query(
       """
-      CREATE VIRTUAL TABLE series_terms USING fts5 (\(columns));
-      CREATE VIRTUAL TABLE report_terms USING fts5 (\(columns));
-      CREATE TABLE shared_reports (number INTEGER PRIMARY KEY, name TEXT UNIQUE, series INTEGER);
-      """)
+      SELECT position, shared.number FROM series
+      LEFT JOIN shared_reports shared ON shared.name = (position >> 32) || ' ' || reports
+      """
+    ) { (row) throws(DatabaseError) in
+      note(row.integer(0), reports: row.integer(1) == 0 ? nil : Int(row.integer(1)))
+    }
   }
 
   // MARK: Changes
 
   func insert(_ texts: SeriesTexts, at position: Int64) throws {
+    note(position, reports: try change(texts, at: position, by: 1))
+  }
+
+  private func note(_ position: Int64, reports: Int?) {
     let number = Int(SeriesPosition.number(at: position))
     positions += repeatElement(0, count: max(0, number + 1 - positions.count))
-
     positions[number] = position
-    guard let reports = try change(texts, at: position, by: 1) else { return }
+    guard let reports else { return }
     sharing += repeatElement([], count: max(0, reports + 1 - sharing.count))
     sharing[reports].append(UInt32(number))
+  }
+
+  /// FTS5 keeps the terms of deleted rows until it merges its segments.
+  func forgetDeletedTerms() throws {
+    for table in ["series_terms", "report_terms"] {
+      try database.execute("INSERT INTO \(table) (\(table)) VALUES ('optimize')")
+    }
   }
 
   /// An index without content deletes a row by the same texts that have added it.

@@ -13,7 +13,7 @@ extension Connection.Row: SQLRow {
 final class PostgreSQLEngine: IndexEngine {
   private let tables: SharedTables
   private let connection: Connection
-  private var seed: [UInt8] = []
+  private(set) var seed: [UInt8] = []
   /// A new random number after each update.
   private var revision: Int64 = 0
   private var hasShards = false
@@ -108,15 +108,6 @@ final class PostgreSQLEngine: IndexEngine {
   private static func numbered(_ sql: String) -> String {
     sql.split(separator: "?", omittingEmptySubsequences: false).enumerated()
       .map { $0 == 0 ? String($1) : "$\($0)\($1)" }.joined()
-  }
-
-  func hash(_ parts: [String]) -> Int64 {
-    var bytes = seed
-    for part in parts {
-      bytes.append(bigEndian: UInt32(part.utf8.count))
-      bytes += part.utf8
-    }
-    return Int64(bigEndian: sha256(bytes), at: 0) ?? 0
   }
 
   func index(_ position: Int64, _ texts: () throws -> SeriesTexts) throws {

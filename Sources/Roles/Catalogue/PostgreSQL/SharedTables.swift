@@ -15,8 +15,6 @@ package final class SharedTables: Sendable {
   private let searches = AdmissionGate(
     name: "searches in PostgreSQL", places: 4, bytes: 1, queueLimit: 4096)
 
-  /// Changes with the tables, so that another version fills its own.
-  private static let format = 6
   /// A smaller part is scanned as a whole.
   private static let leastIndexedPictures = 2000
   private static let catalogueTables = [
@@ -25,7 +23,7 @@ package final class SharedTables: Sendable {
 
   init(_ database: IndexDatabase, coding: Coding, lists: WordLists) {
     self.database = database
-    let models = "\(Self.format) \(coding.model) \(coding.encoder) \(lists.digest.hex)"
+    let models = IndexSchema.name(coding, lists)
     schema = database.prefix + sha256(Array(models.utf8)).hex.prefix(12)
   }
 
@@ -115,10 +113,18 @@ package final class SharedTables: Sendable {
   func candidates(for query: CandidateQuery) async throws -> DescriptorSet {
     try await searches.run(for: nil) {
       try await blocking { [self] in
-        let connection = idle.withLock { $0.popLast() } ?? connect(timeout: .seconds(10))
-        defer { idle.withLock { $0.append(connection) } }
+        func search(on connection: Connection) throws -> DescriptorSet {
+          let pictures = try NearestRows(query, in: schema, on: connection).pictures()
+          idle.withLock { $0.append(connection) }
+          return pictures
+        }
         return try translating {
-          try PictureRows.candidates(for: query, on: connection)
+          let start = Instant.now
+          if let used = idle.withLock({ $0.popLast() }) {
+            // Its connection to a shard may be from before that shard's restart.
+            do { return try search(on: used) } catch  where .now < start + .seconds(1) {}
+          }
+          return try search(on: connect(timeout: .seconds(10)))
         }
       }
     }

@@ -1,14 +1,13 @@
 import Base
 import Messages
 
-/// A cache of the masters' changes with sealed records, so that a restart fetches only later
-/// changes.
+/// The masters' changes since the last checkpoint of the index. Their records stay sealed.
 ///
 /// Writes are not synchronized: anything that cannot be read is fetched again. Each record has a
 /// length and a CRC-32C, four bytes each in network byte order, and an encoded `ObjectChanges`.
 ///
-/// Not thread-safe. ``IndexKeeper`` waits for each call.
-final class ChangeFile: @unchecked Sendable {
+/// Not thread-safe. ``SavedIndex`` owns it.
+final class ChangeFile {
   private let file: any DiskFile
   private var end: UInt64 = 0
   /// Whether a change after `end` could not be written. Later changes must not follow a gap.

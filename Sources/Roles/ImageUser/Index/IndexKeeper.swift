@@ -45,7 +45,7 @@ actor IndexKeeper {
   let lists: WordLists
   private let keys: KeySource
   private let sources: [Source]
-  private let file: ChangeFile?
+  private let saved: SavedIndex?
   private let database: IndexDatabase?
   private let alarms: RecordAlarms
   private let opener: ObjectOpener
@@ -66,10 +66,12 @@ actor IndexKeeper {
   private var waiting: [AsyncStream<Void>.Continuation] = []
   private var isCatchingUp = false
   private var hasReadFile = false
-  /// The next update from the leader starts a new listing, which replaces the file.
+  /// The next update from the leader starts a new listing.
   private var mustListAgain = false
-  /// How often the file was replaced for ``mustListAgain``.
-  private var replacements = 0
+  /// Calls that wait for a checkpoint without deleted bytes, which must lie between two updates.
+  private var purges: [CheckedContinuation<Void, any Error>] = []
+  /// Writes a checkpoint. Only updates that have changes wait for it.
+  private(set) var saving: Task<Void, Never>?
   /// Whether another daemon has changed the database during this update.
   private var wasOvertaken = false
   /// Why the database cannot be read. Empty if it can.
@@ -78,11 +80,12 @@ actor IndexKeeper {
   private static let listingInterval = Duration.seconds(600)
 
   /// - Parameters:
-  ///   - path: file for the cache. Nil keeps everything in memory.
-  ///   - database: it replaces the file.
+  ///   - path: the folder of the saved index. Nil keeps everything in memory.
+  ///   - database: it replaces the folder.
   ///   - sources: the first one is the leader. The others are used if it does not answer.
   init(
-    models: ModelSet, lists: WordLists, keys: KeySource, path: String?, database: IndexDatabase?,
+    models: ModelSet, lists: WordLists, keys: KeySource, site: String, path: String?,
+    database: IndexDatabase?,
     sources: [Source], alarms: RecordAlarms, opener: ObjectOpener, link: MasterLink, logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
@@ -92,16 +95,14 @@ actor IndexKeeper {
     self.lists = lists
     self.link = link
     contact = LastContact(path: path.map { $0 + ".time" })
-    latest = Filling(index: CatalogueIndex(for: models, lists: lists, in: database))
+    saved = database != nil ? nil : path.map { SavedIndex(path: $0, site: site, logger: logger) }
+    latest = Filling(
+      index: CatalogueIndex(for: models, lists: lists, in: database, savedIn: saved?.folder))
     do {
-      // The file of an earlier configuration would outlive erasures.
+      // The files of an earlier configuration would outlive erasures.
       if database != nil, let path { try Runtime.disk.removeTree(path) }
-      file = database != nil ? nil : try path.map { try ChangeFile(path: $0) }
     } catch {
-      file = nil
-      logger.warning(
-        "the index cannot be kept on disk and will be fetched at each start",
-        metadata: ["path": "\(path ?? "")", "reason": "\(error)"])
+      logger.warning("an earlier index cannot be removed", metadata: ["reason": "\(error)"])
     }
   }
 
@@ -194,23 +195,26 @@ actor IndexKeeper {
 
   // MARK: - Updating
 
-  /// Returns when the file or the database has nothing that was deleted before this call.
+  /// Returns when the folder or the database has nothing that was deleted before this call.
   ///
   /// - Returns: sentences about what may be left.
-  func purge() async throws -> [String] {
-    // A listing in progress may have begun before the call.
-    let first = await current(timeout: Self.roundTimeout)
-    if let tables = first.index.tables {
-      guard first.isComplete, first.problem.isEmpty else {
-        throw RPCError(.catalogueBehind, "the index is not up to date: \(first.problem)")
-      }
-      return try await tables.purge()
+  func purge(isErasure: Bool) async throws -> [String] {
+    var snapshot = await current(timeout: Self.roundTimeout)
+    // A master may have omitted the erasure, or may have the missing pictures by now.
+    if database == nil, snapshot.problem.isEmpty,
+      isIncomplete || !isErasure && snapshot.unreadablePictures > 0
+    {
+      mustListAgain = true
+      snapshot = await current(timeout: Self.roundTimeout)
     }
-    let before = replacements
-    mustListAgain = true
-    let snapshot = await current(timeout: Self.roundTimeout)
-    guard replacements > before else {
-      throw RPCError(.unavailable, "the index is not written anew yet: \(snapshot.problem)")
+    guard snapshot.isComplete, snapshot.problem.isEmpty else {
+      throw RPCError(.catalogueBehind, "the index is not up to date: \(snapshot.problem)")
+    }
+    if let tables = snapshot.index.tables { return try await tables.purge() }
+    try await snapshot.index.compact()
+    try await withCheckedThrowingContinuation {
+      purges.append($0)
+      if !isCatchingUp { startCatchingUp() }
     }
     return []
   }
@@ -220,18 +224,34 @@ actor IndexKeeper {
     Task {
       // Apply the changes on disk first, because later changes refer to them.
       if !hasReadFile { await readFile() }
-      while !waiting.isEmpty {
+      while !waiting.isEmpty || !purges.isEmpty {
         // Calls that arrive during this round wait for the next one. This round may have started
         // before their files were stored.
-        let served = waiting
-        waiting = []
-        await catchUp()
+        let served = exchange(&waiting, with: [])
+        if !served.isEmpty { await catchUp() }
         for call in served {
           call.yield()
           call.finish()
         }
+        await maintainFiles()
       }
       isCatchingUp = false
+    }
+  }
+
+  private func maintainFiles() async {
+    let mark = ObjectChanges(position: position, files: storedFiles)
+    for call in exchange(&purges, with: []) {
+      do {
+        await saving?.value
+        try await saved?.purge(latest.index, at: mark, keys: keys.ring)
+        call.resume()
+      } catch { call.resume(throwing: error) }
+    }
+    guard let saved, saving == nil else { return }
+    saving = Task { [index = latest.index] in
+      await saved.maintain(index, at: mark, keys: keys.ring)
+      saving = nil
     }
   }
 
@@ -275,6 +295,7 @@ actor IndexKeeper {
       let hasNews = await self.hasNews(changes)
       // A listing that this daemon has asked for follows an update, and has no news.
       if !listsAgain { await self.queueForOpening(changes) }
+      if hasNews { await self.saving?.value }
       try await self.apply(changes)
       if hasNews { await self.keep(changes, replacing: listsAgain && changes.startsAgain) }
     }
@@ -306,6 +327,10 @@ actor IndexKeeper {
       if problem == exchange(&outage, with: "") { problem = "" }
     }
     if latest.progress.wouldOpenMore(with: keys.ring) { mustListAgain = true }
+    if let cause = latest.index.damage.cause, !exchange(&mustListAgain, with: true) {
+      logger.warning(
+        "the saved index is damaged, and is fetched again", metadata: ["reason": "\(cause)"])
+    }
     // If the leader was unreachable, first read from the other masters. They have most of the
     // changes.
     let wasAway = !problem.isEmpty && problem != Self.catchingUp
@@ -378,32 +403,25 @@ actor IndexKeeper {
 
   private func keep(_ changes: ObjectChanges, replacing: Bool) async {
     if replacing { mustListAgain = false }
-    do {
-      if let file { try await blocking { try file.append(changes) } }
-      if replacing { replacements += 1 }
-    } catch {
-      logger.warning("the index cannot be written to disk", metadata: ["reason": "\(error)"])
-    }
+    await saved?.append(changes)
   }
 
   private func readFile() async {
     defer { hasReadFile = true }
     await contact.load()
-    guard let file else { return }
+    guard let saved else { return }
     let begin = Runtime.clock.monotonicNanoseconds()
-    var changes = 0
     do {
-      while let message = try await blocking({ try file.next() }) {
-        try await apply(message)
-        changes += message.changes.count
+      if let checkpoint = await saved.load(into: latest.index, keys: keys.ring) {
+        latest.progress = checkpoint.progress
+        try await apply(checkpoint.mark)
       }
+      while let message = await saved.next() { try await apply(message) }
       try await latest.index.commit()
     } catch {
       logger.warning("the index on disk cannot be read", metadata: ["reason": "\(error)"])
     }
     if position.index > 0 { noteComplete() }
-    // Most changes are for deleted files. Fetch a new listing to shorten the file.
-    if changes > 2 * latest.files + 10_000 { position = ChangePosition() }
     logger.notice(
       "the index was read from disk",
       metadata: [
@@ -426,7 +444,7 @@ actor IndexKeeper {
     }
     if message.startsAgain {
       if isComplete { previous = latest }
-      latest = Filling(index: CatalogueIndex(for: models, lists: lists))
+      latest = Filling(index: CatalogueIndex(for: models, lists: lists, savedIn: saved?.folder))
       (isComplete, completedAtMilliseconds) = (false, 0)
     }
     let (index, next) = (latest.index, message.position ?? ChangePosition())

@@ -49,7 +49,8 @@ struct IndexSearch: Sendable {
   func completed(_ started: Ranking) async throws -> Ranking {
     var ranking = started
     let examples = try await QueryExamples(header, view, withEmbeddings: encoded != nil)
-    let search = try await search(condition, examples: examples.pictures)
+    let search = try await search(
+      count, of: header.unit, condition, encoded, examples: examples.pictures)
     let result = try await compute { search.nearest(count, oneFor: header.unit, encoded: encoded) }
     let trusted = result.usesEmbeddings ? encoded : nil
     var refined: [Match] = []
@@ -97,7 +98,7 @@ struct IndexSearch: Sendable {
     async throws -> [Match]
   {
     guard try await !view.index.series(meeting: condition, limit: 1).isEmpty else { return [] }
-    let search = try await search(condition)
+    let search = try await search(count, of: unit, condition, encoded)
     return try await compute {
       search.nearest(count, oneFor: unit, encoded: encoded, isGuarded: false).matches
     }
@@ -109,7 +110,10 @@ struct IndexSearch: Sendable {
     }
   }
 
-  private func search(_ condition: Condition, examples: [Feedback.Example] = []) async throws
+  private func search(
+    _ count: Int, of unit: ResultUnit, _ condition: Condition, _ encoded: Search.Encoded?,
+    examples: [Feedback.Example] = []
+  ) async throws
     -> Search
   {
     var pictures = try await view.index.pictures(meeting: condition)
@@ -119,7 +123,7 @@ struct IndexSearch: Sendable {
       pictures.scope.omittedPatient = own?.patient
     }
     return try await pictures.search(
-      for: query.analysed.views, encoded?.embedding, count: count, of: header.unit,
+      for: query.analysed.views, encoded, count: count, of: unit,
       examples: examples)
   }
 

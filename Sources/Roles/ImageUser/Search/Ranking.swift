@@ -132,6 +132,14 @@ extension ImageUser {
         return try await rank(whole, in: snapshot.index)
       } catch let error as RPCError where error.reason == .indexDatabaseFailed {
         ranking.summary.problem = error.message
+      } catch let error as RPCError where snapshot.index.damage.cause != nil {
+        // A small index is fetched again within the time of a query.
+        let again = await currentIndex(timeout: limits.catchUpTimeout)
+        whole.index = again.index
+        if again.isComplete, again.index.damage.cause == nil {
+          return try await rank(whole, in: again.index)
+        }
+        ranking.summary.problem = error.message
       }
     }
     // The records that are nearest by code replace the index during its initial fill or an outage.

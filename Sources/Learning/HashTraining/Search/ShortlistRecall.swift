@@ -1,0 +1,61 @@
+import Similarity
+
+/// The share of the exact scan's ten nearest other patients that the search in two stages finds.
+package struct ShortlistRecall {
+  package let pictures: Int
+  package let queries: Int
+  /// With the lists that a daemon uses for these pictures, and with the guard.
+  package private(set) var usual = 0.0
+  /// With lists that are the same share of the pictures as in a hospital. They still have the
+  /// wanted patients. They are too short for the guard, so it is off in both searches.
+  package private(set) var scaled = 0.0
+  /// The mean number of embeddings that such a search reads.
+  package private(set) var scaledReads = 0.0
+
+  /// 400,000 series of 19 key slices.
+  private static let hospital = 7_600_000
+
+  package init(
+    _ manifest: SearchManifest, _ networks: SearchNetworks,
+    progress: @Sendable (Int, Int) throws -> Void
+  ) throws {
+    let database = try SearchDatabase(manifest, networks, progress: progress)
+    let entries = database.entries
+    pictures = entries.count
+    queries = min(500, pictures)
+    let parts = stride(from: 0, to: pictures, by: PictureSegment.capacity).map {
+      Array(entries[$0...].prefix(PictureSegment.capacity))
+    }
+    let segments = parts.map { PictureSegment($0.map { [$0] }) }
+    var small = Shortlist.Size(forPictures: Self.hospital)
+    small.blocks = 1 + small.blocks * pictures / Self.hospital
+    small.pictures = 1 + small.pictures * pictures / Self.hospital
+
+    func trial(_ number: Int, _ size: Shortlist.Size?) -> (recall: Double, reads: Int) {
+      let query = database.stored[number]
+      let encoded = database.encoded(query)
+      let patient = entries[number].patient
+      let wanted = CandidateQuery(
+        query.query, encoded, in: database.scope(besides: patient), count: 10, of: .patient)
+      var set = DescriptorSet()
+      for (part, slots) in zip(parts, Shortlist.slots(in: segments, for: wanted, size: size)) {
+        for slot in slots { set.append(part[slot]) }
+      }
+      let found = Search(set, for: query.query).nearest(
+        10, oneFor: .patient, encoded: encoded, isGuarded: size == nil
+      ).matches.map(\.patient)
+      let exact = database.search(query, .withoutLabels, besides: patient, isGuarded: size == nil)
+        .matches
+      return (
+        Double(exact.count { found.contains($0.patient) }) / Double(max(1, exact.count)), set.count
+      )
+    }
+    for number in 0..<queries {
+      try progress(number, queries)
+      let short = trial(number, small)
+      usual += trial(number, nil).recall / Double(queries)
+      scaled += short.recall / Double(queries)
+      scaledReads += Double(short.reads) / Double(queries)
+    }
+  }
+}

@@ -1,0 +1,117 @@
+import Base
+import CKernels
+
+/// Up to 4,096 pictures of whole objects, with sketches in place of their embeddings
+/// (docs/design/index.md). A segment changes only by removals.
+public struct PictureSegment: Sendable {
+  /// The pictures of one object.
+  public struct Run: Sendable {
+    public let object: ObjectID
+    let patient: UInt64
+    let place: SeriesPlace
+    fileprivate let start: UInt16
+    fileprivate let count: UInt16
+    public fileprivate(set) var isRemoved = false
+
+    public var slots: Range<Int> { Int(start)..<Int(start + count) }
+  }
+
+  private struct Slot {
+    let frame: UInt32
+    let file: UInt16
+    let run: UInt16
+    /// The number of embeddings before this one.
+    let embedding: UInt16?
+  }
+
+  public static let capacity = DescriptorSet.Chunk.entryCount
+
+  public private(set) var runs: [Run] = []
+  public private(set) var removedPictures = 0
+  private var slots: [Slot] = []
+  /// In the layout of ``DescriptorSet/Chunk/values``.
+  let descriptors: [Int8]
+  let sketches: EmbeddingSketches
+
+  /// - Parameter objects: the pictures of each. They share patient and place.
+  public init(_ objects: [[DescriptorSet.Entry]]) {
+    var chunk = DescriptorSet.Chunk()
+    var embeddings: [Embedding?] = []
+    var embedded: UInt16 = 0
+    slots.reserveCapacity(Self.capacity)
+    for pictures in objects {
+      precondition(slots.count + pictures.count <= Self.capacity, "too many pictures for a segment")
+      let first = pictures[0]
+      runs.append(
+        Run(
+          object: first.object, patient: first.patient, place: first.place,
+          start: UInt16(slots.count), count: UInt16(pictures.count)))
+      for var picture in pictures {
+        let number = picture.embedding == nil ? nil : exchange(&embedded, with: embedded + 1)
+        slots.append(
+          Slot(
+            frame: picture.frame, file: picture.file, run: UInt16(runs.count - 1), embedding: number
+          ))
+        embeddings.append(picture.embedding.take())
+        chunk.append(picture)
+      }
+    }
+    descriptors = chunk.values
+    sketches = EmbeddingSketches(embeddings)
+  }
+
+  /// Includes the removed pictures.
+  public var count: Int { slots.count }
+
+  public mutating func remove(run: Int) {
+    if !exchange(&runs[run].isRemoved, with: true) { removedPictures += runs[run].slots.count }
+  }
+
+  func run(of slot: Int) -> Run { runs[Int(slots[slot].run)] }
+
+  /// - Parameter embedding: returns one of the segment's embeddings by its number, from 0.
+  public func picture(at slot: Int, embedding: (Int) throws -> Embedding?) rethrows
+    -> DescriptorSet.Entry
+  {
+    let own = slots[slot]
+    let run = run(of: slot)
+    return DescriptorSet.Entry(
+      object: run.object, file: own.file, frame: own.frame,
+      descriptor: DescriptorSet.Chunk.descriptor(slot, in: descriptors),
+      patient: run.patient, place: run.place,
+      embedding: try own.embedding.flatMap { try embedding(Int($0)) })
+  }
+
+  /// Writes the marks of `sfmedir_block_minima`. Returns false if the scope excludes all pictures.
+  func mark(for scope: SearchScope, into marks: inout [UInt8]) -> Bool {
+    marks.withUnsafeMutableBufferPointer { marks in
+      marks.update(repeating: UInt8(SFMEDIR_PICTURE_EXCLUDED))
+      var isAny = false
+      for run in runs where !run.isRemoved && scope.admits(run.place, patient: run.patient) {
+        let mark = scope.doubts(run.place) ? SFMEDIR_PICTURE_DOUBTED : SFMEDIR_PICTURE_ADMITTED
+        marks[run.slots].update(repeating: UInt8(mark))
+        isAny = true
+      }
+      return isAny
+    }
+  }
+
+  /// The form for a file, before any removal.
+  public var bytes: [UInt8] {
+    var columns = Columns()
+    columns.write(runs)
+    columns.write(slots)
+    columns.write(descriptors)
+    sketches.write(to: &columns)
+    return columns.bytes
+  }
+
+  /// The bytes must be authentic.
+  public init(bytes: [UInt8]) throws {
+    var columns = Columns(bytes)
+    runs = try columns.read()
+    slots = try columns.read()
+    descriptors = try columns.read()
+    sketches = try EmbeddingSketches(from: &columns)
+  }
+}

@@ -1,0 +1,174 @@
+import Base
+import Glibc
+import Messages
+import RPC
+import Similarity
+
+/// The pictures of an embedded index. The recent ones are wholly in memory, and all others in
+/// segments (docs/design/index.md).
+///
+/// If no segment can be written, more pictures stay in memory. One thread makes all calls.
+final class PictureStore {
+  private let folder: IndexFolder?
+  private let damage: IndexDamage
+  private var recent = DescriptorTable()
+  /// A dissolved segment leaves a gap, which a later one fills.
+  private var segments: [StoredSegment?] = []
+  private var places: [ObjectID: (segment: Int32, run: Int32)] = [:]
+  private var nextAttempt = Instant.now
+
+  private static let pauseAfterFailure = Duration.seconds(30)
+
+  /// - Parameter folder: nil keeps all pictures in memory.
+  init(in folder: IndexFolder?, damage: IndexDamage) {
+    self.folder = folder
+    self.damage = damage
+  }
+
+  // MARK: Changes
+
+  /// Returns false if there is no room.
+  func insert(_ pictures: [DescriptorSet.Entry]) -> Bool {
+    let count = segments.count * PictureSegment.capacity + recent.pictures.count + pictures.count
+    guard count <= DescriptorTable.maximumCount else { return false }
+    for picture in pictures { recent.insert(picture) }
+    writeFullSegments()
+    return true
+  }
+
+  func remove(_ object: ObjectID) {
+    guard let place = places.removeValue(forKey: object) else { return recent.remove(object) }
+    let number = Int(place.segment)
+    segments[number]?.segment.remove(run: Int(place.run))
+    // After a failure the segment stays, and `damage` has the cause.
+    if 2 * (segments[number]?.segment.removedPictures ?? 0) > PictureSegment.capacity {
+      try? dissolve(number)
+    }
+  }
+
+  /// The segments whose files still have removed pictures.
+  var segmentsWithRemovals: [Int] {
+    segments.indices.filter { segments[$0]?.segment.removedPictures ?? 0 > 0 }
+  }
+
+  /// Moves the remaining pictures of a segment to the recent ones.
+  func dissolve(_ number: Int) throws {
+    guard let stored = segments[number] else { return }
+    for picture in try damage.watching(stored.keptPictures) {
+      places[picture.object] = nil
+      recent.insert(picture)
+    }
+    segments[number] = nil
+    writeFullSegments()
+  }
+
+  /// The recent objects, as they fit into segments.
+  private var batches: [[[DescriptorSet.Entry]]] {
+    var batches: [[[DescriptorSet.Entry]]] = []
+    var room = 0
+    for pictures in recent.objects.map(recent.entries) {
+      if pictures.count > room {
+        batches.append([])
+        room = PictureSegment.capacity
+      }
+      room -= pictures.count
+      batches[batches.count - 1].append(pictures)
+    }
+    return batches
+  }
+
+  private func writeFullSegments() {
+    guard recent.pictures.count > PictureSegment.capacity, let folder, nextAttempt <= .now else {
+      return
+    }
+    do {
+      try folder.prepare(forBytes: recent.pictures.count << 10)
+      var full = batches
+      let rest = full.removeLast()
+      for stored in try full.map({ try StoredSegment($0, in: folder) }) { add(stored) }
+      recent = DescriptorTable()
+      for picture in rest.joined() { recent.insert(picture) }
+    } catch {
+      // The next checkpoint reports the failure.
+      nextAttempt = .now + Self.pauseAfterFailure
+    }
+  }
+
+  private func add(_ stored: StoredSegment) {
+    let number = segments.firstIndex { $0 == nil } ?? segments.count
+    if number == segments.count { segments.append(stored) } else { segments[number] = stored }
+    for (at, run) in stored.segment.runs.enumerated() where !run.isRemoved {
+      places[run.object] = (Int32(number), Int32(at))
+    }
+  }
+
+  // MARK: Checkpoints
+
+  /// Writes the recent pictures, and returns the files of all.
+  func save(in folder: IndexFolder, to manifest: inout IndexFolder.Manifest) throws -> [SealedFile]
+  {
+    writeFullSegments()
+    let full = segments.compactMap { $0 }
+    try damage.watching {
+      for stored in full { _ = try stored.file.open() }
+    }
+    let last = try batches.map { try StoredSegment($0, in: folder) }
+    manifest.segments =
+      full.map { $0.saved(isRecent: false) } + last.map { $0.saved(isRecent: true) }
+    return (full + last).map(\.file)
+  }
+
+  func load(_ saved: IndexFolder.Manifest.Segment, from file: SealedFile) throws {
+    let stored = try StoredSegment(saved, in: file)
+    guard saved.isRecent else { return add(stored) }
+    _ = insert(try stored.keptPictures())
+  }
+
+  // MARK: Reads
+
+  /// The pictures lack their embeddings if these cannot be read.
+  func pictures(of object: ObjectID) -> [DescriptorSet.Entry] {
+    guard let place = places[object], let stored = segments[Int(place.segment)] else {
+      return recent.entries(of: object)
+    }
+    let slots = stored.segment.runs[Int(place.run)].slots
+    return (try? damage.watching { try stored.pictures(at: slots) })
+      ?? stored.picturesWithoutEmbeddings(at: slots)
+  }
+
+  /// All recent pictures, and a shortlist of the others.
+  var candidates: CandidateSource {
+    { [recent = recent.pictures, stored = segments.compactMap { $0 }, damage] query in
+      if stored.isEmpty { return recent }
+      let lists = try await compute { Shortlist.slots(in: stored.map(\.segment), for: query) }
+      let needsFiles = !query.embeddings.isEmpty
+      return try await blocking {
+        var all = recent
+        for (one, slots) in zip(stored, lists) where !slots.isEmpty {
+          let found = try damage.watching {
+            try needsFiles ? one.pictures(at: slots) : one.picturesWithoutEmbeddings(at: slots)
+          }
+          for picture in found { all.append(picture) }
+        }
+        return all
+      }
+    }
+  }
+}
+
+/// Notes that a file of an index cannot be read. The index must then be fetched again.
+package final class IndexDamage: Sendable {
+  private let found = Locked<String?>(nil)
+
+  package var cause: String? { found.withLock { $0 } }
+
+  /// Throws `CatalogueBehind` if the read fails.
+  func watching<Value>(_ read: () throws -> Value) throws -> Value {
+    do { return try read() } catch {
+      let isPassing =
+        (error as? DiskError).map { [EMFILE, ENFILE, ENOMEM].contains($0.code) } ?? false
+      if !isPassing { found.withLock { $0 = "\(error)" } }
+      throw RPCError(.catalogueBehind, "the saved index cannot be read: \(error)")
+    }
+  }
+}

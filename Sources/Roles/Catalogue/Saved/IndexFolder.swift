@@ -1,0 +1,156 @@
+import Base
+import Enrollment
+import Foundation
+import ImageCipher
+import ImagePipeline
+import Keys
+import Messages
+
+/// The folder of a saved index (docs/design/index.md#the-folder). Calls block.
+///
+/// Only the manifest has the keys of the other files. So a new manifest destroys all that it omits.
+package final class IndexFolder: Sendable {
+  /// Describes a checkpoint.
+  struct Manifest: Codable {
+    struct Segment: Codable {
+      let headerBytes: Int
+      let removedRuns: [Int]
+      /// Its pictures return to memory.
+      let isRecent: Bool
+    }
+
+    /// The catalogue, and then the segments.
+    var files: [String] = []
+    var cataloguePages = 0
+    var segments: [Segment] = []
+    var seed: [UInt8] = []
+    var progress = IndexProgress()
+    /// An encoded `ObjectChanges` without changes.
+    var mark: [UInt8] = []
+  }
+
+  private struct State {
+    var held: Set<String> = []
+    /// The files of the manifest.
+    var saved: [String] = []
+    var mayHaveUnused = true
+  }
+
+  let path: String
+  private let keyName: KeyName
+  private let state = Locked(State())
+
+  private static let manifestName = "manifest"
+  /// The number changes with the layout of the files.
+  private static let keyUse = "SFMedIR/index/1"
+  /// The audit journal may share the disk.
+  private static let reservedBytes = 64 << 20
+
+  /// - Parameter site: its image key seals the manifest.
+  package init(path: String, site: String) {
+    self.path = path
+    keyName = .image(CollectionName(site: site))
+  }
+
+  private var manifestPath: String { "\(path)/\(Self.manifestName)" }
+
+  /// The file for the changes since the checkpoint, or since the start of a listing without one.
+  package var changesPath: String {
+    "\(path)/\(state.withLock { $0.saved.first } ?? "all").changes"
+  }
+
+  /// Whether the files are there with which a start begins.
+  package var isIntact: Bool {
+    let checkpoint =
+      state.withLock { $0.saved.first }.map { [manifestPath, "\(path)/\($0)"] } ?? []
+    return (checkpoint + [changesPath]).allSatisfy(Runtime.disk.exists)
+  }
+
+  /// Creates the folder, and throws unless its disk has room.
+  package func prepare(forBytes count: Int) throws {
+    _ = try Runtime.disk.createDirectory(path)
+    guard try Runtime.disk.freeSpaceBytes(path) >= count + Self.reservedBytes else {
+      throw DiskError(.create, path, code: ENOSPC)
+    }
+  }
+
+  func hold(_ name: String) { state.withLock { _ = $0.held.insert(name) } }
+
+  func release(_ name: String) {
+    state.withLock {
+      $0.held.remove(name)
+      $0.mayHaveUnused = true
+    }
+  }
+
+  /// Removes the files that neither the checkpoint nor an index in memory needs.
+  package func sweep() throws {
+    guard state.withLock({ exchange(&$0.mayHaveUnused, with: false) }), Runtime.disk.exists(path)
+    else { return }
+    let names = try Runtime.disk.listDirectory(path)
+    let kept = state.withLock {
+      $0.held.union($0.saved + ($0.saved.isEmpty ? [] : [Self.manifestName]))
+    }
+    let unused = names.filter { !kept.contains($0) && $0 != "lost+found" }.map { "\(path)/\($0)" }
+      .filter { $0 != changesPath }
+    for file in unused { try Runtime.disk.removeTree(file) }
+    if !unused.isEmpty { try Runtime.disk.synchronizeDirectory(path) }
+  }
+
+  /// Durably removes the checkpoint and its changes.
+  package func dropCheckpoint() throws {
+    adopt([])
+    try sweep()
+  }
+
+  private func adopt(_ files: [String]) {
+    state.withLock {
+      $0.saved = files
+      $0.mayHaveUnused = true
+    }
+  }
+
+  /// The text has the length of the JSON in four bytes, the JSON, and the keys of its files.
+  func write(_ manifest: Manifest, with files: [SealedFile], schema: String, keys: KeyRing) throws {
+    guard let (version, key) = keys.current(keyName) else {
+      throw PipelineError.keyMissing(keyName, version: 0)
+    }
+    var manifest = manifest
+    manifest.files = files.map(\.name)
+    let json = try JSONEncoder().encode(manifest)
+    var text: [UInt8] = []
+    defer { zero(&text) }
+    text.reserveCapacity(4 + json.count + files.count * AES256GCM.keyBytes)
+    text.append(bigEndian: UInt32(json.count))
+    text += json
+    for file in files { file.key.withBytes { text += $0 } }
+    let sealed = SealedRecord.seal(
+      text, key: key.derived(for: Self.keyUse), keyVersion: version,
+      authenticating: Array(schema.utf8), entropy: Runtime.entropy)
+    try Runtime.disk.write(sealed, to: manifestPath)
+    adopt(manifest.files)
+  }
+
+  /// Returns nil if there is no checkpoint. Throws if it is damaged, or has another key or schema.
+  func read(schema: String, keys: KeyRing) throws -> (Manifest, [SealedFile])? {
+    guard Runtime.disk.exists(manifestPath) else { return nil }
+    let sealed = try Runtime.disk.read(manifestPath, maximumBytes: 256 << 20)
+    guard let key = keys.key(keyName, version: UInt32(bigEndian: sealed, at: 1) ?? 0),
+      var text = SealedRecord.open(
+        sealed, key: key.derived(for: Self.keyUse), hasKeyVersion: true,
+        authenticating: Array(schema.utf8))
+    else { throw AuthenticationFailure() }
+    defer { zero(&text) }
+    let json = Data(text.dropFirst(4).prefix(Int(UInt32(bigEndian: text, at: 0) ?? 0)))
+    let manifest = try JSONDecoder().decode(Manifest.self, from: json)
+    let files = zip(
+      manifest.files, stride(from: 4 + json.count, to: text.count, by: AES256GCM.keyBytes)
+    ).map { name, start in
+      var key = Array(text[start...].prefix(AES256GCM.keyBytes))
+      defer { zero(&key) }
+      return SealedFile(name, key: SecretBytes(key), in: self)
+    }
+    adopt(manifest.files)
+    return (manifest, files)
+  }
+}

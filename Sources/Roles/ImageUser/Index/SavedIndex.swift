@@ -1,0 +1,126 @@
+import Base
+import Catalogue
+import Keys
+import Logging
+import Messages
+
+/// Keeps an embedded index on disk: a checkpoint, and the changes since (docs/design/index.md).
+///
+/// It has a thread of its own, because it blocks on the disk. ``IndexKeeper`` waits for each call.
+actor SavedIndex {
+  nonisolated let folder: IndexFolder
+  private let logger: Logger
+  private let queue = BlockingQueue()
+  /// Nil after a failure. The next checkpoint or listing begins another file.
+  private var file: ChangeFile?
+  private var changesInFile = 0
+  private var nextCheckpoint = Instant.now
+  private var problem = ""
+
+  /// Bounds the work of a start.
+  private static let changesBetweenCheckpoints = 2000
+  /// The pause after a checkpoint, as a multiple of its duration.
+  private static let restFactor = 20
+  private static let pauseAfterFailure = Duration.seconds(60)
+
+  nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
+
+  init(path: String, site: String, logger: Logger) {
+    folder = IndexFolder(path: path, site: site)
+    self.logger = logger
+  }
+
+  /// Returns nil if there is no usable checkpoint. In both cases ``next()`` has the changes since.
+  func load(into index: CatalogueIndex, keys: KeyRing) async -> (
+    progress: IndexProgress, mark: ObjectChanges
+  )? {
+    defer { attempt(openFile) }
+    do { return try await index.load(keys: keys) } catch {
+      logger.warning(
+        "the saved index is damaged or outdated, and is fetched again",
+        metadata: ["reason": "\(error)"])
+      attempt(clear)
+      return nil
+    }
+  }
+
+  func next() -> ObjectChanges? {
+    var message: ObjectChanges?
+    attempt { message = try file?.next() }
+    changesInFile += message?.changes.count ?? 0
+    return message
+  }
+
+  func append(_ message: ObjectChanges) {
+    attempt {
+      if message.startsAgain {
+        try folder.dropCheckpoint()
+        try openFile()
+      }
+      guard let file else { return }
+      try folder.prepare(forBytes: 0)
+      try file.append(message)
+      changesInFile += max(1, message.changes.count)
+    }
+  }
+
+  /// Writes a checkpoint if one is due, and removes unused files.
+  func maintain(_ index: CatalogueIndex, at mark: ObjectChanges, keys: KeyRing) async {
+    if nextCheckpoint <= .now,
+      file == nil || changesInFile >= Self.changesBetweenCheckpoints || !folder.isIntact
+    {
+      _ = await save(index, at: mark, keys: keys, purges: false)
+    }
+    do { try folder.sweep() } catch { report(error) }
+  }
+
+  /// Returns when no key opens anything that the compacted index lacks.
+  func purge(_ index: CatalogueIndex, at mark: ObjectChanges, keys: KeyRing) async throws {
+    try await save(index, at: mark, keys: keys, purges: true) ? folder.sweep() : clear()
+  }
+
+  private func save(_ index: CatalogueIndex, at mark: ObjectChanges, keys: KeyRing, purges: Bool)
+    async -> Bool
+  {
+    // Without a position the next update replaces the index.
+    guard mark.position?.index ?? 0 > 0 else { return false }
+    let start = Instant.now
+    do { try await index.save(at: mark, keys: keys, purges: purges) } catch {
+      report(error)
+      nextCheckpoint = .now + Self.pauseAfterFailure
+      return false
+    }
+    nextCheckpoint = .now + start.duration(to: .now) * Self.restFactor
+    problem = ""
+    attempt(openFile)
+    return true
+  }
+
+  private func clear() throws {
+    file = nil
+    try folder.dropCheckpoint()
+    if Runtime.disk.exists(folder.changesPath) {
+      try Runtime.disk.removeDurably(folder.changesPath)
+    }
+  }
+
+  private func openFile() throws {
+    if !Runtime.disk.exists(folder.changesPath) { try folder.prepare(forBytes: 0) }
+    file = try ChangeFile(path: folder.changesPath)
+    changesInFile = 0
+  }
+
+  private func attempt(_ body: () throws -> Void) {
+    do { try body() } catch {
+      file = nil
+      report(error)
+    }
+  }
+
+  private func report(_ error: any Error) {
+    guard exchange(&problem, with: "\(error)") != problem else { return }
+    logger.warning(
+      "the index cannot be saved, so it takes more memory and starts more slowly",
+      metadata: ["reason": "\(error)"])
+  }
+}

@@ -1,0 +1,182 @@
+import Base
+import Enrollment
+import Foundation
+import ImageEncoder
+import ImageTestSupport
+import Keys
+import Messages
+import RPC
+import Similarity
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import Catalogue
+@testable import ImagePipeline
+@testable import ImageUser
+
+/// The index on disk: restarts, erasures and damage.
+@Suite(.calls, .teardown) struct SavedIndexTests {
+  private let folder: TemporaryDirectory
+  private let encoder: EncoderModel
+  private let first: UserFixture
+  private var ids: [FileID] = []
+
+  init() async throws {
+    folder = try TemporaryDirectory()
+    encoder = try TestEncoder.model()
+    first = try UserFixture(
+      indexPath: folder.path("index"), models: ModelSet(TestImages.model(), encoder: encoder))
+    for (number, word) in ["quokka", "wombat"].enumerated() {
+      ids.append(
+        try await first.store(
+          TestImages.png(number), labels: ["report": "A \(word)."], encoder: encoder))
+    }
+    _ = try await first.series()
+  }
+
+  /// Stores so many other pictures that the first two leave the memory.
+  private func fillSegment() async throws {
+    for number in 2..<67 {
+      var object = try await TestObject([TestImages.png(number)])
+      let cipher = try CaseView(object.answer(), keys: TestImages.keys()).pictureCipher()
+      object.record.pictures = (0..<64).map {
+        var picture = SearchablePicture(frame: $0, code: object.record.pictures[0].code)
+        cipher.add(descriptor: Array(repeating: 127, count: 64), to: &picture)
+        return picture
+      }
+      try await first.site.put(object)
+    }
+    _ = try await first.series()
+    #expect(try files(".segment").count == 1)
+  }
+
+  private func files(_ ending: String = "") throws -> [String] {
+    try Runtime.disk.names(in: folder.path("index")).filter { $0.hasSuffix(ending) }.map {
+      "index/\($0)"
+    }
+  }
+
+  private func restarted(as node: String = "mu-2") throws -> UserFixture {
+    try UserFixture(
+      indexPath: folder.path("index"), network: first.network, node: node, models: first.user.models
+    )
+  }
+
+  private var listings: Int {
+    first.changeRequests.count { !$0.idsOnly && $0.position?.index ?? 0 == 0 }
+  }
+
+  private func expectSecondPicture(at daemon: UserFixture) async throws {
+    let found = try await daemon.search(TestImages.png(1), count: 1)
+    #expect(
+      found.results.map(\.fileID) == [ids[1].bytes] && found.summary.problem == ""
+        && found.summary.encoder != "")
+    #expect(try await daemon.series(SeriesFilter(text: "wombat")).count == 1)
+  }
+
+  /// Opens the checkpoint as a thief of the site's key would.
+  private func opened() throws -> (catalogue: [UInt8], objects: [ObjectID]) {
+    let schema = IndexSchema.name(
+      Coding(model: first.user.models.model.id, encoder: encoder.id), .builtIn)
+    let (manifest, files) = try #require(
+      try IndexFolder(path: folder.path("index"), site: "main").read(
+        schema: schema, keys: TestImages.keys()))
+    return try (
+      (0..<manifest.cataloguePages).flatMap(files[0].open().read(page:)),
+      zip(manifest.segments, files.dropFirst()).flatMap {
+        try StoredSegment($0, in: $1).segment.runs.map(\.object)
+      }
+    )
+  }
+
+  @Test func anErasureLeavesNothingAndNeitherItNorARestartFetchesTheIndex() async throws {
+    try await fillSegment()
+    let object = try await first.site.view(of: ids[0]).id
+    // FTS5 omits the letters that a term shares with the one before.
+    let traces = [ids[0].bytes, object.bytes, Array("uokk".utf8)]
+    _ = try await first.user.purge(through: 0)
+    let before = try opened()
+    #expect(traces.allSatisfy { before.catalogue.contains($0) } && before.objects.contains(object))
+    for trace in traces[..<2] { #expect(try folder.files(containing: trace) == []) }
+    try await first.network.erase([ids[0].bytes])
+    _ = try await first.user.purge(through: 1)
+    let after = try opened()
+    #expect(traces.filter { after.catalogue.contains($0) } == [] && !after.objects.contains(object))
+    #expect(try files().count == 5)
+    try await expectSecondPicture(at: restarted())
+    #expect(listings == 1)
+  }
+
+  @Test func aRemovalOutlastsARestartBeforeAndAfterTheNextCheckpoint() async throws {
+    try await fillSegment()
+    _ = try await first.user.purge(through: 0)
+    let object = try await first.site.view(of: ids[0]).id
+    try await first.remove(ids[0])
+    var daemon = first
+    for node in ["mu-2", "mu-3"] {
+      _ = try await daemon.series()
+      await daemon.user.index.saving?.value
+      daemon = try restarted(as: node)
+      try await expectSecondPicture(at: daemon)
+      #expect(try await daemon.user.index.snapshot.index.pictures(of: object) == [])
+      await daemon.user.index.saving?.value
+      try Runtime.disk.remove(folder.path("index/manifest"))
+    }
+    #expect(listings == 1)
+  }
+
+  @Test func aCheckpointEndsWithAGrantThatItHasUsed() async throws {
+    let name = KeyID(.image(CollectionName(site: "north", name: "research")), 1)
+    let granted = KeyRing(keys: [name: SecretBytes(Array(0..<32))])
+    var file = FileEntry()
+    file.site = "north"
+    file.collection = "research"
+    var progress = IndexProgress()
+    progress.noteGrant(of: file, in: granted)
+    let saved = try JSONDecoder().decode(IndexProgress.self, from: JSONEncoder().encode(progress))
+    #expect([granted, KeyRing(keys: [:])].map(saved.hasOpenedMore) == [false, true])
+  }
+
+  @Test(arguments: ["manifest", ".catalogue", ".segment"])
+  func aDamagedCheckpointIsFetchedAgain(file: String) async throws {
+    _ = try await first.user.purge(through: 0)
+    let name = try #require(try files(file).first)
+    var bytes = try folder.read(name)
+    bytes.spoil()
+    try folder.write(name, bytes)
+    try await expectSecondPicture(at: restarted())
+    #expect(listings == 2)
+  }
+
+  @Test func aFolderThatIsDeletedUnderTheDaemonCostsOnlyTime() async throws {
+    try await fillSegment()
+    try await expectSecondPicture(at: first)
+    try Runtime.disk.removeTree(folder.path("index"))
+    try await expectSecondPicture(at: first)
+    #expect(listings == 2)
+  }
+
+  @Test func onAFullDiskPicturesStayInMemoryAndAPurgeDropsTheCheckpoint() async throws {
+    _ = try await first.user.purge(through: 0)
+    let disk = FillableDisk()
+    disk.isFull = true
+    try await Runtime(disk: disk).run {
+      let index = await first.user.index.snapshot.index
+      var picture = try await index.pictures(of: first.site.view(of: ids[0]).id)[0]
+      let store = PictureStore(
+        in: IndexFolder(path: folder.path("other"), site: "main"), damage: IndexDamage())
+      let own = picture
+      for _ in 0...PictureSegment.capacity {
+        #expect(store.insert([picture]))
+        picture.object = ObjectID(marking: Runtime.entropy.bytes(16))
+      }
+      #expect(store.pictures(of: own.object) == [own])
+      let saved = SavedIndex(path: folder.path("index"), site: "main", logger: first.user.logger)
+      try await saved.purge(
+        index, at: ObjectChanges(position: ChangePosition(index: 1)), keys: TestImages.keys())
+    }
+    #expect(try files() == [])
+    try await expectSecondPicture(at: first)
+  }
+}
