@@ -148,10 +148,16 @@ private func queue(
 private func make(_ body: HTTPResponse.Body, _ exchange: HTTPExchange) -> OpaquePointer? {
   switch body {
   case .bytes(let bytes):
-    return bytes.withUnsafeBytes {
-      MHD_create_response_from_buffer(
-        $0.count, UnsafeMutableRawPointer(mutating: $0.baseAddress), .RESPMEM_MUST_COPY)
+    // The box keeps the array, whose elements do not move, until the response is sent.
+    let box = Unmanaged.passRetained(Locked(bytes))
+    let response = bytes.withUnsafeBytes {
+      MHD_create_response_from_buffer_with_free_callback_cls(
+        $0.count, UnsafeMutableRawPointer(mutating: $0.baseAddress),
+        { if let box = $0 { Unmanaged<Locked<[UInt8]>>.fromOpaque(box).release() } }, box.toOpaque()
+      )
     }
+    if response == nil { box.release() }
+    return response
   case .stream(let sizeBytes, _):
     // The slot of the request keeps the exchange alive. -1 ends the body, and -2 breaks it off.
     return MHD_create_response_from_callback(

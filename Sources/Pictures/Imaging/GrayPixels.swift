@@ -71,7 +71,7 @@ struct GrayPixels: Sendable {
     guard isHounsfield else { return Frame(measured: displayed(), geometry, exclusion: exclusion) }
     let measured = hounsfield(through: Hounsfield.fraction)
     let air = Hounsfield.airLevel
-    let isAir = measured.samples.reduce(0) { $0 &+ ($1 > air ? 1 : 0) } <= values.count / 1000
+    let isAir = measured.samples.lazy.filter { $0 > air }.dropFirst(values.count / 1000).isEmpty
     return Frame(measured: measured, geometry, exclusion: isAir ? exclusion ?? .blank : exclusion) {
       display(for: GrayRange(black: -1000, white: 3000)).map { display in
         [hounsfield { isInverted ? 1 - display($0) : display($0) }]
@@ -85,10 +85,21 @@ struct GrayPixels: Sendable {
     var samples = values.map { GrayRange.level(fraction: fraction(rescale($0))) }
     // The padding value may also occur in tissue, so only padding at the ends of a row counts.
     guard let padding else { return image(samples) }
-    for start in stride(from: 0, to: samples.count, by: width) {
-      var row = start..<start + width
-      while let at = row.first, padding.contains(values[at]) { samples[row.removeFirst()] = 0 }
-      while let at = row.last, padding.contains(values[at]) { samples[row.removeLast()] = 0 }
+    @inline(__always) func clear(where isPadding: (Int) -> Bool) {
+      samples.withUnsafeMutableBufferPointer { samples in
+        for start in stride(from: 0, to: samples.count, by: width) {
+          var first = start
+          var end = start + width
+          while first < end, isPadding(first) { first += 1 }
+          while first < end, isPadding(end - 1) { end -= 1 }
+          samples[start..<first].update(repeating: 0)
+          samples[end..<start + width].update(repeating: 0)
+        }
+      }
+    }
+    switch values {
+    case .codes(let codes, let first): clear { padding.contains(Double(Int(codes[$0]) + first)) }
+    case .reals(let reals): clear { padding.contains(Double(reals[$0])) }
     }
     return image(samples)
   }

@@ -44,31 +44,39 @@ struct Distances {
 
   /// The positions of the nearest pictures, in no order: enough for `limit` units, and at least
   /// `pictures`, as far as the scope has them.
-  func nearest(_ order: Order, _ limit: Int, _ unit: ResultUnit, pictures: Int = 0) -> [Int] {
+  ///
+  /// - Parameter each: the pictures of each unit that are kept beyond the first `pictures`.
+  func nearest(_ order: Order, _ limit: Int, _ unit: ResultUnit, pictures: Int = 0, each: Int = 1)
+    -> [Int]
+  {
     guard limit > 0, order != .withoutEmbedding || embeddedSeries != nil else { return [] }
     // A patient may have thousands of pictures that are closer than those of any other patient.
     var wanted = max(pictures, unit == .picture ? limit : 16 * limit)
     while true {
       let found = least(wanted, order)
-      let (kept, units) = thinned(found, unit, limit, pictures)
+      let (kept, units) = thinned(found, unit, limit, pictures, each)
       if units >= limit || found.count < wanted { return kept }
       wanted = 8 * found.count
     }
   }
 
-  /// Keeps the first `pictures`, and then only the best picture of each further unit.
-  private func thinned(_ positions: [Int], _ unit: ResultUnit, _ limit: Int, _ pictures: Int) -> (
+  /// Keeps the first `pictures`, and then only the best pictures of each further unit.
+  private func thinned(
+    _ positions: [Int], _ unit: ResultUnit, _ limit: Int, _ pictures: Int, _ each: Int
+  ) -> (
     [Int], units: Int
   ) {
-    var (kept, seen): ([Int], Set<UInt64>) = ([], [])
+    var kept: [Int] = []
+    var seen: [UInt64: Int] = [:]
     for position in positions {
       let (place, patient) = owner(position)
       let name =
         unit == .picture
         ? UInt64(position)
         : unit == .series ? UInt64(place.series) : patient
+      seen[name, default: 0] += 1
       // Equal distances are ordered later, so the descriptors' ranking keeps all that it found.
-      if seen.insert(name).inserted || kept.count < pictures || pictures == 0 {
+      if seen[name, default: 0] <= each || kept.count < pictures || pictures == 0 {
         kept.append(position)
       }
       if pictures > 0, seen.count >= limit, kept.count >= pictures { break }

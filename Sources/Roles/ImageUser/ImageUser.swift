@@ -119,6 +119,7 @@ public final class ImageUser: Sendable {
   public func start(on workers: Workers) {
     workers.start(Worker("index", every: .seconds(5), wakeOn: cache.doubts)) { [self] in
       openFrames.removeExpired()
+      readAhead.removeExpired()
       _ = try await heads(of: followMasters())
       try await raiseAlarms()
       return .idle
@@ -208,6 +209,7 @@ public final class ImageUser: Sendable {
     _ = await heads(of: snapshot)
     try await cache.removeAll()
     openFrames.removeAll()
+    readAhead.removeAll()
     guard snapshot.isComplete else {
       throw RPCError(.catalogueBehind, "the catalogue is being filled")
     }

@@ -82,10 +82,8 @@ import Testing
       let sketches = EmbeddingSketches(embeddings)
       var estimates = [Float](repeating: 0, count: 160)
       sketches.distances(to: sketches.probe(for: query), in: 0..<10, into: &estimates)
-      for (embedding, estimate) in zip(embeddings, estimates) {
-        #expect(
-          embedding.map { abs($0.distance(to: query) - estimate) < 0.03 } ?? (estimate == .infinity)
-        )
+      for (exact, estimate) in zip(embeddings.map { $0?.distance(to: query) }, estimates) {
+        #expect(exact.map { abs($0 - estimate) < 0.01 + 0.02 * $0 } ?? (estimate == .infinity))
       }
     }
   }

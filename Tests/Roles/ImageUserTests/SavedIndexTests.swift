@@ -40,7 +40,7 @@ import Testing
     for number in 2..<67 {
       var object = try await TestObject([TestImages.png(number)])
       let cipher = try CaseView(object.answer(), keys: TestImages.keys()).pictureCipher()
-      object.record.pictures = (0..<64).map {
+      object.record.pictures = (UInt32(0)..<64).map {
         var picture = SearchablePicture(frame: $0, code: object.record.pictures[0].code)
         cipher.add(descriptor: Array(repeating: 127, count: 64), to: &picture)
         return picture

@@ -217,7 +217,9 @@ import Testing
   @Test func theIndexOfFilesFollowsErasuresAndIsRebuilt() async throws {
     let objects = (1...6).map { SampleObject($0, files: 70) }
     for object in objects { try await sample.store(object) }
-    for object in objects[..<2] { try await sample.apply(.erase(object.id)).check() }
+    for file in objects.flatMap(\.record.files)[..<140] {
+      try await sample.apply(.erase(file.fileID)).check()
+    }
     let names = objects.flatMap(\.record.files).flatMap { [$0.fileID, $0.instanceToken] }
     @Sendable func found(in state: some StateTable) throws -> [Bool] {
       try names.map { try state.fileTable.has($0, at: "main") }

@@ -20,7 +20,7 @@ from cluster.lab.harness import HOST, free_port, listens, timed
 from cluster.lab.viewing.viewer import FRAME, get_all, open_series, view
 from cluster.lab.viewing.wan import Wan
 
-ROUNDS = 3
+ROUNDS = 5
 SLICES = 275
 THUMBNAILS = 48
 # Turns the wheel as soon as a slice is shown.

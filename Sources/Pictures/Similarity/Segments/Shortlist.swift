@@ -20,6 +20,8 @@ public struct Shortlist {
   private static let blocksInSegment = PictureSegment.capacity / block
   /// The first values of a descriptor depend least on the view.
   private static let estimatedPairs = 16
+  /// Estimates may not tell which slice of a patient is the nearest.
+  private static let picturesOfUnit = 4
   /// The minima of `sfmedir_block_minima`, and the one that stands for infinity.
   private static let orders = 3
   private static let infinite = 0x7F80
@@ -65,16 +67,21 @@ public struct Shortlist {
       let (blocks, areAll) = Self.nearest(count, by: minima)
       var distances = distances(in: blocks)
       func list(_ order: Distances.Order, _ pictures: Int) -> [Int] {
-        distances.nearest(order, units, query.unit, pictures: max(1, pictures)).map {
+        distances.nearest(
+          order, units, query.unit, pictures: max(1, pictures), each: Self.picturesOfUnit
+        ).map {
           Self.position($0, in: blocks)
         }
       }
-      let fused = list(.fused, size.pictures) + list(.withoutEmbedding, 1)
-      // One patient may have all nearest blocks.
-      guard areAll || Set(fused.map(name)).count >= units else {
-        count *= 8
+      // A few patients may have most of the nearest blocks.
+      let needed = distances.nearest(.fused, units, query.unit, pictures: 1, each: .max)
+      let names = Set(needed.map { name(ofUnitAt: Self.position($0, in: blocks)) })
+      guard areAll || names.count >= units && 2 * Set(needed.map { $0 / Self.block }).count <= count
+      else {
+        count *= 4
         continue
       }
+      let fused = list(.fused, size.pictures) + list(.withoutEmbedding, 1)
       let robust = list(.embeddedByDescriptors, size.pictures) + list(.descriptors, 1)
       // The nearest embedding shows whether anything like the query is stored.
       distances.descriptorWeight = 0

@@ -118,8 +118,10 @@ final class ObjectCache: Sendable {
     await write(entry(of: pages.map(\.record), in: first.id), askedAt: revision)
   }
 
-  /// - Parameter unpacks: selects the files whose encrypted contents are not worth keeping.
-  func keep(_ files: [FetchedFile], askedAt revision: UInt64, unpacks: (OpenedFile) -> Bool) async {
+  /// - Parameter skips: selects the files whose encrypted contents are not worth keeping.
+  func keep(_ files: [FetchedFile], askedAt revision: UInt64, skips: (OpenedFile, CaseView) -> Bool)
+    async
+  {
     guard files.allSatisfy({ (try? $0.description.get()) != nil }) else { return }
     var entries: [CacheFolder.Entry] = []
     var last: CaseView?
@@ -135,7 +137,7 @@ final class ObjectCache: Sendable {
         record.files = [fetched.file]
         entries += entry(of: [record], in: view.id, file: file.id)
       }
-      guard let content = fetched.content, !unpacks(file) else { continue }
+      guard let content = fetched.content, !skips(file, view) else { continue }
       entries.append(
         .init(name: Self.block(0, of: file.id, in: view.id), key: file.cacheKey, bytes: content))
     }

@@ -62,7 +62,10 @@ struct ObjectReader: Sendable {
   func fetch(_ ids: [FileID], withContents: Bool) async throws -> SealedBatch {
     let revision = cache.revision
     let batch = try await SealedBatch(ids, withContents: withContents, access)
-    await cache.keep(batch.files, askedAt: revision, unpacks: unpacks)
+    // A thumbnail stands for its series, and few of those are opened.
+    await cache.keep(batch.files, askedAt: revision) {
+      unpacks($0) || access.use == .glance && $1.visibleFiles > 1
+    }
     return batch
   }
 
@@ -76,6 +79,7 @@ struct ObjectReader: Sendable {
   func content(of file: OpenedFile, in view: CaseView, sealed: [UInt8]?) async throws -> PlainFile {
     let name = ObjectCache.unpacked(file.id, in: view.id)
     defer { if access.use.isViewed { cache.folder.noteViewed(view.id) } }
+    if access.use.isViewed, let bytes = user.readAhead.take(name) { return .whole(bytes) }
     if sealed == nil, let bytes = await cache.folder.read(name, key: file.cacheKey) {
       if access.use.isViewed { return .whole(bytes) }
       guard try await compute({ sha256(bytes) }) == file.metadata.fileDigest else {

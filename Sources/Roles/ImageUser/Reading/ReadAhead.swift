@@ -8,6 +8,8 @@ final class ReadAhead: Sendable {
     var viewers = 0
     /// The files that are on their way.
     var fetching: Set<FileID> = []
+    /// Files that wait for their viewer, the oldest first. This saves reading them from the folder.
+    var ready: [(name: CacheFolder.Name, bytes: [UInt8], end: Instant)] = []
   }
 
   private let state = Locked(State())
@@ -16,6 +18,29 @@ final class ReadAhead: Sendable {
   private static let maximumViewers = 8
   /// After this time a viewer fetches its file itself.
   private static let patience = Duration.seconds(2)
+
+  private static let readyBytes = 32 << 20
+  private static let readyLife = Duration.seconds(30)
+
+  /// Returns a decrypted file once. The caller must have admitted it.
+  func take(_ name: CacheFolder.Name) -> [UInt8]? {
+    state.withLock { state in
+      state.ready.firstIndex { $0.name == name }.map { state.ready.remove(at: $0).bytes }
+    }
+  }
+
+  private func offer(_ bytes: [UInt8], as name: CacheFolder.Name) {
+    state.withLock { state in
+      state.ready.append((name, bytes, .now + Self.readyLife))
+      while state.ready.reduce(0, { $0 + max($1.bytes.count, 64 << 10) }) > Self.readyBytes {
+        state.ready.removeFirst()
+      }
+    }
+  }
+
+  func removeExpired() { state.withLock { $0.ready.removeAll { $0.end <= .now } } }
+
+  func removeAll() { state.withLock { $0.ready = [] } }
 
   var isIdle: Bool { state.withLock { $0.viewers == 0 } }
 
@@ -76,7 +101,11 @@ final class ReadAhead: Sendable {
         guard let view = try? fetched.view.get(), let file = try? fetched.description.get(),
           reader.unpacks(file)
         else { continue }
-        _ = try? await reader.content(of: file, in: view, sealed: fetched.content)
+        if case .whole(let bytes) = try? await reader.content(
+          of: file, in: view, sealed: fetched.content)
+        {
+          offer(bytes, as: ObjectCache.unpacked(file.id, in: view.id))
+        }
         release([file.id])
       }
       batch.memory?.leave()

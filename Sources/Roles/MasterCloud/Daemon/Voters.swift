@@ -60,7 +60,8 @@ extension MasterSettings {
   private var peerLimits: ConnectionLimits {
     var limits = ConnectionLimits()
     let election = master.consensus.electionTicks
-    limits.keepaliveMilliseconds = max(500, 2 * election)
+    // Each call between voters is answered after a second, so a sound link needs no ping.
+    limits.keepaliveMilliseconds = max(1200, 2 * election)
     limits.keepaliveTimeoutMilliseconds = max(500, 2 * election)
     limits.handshakeMilliseconds = max(2000, 5 * election)
     limits.maximumReconnectMilliseconds = max(200, election)

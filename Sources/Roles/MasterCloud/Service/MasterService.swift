@@ -225,7 +225,7 @@ public final class MasterService: Sendable {
   public func start() async {
     await startLog()
     try? await poller.poll()
-    poller.start(on: workers)
+    poller.start(on: workers, leadership: leadership)
     journal.start(on: workers, restores: restores)
     duties.follow(leadership, on: workers)
     FollowerChecks(audit: erasures.audit, leadership: leadership).start(

@@ -9,9 +9,14 @@ struct SlavePoller: Sendable {
   let slaves: SlaveDirectory
   let restores: RestoreGuard
 
-  func start(on workers: Workers) {
+  /// A follower places no shadows, so it polls half as often.
+  func start(on workers: Workers, leadership: LeadershipWatch) {
+    var rounds = 0
     workers.start(Worker("slaves", every: .seconds(1), after: .seconds(1))) {
-      try await poll(sendsMark: false)
+      rounds += 1
+      if leadership.period != nil || !restores.isSound || rounds % 2 == 0 {
+        try await poll(sendsMark: false)
+      }
       return .idle
     }
     workers.start(Worker("marks", every: .seconds(1))) {
