@@ -416,12 +416,14 @@ private final class SimulatedFile: DiskFile, @unchecked Sendable {
 private final class SimulatedLock: DiskLock {
   let disk: SimulatedDisk
   let path: String
+  private let isHeld = Locked(true)
   init(disk: SimulatedDisk, path: String) {
     self.disk = disk
     self.path = path
   }
   deinit { release() }
-  func release() { disk.release(path) }
+  /// A second call must not release the lock of a later holder.
+  func release() { if isHeld.withLock({ exchange(&$0, with: false) }) { disk.release(path) } }
 }
 
 extension SplitMix64 {
