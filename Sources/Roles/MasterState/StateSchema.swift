@@ -42,8 +42,8 @@ struct StateSchema {
     CREATE INDEX objects_by_time ON objects (site, stored_at);
     CREATE INDEX objects_by_coding ON objects (site, coding, object_id)
       WHERE visible > 0 AND coding != x'';
-    -- The ObjectRecord without files and pictures, in short pieces, which fill pages. A place is the
-    -- object's number, and then 10 bits for the piece.
+    -- The ObjectRecord without files and pictures, in short pieces, which fill pages. A place is
+    -- the object's number, and then 10 bits for the piece.
     CREATE TABLE records (place INTEGER PRIMARY KEY, piece BLOB NOT NULL);
     CREATE TABLE pictures (object INTEGER PRIMARY KEY, coding BLOB NOT NULL, record BLOB NOT NULL);
     -- See FeaturePlace. The table facts names the block.

@@ -13,7 +13,7 @@ import Testing
     var random = SplitMix64(seed: 3)
     return (0..<5000).map { number in
       let hidden = (0..<6).map { _ in Int8.random(in: -60...60, using: &random) }
-      var values = [Int8](repeating: 9, count: Embedding.count)
+      var values = (0..<Embedding.count).map { Int8($0 % 31 - 15) }
       for at in 0..<48 { values[16 * at] = hidden[at % 6] + .random(in: -2...2, using: &random) }
       return Entry(
         object: RandomDescriptors.object(number), frame: 0,

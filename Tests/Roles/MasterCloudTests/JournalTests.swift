@@ -229,7 +229,7 @@ import Testing
     let bytes = try await sample.state.read {
       try $0.database.first("SELECT sum(length(keys)) FROM file_index", []) { $0.integer(0) }
     }
-    #expect(bytes == 8 * 560)
+    #expect(bytes == Int64(8 * 560))
     let blocks = try await blocks()
     #expect(try await blocking { try found(in: rebuild(from: blocks)) } == expected)
   }

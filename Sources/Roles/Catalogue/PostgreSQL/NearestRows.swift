@@ -2,8 +2,8 @@ import Base
 import PostgreSQL
 import Similarity
 
-/// Asks PostgreSQL for the pictures that are nearest by embedding, by appearance, and by that of the
-/// mirror image.
+/// Asks PostgreSQL for the pictures that are nearest by embedding, by appearance, and by that of
+/// the mirror image.
 struct NearestRows {
   private struct Vector {
     let column: String

@@ -82,27 +82,9 @@ extension ImageUser {
     -> Ranking
   {
     let analysed = query.analysed
+    if header.byCode { return try await rankingByCode(analysed, header, access) }
     var ranking = Ranking()
     ranking.summary.remarks = analysed.remarks
-    if header.byCode {
-      // The masters cannot find the codes of another model. The index knows how many there are.
-      var snapshot = await self.index.snapshot
-      if !snapshot.isComplete { snapshot = await self.index.current(timeout: Self.countTimeout) }
-      // The descriptions of several files are in the shadows, so such a result is always fetched.
-      let records = try await nearestByCode(
-        analysed, Int(header.count), idsOnlyFromFiles: header.needsFiles ? 1 : 2, header,
-        access.context)
-      ranking.summary.filesToRecode = UInt64(snapshot.filesToRecode)
-      if !snapshot.isComplete { ranking.summary.problem = snapshot.problem }
-      ranking.summary.byCode = true
-      ranking.isCurrent = true
-      let ring = await keys.ring(opening: records.compactMap(\.record))
-      let toOpen = records.count { $0.record?.rows.isEmpty == false }
-      ranking.candidates = try await compute(sizeBytes: toOpen << 12) {
-        records.compactMap { Ranking.Candidate($0, nearestTo: analysed.codes, keys: ring) }
-      }
-      return ranking
-    }
     var filter = header.filter ?? SeriesFilter()
     // A condition that nearly all series meet is slow, so CaseChoice applies this one.
     filter.consented = false
@@ -153,6 +135,30 @@ extension ImageUser {
     ranking.summary.rankedFiles = UInt64(progress?.counts.searchable ?? 0)
     (ranking.index, ranking.isCurrent) = (index, ranking.summary.problem.isEmpty)
     return try await rank(ranking, in: index)
+  }
+
+  private func rankingByCode(
+    _ analysed: AnalysedQuery, _ header: QueryImagesHeader, _ access: CaseAccess
+  ) async throws -> Ranking {
+    var ranking = Ranking()
+    ranking.summary.remarks = analysed.remarks
+    // The masters cannot find the codes of another model. The index knows how many there are.
+    var snapshot = await self.index.snapshot
+    if !snapshot.isComplete { snapshot = await self.index.current(timeout: Self.countTimeout) }
+    // The descriptions of several files are in the shadows, so such a result is always fetched.
+    let records = try await nearestByCode(
+      analysed, Int(header.count), idsOnlyFromFiles: header.needsFiles ? 1 : 2, header,
+      access.context)
+    ranking.summary.filesToRecode = UInt64(snapshot.filesToRecode)
+    if !snapshot.isComplete { ranking.summary.problem = snapshot.problem }
+    ranking.summary.byCode = true
+    ranking.isCurrent = true
+    let ring = await keys.ring(opening: records.compactMap(\.record))
+    let toOpen = records.count { $0.record?.rows.isEmpty == false }
+    ranking.candidates = try await compute(sizeBytes: toOpen << 12) {
+      records.compactMap { Ranking.Candidate($0, nearestTo: analysed.codes, keys: ring) }
+    }
+    return ranking
   }
 
   private func searchedIndex(_ access: CaseAccess) async throws -> IndexKeeper.Snapshot {

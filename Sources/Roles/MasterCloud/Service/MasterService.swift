@@ -110,9 +110,7 @@ public final class MasterService: Sendable {
     journal = JournalKeeper(
       sender: blocks, log: log, leadership: leadership, trail: audit,
       mastersFollow: voter.mastersFollow)
-    let screen = EntryScreen(
-      keys: keys, bulletin: bulletin, undoDays: configuration.undoDays, audit: audit,
-      applied: { try await state.read { try $0.runningTime() } })
+    let screen = Self.makeScreen(configuration, state, keys, bulletin, audit)
     consensus = ConsensusService(
       driver: voter.driver, links: voter.links, highestLevel: configuration.highestLevel,
       directory: directory, marks: { await state.marks() },
@@ -185,6 +183,15 @@ public final class MasterService: Sendable {
         path: directory + "/state.sqlite", keptChanges: configuration.keptChanges,
         highestLevel: configuration.highestLevel, audit: audit)
     }
+  }
+
+  private static func makeScreen(
+    _ configuration: MasterConfiguration, _ state: ClusterState, _ keys: KeySource,
+    _ bulletin: Locked<Bulletin?>, _ audit: (any AuditTrail)?
+  ) -> EntryScreen {
+    EntryScreen(
+      keys: keys, bulletin: bulletin, undoDays: configuration.undoDays, audit: audit,
+      applied: { try await state.read { try $0.runningTime() } })
   }
 
   private static func makeRepair(

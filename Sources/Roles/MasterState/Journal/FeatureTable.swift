@@ -2,8 +2,8 @@ import Enrollment
 import Messages
 import SQLite
 
-/// The descriptors, embeddings and regions of objects that an encoder has seen. Only the journal has
-/// them, and this table their places.
+/// The descriptors, embeddings and regions of objects that an encoder has seen. Only the journal
+/// has them, and this table their places.
 package struct FeatureTable: StateTable {
   package let database: Database
 

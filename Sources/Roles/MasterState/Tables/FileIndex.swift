@@ -92,7 +92,7 @@ package struct FileIndex: StateTable {
 
   private var isSuspended: Bool { get throws { try database.meta("files_unindexed") != 0 } }
 
-  /// Ignores changes until ``rebuild()``. Inserting at random places writes two pages for each file.
+  /// Ignores changes until ``rebuild()``. Inserting at random places writes two pages a file.
   package func suspend() throws { try database.setMeta("files_unindexed", 1) }
 
   /// Sorts the keys of all files, if the index is suspended.

@@ -157,7 +157,7 @@ package struct FileTable: StateTable {
       "INSERT OR REPLACE INTO files VALUES (?, ?)", [.integer(new.place), .blob(new.bytes)])
   }
 
-  /// - Parameter files: all files of the object. Only those from the journal can be removed or gone.
+  /// - Parameter files: all files of the object. Only restored ones can be removed or gone.
   func insert(_ files: [ObjectFile], of entry: ObjectEntry) throws {
     for first in stride(from: 0, to: files.count, by: FileGroup.size) {
       let place = FileGroup.place(ofFile: UInt32(first), in: entry.number)
