@@ -357,7 +357,7 @@ final class SQLCatalogue {
 
   /// Some ids of the own site. This reads all rows, so it is only for an outage of the masters.
   func ownIDs(startingWith prefix: IDPrefix) throws -> [[UInt8]] {
-    if FileID(prefix.first) != nil {
+    if Subject(prefix.first)?.level == .file {
       return try engine.all(
         """
         SELECT named.id FROM named JOIN objects ON object = objects.rowid

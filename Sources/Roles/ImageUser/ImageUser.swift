@@ -182,7 +182,12 @@ public final class ImageUser: Sendable {
   private func completeID(_ request: CompletionRequest, _ context: CallContext) async throws
     -> CompletionReply
   {
-    if link.outage != nil, request.maximumAgeMilliseconds == 0,
+    if link.outage == nil {
+      do { return try await listing.complete(request, context) } catch  where link.outage != nil {
+        // The outage has begun during the call.
+      }
+    }
+    if request.maximumAgeMilliseconds == 0,
       let prefix = IDPrefix(request.digits)
     {
       let index = try await CaseAccess(user: self, context: context, showsWithheld: true)

@@ -86,6 +86,7 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     client = http(*sites.home)
     open_series(client, seen)
     view(client, seen)
+    short = sites.cluster.command("ls")[0]["series_id"][:12]
     link.is_cut = True
     seconds, (_, lines, _) = timed(sites.run, "ls")
     print(f"  the first list after the cut takes {seconds:.1f} s")
@@ -98,7 +99,7 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     for works, *words in [
         (True, "ls"), (True, "ls", "--max-age", 3600), (True, "query", query),
         (True, "query", ids[0][:12]), (True, "get", ids[0][:12], "-o", lab.root / "seen"),
-        (True, "get", seen[0].StudyInstanceUID, "--out", lab.root / "study"),
+        (True, "ls", short), (True, "get", seen[0].StudyInstanceUID, "--out", lab.root / "study"),
         (False, "get", ids[-1], "-o", lab.root / "unseen"), (False, "upload", query),
         (False, "label", ids[0], "a=b"), (False, "export", lab.root / "out", "--all"),
         (False, "query", query, "--by-code"), (False, "lists"),

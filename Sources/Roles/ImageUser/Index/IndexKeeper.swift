@@ -189,7 +189,9 @@ actor IndexKeeper {
     reply.storedFiles = searchableFiles
     reply.filesToRecode = UInt64(snapshot.filesToRecode)
     reply.filesToEmbed = UInt64(snapshot.filesToEmbed)
-    reply.indexCompleteMilliseconds = completedAtMilliseconds
+    reply.indexCompleteMilliseconds =
+      completedAtMilliseconds == 0 && isComplete && !problem.isEmpty
+      ? snapshot.asOfMilliseconds : completedAtMilliseconds
     reply.indexProblem = problem
   }
 

@@ -79,7 +79,7 @@ struct FeatureReader: Sendable {
         throw RPCError(
           .unavailable,
           "no slave gives the embeddings of an object (\(failure));"
-            + " start the missing slaves, or declare them lost")
+            + " 'sfmedir status' shows which slaves fail")
       }
       return found
     }
