@@ -8,5 +8,6 @@
 from sfmedir._archive import Archive, IncompleteUpload, connect
 from sfmedir._http import Error
 from sfmedir._tables import Cases
+from sfmedir._volume import Volume
 
-__all__ = ["Archive", "Cases", "Error", "IncompleteUpload", "connect"]
+__all__ = ["Archive", "Cases", "Error", "IncompleteUpload", "Volume", "connect"]

@@ -3,12 +3,12 @@
 import base64
 import json
 import os
+import re
 import secrets
 import tempfile
 import warnings
 import zipfile
-from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -16,16 +16,19 @@ import numpy as np
 import pandas as pd
 from tqdm.auto import tqdm
 
+from sfmedir import _duplicates, _volume
 from sfmedir._http import Connection, Error, checked
-from sfmedir._tables import Cases, LabelRow, case_table, label_rows, read_manifest
+from sfmedir._tables import Cases, LabelRow, case_table, feature_table, label_rows, read_manifest
 from sfmedir._upload import COLUMNS, Upload, digest
+from sfmedir._work import Place, files_in, in_batches, in_parallel, progress
 
-Place = str | os.PathLike
+Named = pd.DataFrame | str | Iterable[str]
 LEVELS = ["patients", "studies", "series", "files"]
 # The limits of one request with changes of labels.
 CHANGES, CHANGE_BYTES = 1000, 500_000
 # The limits of one search: files that travel inside JSON, and results.
 BATCH_BYTES, BATCH_QUERIES, BATCH_RESULTS = 2 << 20, 32, 2000
+EMBEDDING_VALUES = 768
 WARNINGS = {
     "incomplete": "searches have not compared all cases",
     "encoder_failed": "searches are less accurate, because the encoder has failed",
@@ -33,7 +36,9 @@ WARNINGS = {
 }
 
 
-def connect(url: str | None = None, token: str | None = None, *, authority: str | None = None):
+def connect(
+        url: str | None = None, token: str | None = None, *, authority: str | None = None,
+) -> "Archive":
     """Opens the archive behind a page's URL. The page's view "Tokens" makes the token.
 
     The defaults are SFMEDIR_URL and SFMEDIR_TOKEN. `authority` is a PEM file, if this machine does
@@ -59,9 +64,10 @@ class Archive:
     Filters are text, modality, plane, body_part, sex, age, since, until, label, site, collection,
     patient, uid and within (ids). A list accepts any of its values, and `label` may be a dict.
     `text="left effusion, no pneumothorax"` finds what reports affirm; `clauses` quotes them.
+    `find="mei"` also takes the beginning of a name, a Patient ID, an accession number or a word.
 
-    Each method takes the id of a patient, a study, a series or a file. If it needs one picture, it
-    takes the central one. `attrs["command_id"]` of a change is the argument for `sfmedir undo`.
+    Each method takes the id of a patient, a study, a series or a file, or its first 12 digits. If it
+    needs one picture, it takes the central one. `undo` takes the result of each change.
     """
 
     def __init__(self, connection: Connection):
@@ -80,15 +86,7 @@ class Archive:
 
     def cases(self, limit: int | None = None, **filters: Any) -> Cases:
         """A row for each series that matches, the latest studies first."""
-        found: list[dict[str, Any]] = []
-        after = None
-        while limit is None or len(found) < limit:
-            wanted = 500 if limit is None else min(500, limit - len(found))
-            page = self._json("GET", "cases", params=_query(filters, limit=wanted, after=after))
-            found += page["cases"]
-            if not (after := page["next"]):
-                break
-        return case_table(found, self.preview)
+        return case_table(self._list(filters, limit), self.preview)
 
     def search(
             self, queries: Place | Iterable[Place] | pd.DataFrame, k: int = 10, **options: Any,
@@ -107,16 +105,16 @@ class Archive:
                 options[name] = self._examples(options[name]) or None
         if "region" in options:
             options["region"] = ",".join(str(int(number)) for number in options["region"])
-        params = _query(options, k=k)
+        params = _query(self._filters(options), k=k)
         if isinstance(queries, pd.DataFrame) and "file_id" in queries:
             queries = queries.file_id
         named = [
-            item for one in _items(queries) for item in ([one] if _is_id(one) else _files(one))]
+            item for one in _items(queries) for item in ([one] if _is_id(one) else files_in(one))]
         count = max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1)))
-        batches = _batches(named, count, BATCH_BYTES, _size)
+        batches = in_batches(named, count, BATCH_BYTES, _size)
         rows, problems, remarks = [], {}, {}
-        with _progress(len(named), "search", "queries") as bar:
-            for batch, answers in _map(lambda batch: self._search(batch, params), batches, 2):
+        with progress(len(named), "search", "queries") as bar:
+            for batch, answers in in_parallel(lambda batch: self._search(batch, params), batches, 2):
                 for query, answer in zip(batch, answers):
                     rows += [{"query": str(query)} | result for result in answer["results"]]
                     if "problem" in answer:
@@ -148,13 +146,13 @@ class Archive:
         `IncompleteUpload` is raised. Its `table` is this result.
         """
         places = [Path(place) for place in _items(files)]
-        paths = [path for place in places for path in _files(place)]
+        paths = [path for place in places for path in files_in(place)]
         folder = places[0] if len(places) == 1 and places[0].is_dir() else Path()
         rows = [] if labels is None else label_rows(self._http, labels, folder)
         command = _new_command()
         upload = Upload(self._http, paths, rows, _query({}, collection=collection, command=command))
         results = []
-        with _progress(len(paths), "upload", "files") as bar:
+        with progress(len(paths), "upload", "files") as bar:
             for part in upload.requests():
                 results += upload.send(part)
                 bar.update(len(part))
@@ -183,36 +181,118 @@ class Archive:
         """
         return self._label(label_rows(self._http, labels), _new_command())
 
-    def export(self, cases: pd.DataFrame | str | Iterable[str], folder: Place) -> pd.DataFrame:
+    def remove(self, cases: Named) -> pd.DataFrame:
+        """Removes all files of these ids. Returns what each covers, or why it stays."""
+        ids, command, rows = self._ids(cases), _new_command(), []
+        for part in in_batches(ids, CHANGES):
+            try:
+                answer = self._json(
+                    "POST", "removals", json={"cases": part}, params={"command": command})
+            except Error as error:
+                advice = f"undo({command[:12]!r}) restores what was removed before." if rows else ""
+                raise Error(str(error), error.status, advice, error.reason) from None
+            rows += [_outcome(id, result) for id, result in zip(part, answer["results"])]
+        return _outcomes(rows, command, "cases were not removed")
+
+    def undo(self, change: pd.DataFrame | str) -> pd.Series:
+        """Takes back your own upload, labelling or removal, given its result or its command's id.
+
+        Returns the numbers `undone` and `staying`, and the `command_id` that undoes this again. A
+        change stays, with a warning, if someone has changed the same value since.
+        """
+        command = change if isinstance(change, str) else change.attrs["command_id"]
+        answer = self._json("POST", "undo", json={"command": command}, timeout=3600)
+        if answer["staying"]:
+            warnings.warn(f"{answer['staying']} changes stay: {answer['obstacles'][0]}", stacklevel=2)
+        return pd.Series(answer)
+
+    def export(self, cases: Named, folder: Place, pseudonymised: bool = False) -> pd.DataFrame:
         """Writes the originals as patient/study/series/file into an empty folder.
 
         The id of a file means only that file. Returns the manifest.csv, which has the labels of
         each file. Each file is compared with its SHA-256.
+
+        `pseudonymised` writes the form for researchers. `attrs["left_out"]` counts files without it.
         """
-        folder, ids = Path(folder), list(dict.fromkeys(_items(cases)))
+        folder, ids = Path(folder), self._ids(cases)
         if not ids:
             raise ValueError("there are no cases to export")
         if folder.exists() and any(folder.iterdir()):
             raise FileExistsError(f"{folder} is not empty")
-        folder.mkdir(parents=True, exist_ok=True)
+        folder.mkdir(0o700, parents=True, exist_ok=True)
         with tempfile.TemporaryFile(dir=folder) as file:
-            self._http.patiently(lambda: self._download(ids, file))
+            left_out = self._http.patiently(lambda: self._download(ids, pseudonymised, file))
             zipfile.ZipFile(file).extractall(folder)
         manifest = read_manifest(folder / "manifest.csv")
         for path, expected in manifest[manifest.problem == ""][["path", "sha256"]].values:
             if digest(folder / path) != expected:
                 raise Error(f"{folder / path} differs from the stored file.", 502)
         _warn("files are missing", dict(manifest[manifest.problem != ""][["id", "problem"]].values))
+        if left_out:
+            warnings.warn(f"{left_out} files cannot be pseudonymised, and are left out", stacklevel=2)
+        manifest.attrs["left_out"] = left_out
         return manifest
+
+    def volume(self, id: str) -> _volume.Volume:
+        """A series of DICOM or NIfTI with its affine. Warns if it has no true affine.
+
+        Raises ValueError for other formats, for colour, and for frames of several sizes.
+        """
+        about = self._json("GET", f"cases/{self._id(id)}")
+        paths = [f"files/{file['id']}" for file in about["files"] if file["frames"]]
+        if about["case"]["format"] == "nifti":
+            volume = _volume.of_nifti(self._bytes(paths[0]))
+        elif about["case"]["format"] == "dicom" and paths:
+            files = in_parallel(lambda path: self._bytes(path, uncompressed=True), paths, 3)
+            volume = _volume.of_dicom(file for _, file in files)
+        else:
+            raise ValueError(f"{id} has no slices of DICOM or NIfTI; read a picture with pixels()")
+        if volume.problem:
+            warnings.warn(f"this volume has no affine: {volume.problem}", stacklevel=2)
+        return volume
+
+    def embeddings(self, cases: Named | None = None, slices: bool = False) -> pd.DataFrame:
+        """The encoder's vectors of length 1: float32, [series][768], indexed by id, in the given order.
+
+        A series has the mean of its key slices. With `slices`, each of them has a row, indexed by id,
+        file_id and frame. A row is NaN, with a warning, if there is no embedding yet.
+        """
+        table = self._features(cases)
+        rows = [row if len(row) else np.full(EMBEDDING_VALUES, np.nan) for row in table.embedding]
+        index = pd.MultiIndex.from_frame(table[["id", "file_id", "frame"]])
+        vectors = pd.DataFrame(_duplicates.unit(np.reshape(rows, (-1, EMBEDDING_VALUES))), index)
+        if not slices:
+            means = vectors.groupby("id", sort=False).mean()
+            vectors = pd.DataFrame(_duplicates.unit(means.to_numpy()), means.index)
+        missing = vectors.index[vectors[0].isna()]
+        _warn("rows have no embedding", dict.fromkeys(missing, "it waits, or no search finds it"))
+        return vectors
+
+    def duplicates(self, cases: Named | None = None, correlation: float = 0.8) -> pd.DataFrame:
+        """Pairs of series that have the same picture, among these cases or all.
+
+        A copy may be compressed, scaled, brighter, mirrored or evenly cut. A row has id, other_id,
+        same_patient, the two slices, and the `correlation` of their details. Look at the weakest
+        pairs. Of more than five equal copies, not every pair is listed.
+        """
+        slices = self._features(cases)
+        pairs = _duplicates.candidates(slices)
+        wanted = sorted({at for pair in pairs for at in pair})
+
+        def fetch(at: int) -> bytes:
+            return self.preview(slices.file_id[at], int(slices.frame[at]), _duplicates.PREVIEW_SIDE)
+
+        previews = dict(progress(len(wanted), "compare", "pictures", in_parallel(fetch, wanted, 3)))
+        return _duplicates.confirmed(slices, pairs, previews.__getitem__, correlation)
 
     def preview(self, id: str, frame: int | None = None, size: int = 256) -> bytes:
         """A frame as a JPEG file. Frames count from 1; the default is the middle one."""
-        params = _query({}, frame=frame, size=size)
-        return self._http.request("GET", f"files/{id}/preview", params=params).content
+        return self._bytes(f"files/{self._id(id)}/preview", frame=frame, size=size)
 
     def pixels(self, id: str, frame: int | None = None) -> np.ndarray:
         """The values of a frame, for CT in HU: float32, [rows][columns] or [rows][columns][3]."""
-        response = self._http.request("GET", f"files/{id}/values", params=_query({}, frame=frame))
+        path = f"files/{self._id(id)}/values"
+        response = self._http.request("GET", path, params=_query({}, frame=frame))
         about = json.loads(response.headers["Frame"])
         if max(about["display_width"], about["display_height"]) > 4096:
             warnings.warn("this frame may be scaled down; export the file instead", stacklevel=2)
@@ -223,13 +303,53 @@ class Archive:
     def _json(self, method: str, path: str, **more: Any) -> Any:
         return self._http.request(method, path, **more).json()
 
+    def _bytes(self, path: str, **params: Any) -> bytes:
+        return self._http.request("GET", path, params=_query(params)).content
+
+    def _id(self, digits: str) -> str:
+        if not isinstance(digits, str) or not re.fullmatch("[0-9a-f]{12,32}", digits):
+            raise ValueError(f"an id has 12 to 32 hexadecimal digits, unlike {str(digits)[:40]!r}")
+        return digits if len(digits) == 32 else self._json("GET", f"ids/{digits}")["id"]
+
+    def _ids(self, cases: Named) -> list[str]:
+        return list(dict.fromkeys(map(self._id, _items(cases))))
+
+    def _filters(self, given: dict[str, Any]) -> dict[str, Any]:
+        within = given.get("within")
+        return given if within is None else given | {"within": self._ids(within)}
+
+    def _list(self, filters: dict[str, Any], limit: int | None = None, page_cases: int = 500):
+        found: list[dict[str, Any]] = []
+        query = _query(self._filters(filters), counts=False)
+        while limit is None or len(found) < limit:
+            query["limit"] = page_cases if limit is None else min(page_cases, limit - len(found))
+            page = self._json("GET", "cases", params=query)
+            found += page["cases"]
+            if not page["next"]:
+                break
+            query["after"] = page["next"]
+        return found
+
+    def _features(self, cases: Named | None) -> pd.DataFrame:
+        ids = [] if cases is None else self._ids(cases)
+        parts = [{"within": part} for part in in_batches(ids, 50)]
+        found = {
+            case["id"]: case for filters in ([{"searchable": True}] if cases is None else parts)
+            for case in self._list(filters | {"features": True}, page_cases=50)}
+        # The id of a series begins with e. Without it, rows and labels would not match.
+        if missing := [id for id in ids if id[0] == "e" and id not in found]:
+            raise Error(f"There is no case {missing[0]}.", 404)
+        places = {id: at for at, id in enumerate(ids)}
+        return feature_table(sorted(found.values(), key=lambda case: min(
+            places.get(case[key], len(ids)) for key in ["id", "file_id", "study_id", "patient_id"])))
+
     def _examples(self, given: Any) -> list[str]:
         if isinstance(given, pd.Series) and "file_id" in given:
             given = given.to_frame().T
         if isinstance(given, pd.DataFrame):
             return [f"{row['file_id']}:{row.get('frame', 0)}" for row in given.to_dict("records")]
         return [
-            one if _is_id(one) else self._json("POST", "queries", file=Path(one))["id"]
+            self._id(one) if _is_id(one) else self._json("POST", "queries", file=Path(one))["id"]
             for one in _items(given)]
 
     def _search(self, batch: list[Any], params: dict[str, Any]) -> list[dict[str, Any]]:
@@ -242,7 +362,7 @@ class Archive:
                 return [{"results": [], "problem": {"detail": str(error)}}]
         queries = [
             {"file": base64.b64encode(query.read_bytes() or b"\0").decode()}
-            if isinstance(query, Path) else {"id": query} for query in batch]
+            if isinstance(query, Path) else {"id": self._id(query)} for query in batch]
         return self._json("POST", "search", json={"queries": queries}, params=params)["searches"]
 
     def _label(self, rows: list[LabelRow], command: str) -> pd.DataFrame:
@@ -251,30 +371,27 @@ class Archive:
             | dict.fromkeys(LEVELS, 0)
             for row in rows if row.kind == "path" and not row.target.is_file()]
         rows = [row for row in rows if row.labels and (row.kind != "path" or row.target.is_file())]
+        rows = [row._replace(target=self._id(row.target)) if row.kind == "id" else row
+                for row in rows]
         params = {"command": command, "verbatim": any(row.verbatim for row in rows)}
-        with _progress(len(rows), "label", "rows") as bar:
+        with progress(len(rows), "label", "rows") as bar:
             # One at a time, so that a later row wins.
-            for part in _batches(rows, CHANGES, CHANGE_BYTES, _label_bytes):
+            for part in in_batches(rows, CHANGES, CHANGE_BYTES, _label_bytes):
                 body = {"changes": [*map(_change, part)]}
                 answers = self._json("PATCH", "labels", json=body, params=params)["results"]
-                for row, answer in zip(part, answers):
-                    problem = answer.get("problem", {}).get("detail") or answer["remark"]
-                    results.append(
-                        {"target": str(row.target), "problem": problem} | answer["counts"])
+                results += [_outcome(row.target, answer) for row, answer in zip(part, answers)]
                 bar.update(len(part))
-        table = pd.DataFrame(results, columns=["target", *LEVELS, "problem"])
-        table.attrs["command_id"] = command
-        failed = table[table.problem != ""]
-        _warn("rows were not labelled", dict(zip(failed.target, failed.problem)))
-        return table
+        return _outcomes(results, command, "rows were not labelled")
 
-    def _download(self, ids: list[str], file) -> None:
+    def _download(self, ids: list[str], pseudonymised: bool, file) -> int:
         file.seek(0)
         file.truncate()
-        with self._http.client.stream("POST", "export", json={"cases": ids}) as response, \
+        request = {"json": {"cases": ids}, "params": {"pseudonymised": pseudonymised}}
+        with self._http.client.stream("POST", "export", **request) as response, \
                 tqdm(desc="export", unit="B", unit_scale=True, delay=1, disable=None) as bar:
             for piece in checked(response).iter_bytes():
                 bar.update(file.write(piece))
+        return int(response.headers.get("Left-Out-Files", 0))
 
 
 def _query(filters: dict[str, Any], **more: Any) -> dict[str, Any]:
@@ -293,58 +410,35 @@ def _items(given: Any) -> list[Any]:
     if isinstance(given, pd.DataFrame):
         # The table of an upload has rows without an id.
         return [id for id in given["id"] if id]
+    if isinstance(given, pd.Series) and "id" in given.index:
+        return [given["id"]]
     return [given] if isinstance(given, (str, os.PathLike)) else list(given)
 
 
 def _is_id(item: Any) -> bool:
-    is_hex = isinstance(item, str) and len(item) == 32 and not item.strip("0123456789abcdef")
+    is_hex = isinstance(item, str) and 12 <= len(item) <= 32 and not item.strip("0123456789abcdef")
     return is_hex and not os.path.exists(item)
-
-
-def _files(place: Place) -> list[Path]:
-    """The file, or the files in the folder without hidden ones. Follows links."""
-    top = Path(place)
-    if top.is_file():
-        return [top]
-    if not top.is_dir():
-        is_short_id = len(str(top)) >= 12 and not str(top).strip("0123456789abcdef")
-        advice = "; an id needs all 32 digits, as 'sfmedir ls --json' has them" * is_short_id
-        raise FileNotFoundError(f"there is no file or folder {top}{advice}")
-    return list(_walk(top, set()))
-
-
-def _walk(path: Path, seen: set[Path]) -> Iterator[Path]:
-    """Raises OSError for a folder that cannot be read, and for a link without a target."""
-    real = Path(os.path.realpath(path, strict=True))
-    if real in seen:
-        return
-    seen.add(real)
-    if path.is_file():
-        yield path
-    elif path.is_dir():
-        for child in sorted(path.iterdir()):
-            if not child.name.startswith("."):
-                yield from _walk(child, seen)
 
 
 def _size(query: Any) -> int:
     return query.stat().st_size if isinstance(query, Path) else 0
 
 
-def _batches(items: list[Any], count: int, limit: int, size_of: Callable) -> list[list[Any]]:
-    batches: list[list[Any]] = []
-    size = 0
-    for item in items:
-        size += size_of(item)
-        if not batches or len(batches[-1]) >= count or size > limit:
-            batches.append([])
-            size = size_of(item)
-        batches[-1].append(item)
-    return batches
-
-
 def _new_command() -> str:
     return "a" + secrets.token_hex(16)[1:]
+
+
+def _outcome(target: Any, answer: dict[str, Any]) -> dict[str, Any]:
+    problem = answer.get("problem", {}).get("detail") or answer["remark"]
+    return {"target": str(target), "problem": problem} | answer["counts"]
+
+
+def _outcomes(rows: list[dict[str, Any]], command: str, warning: str) -> pd.DataFrame:
+    table = pd.DataFrame(rows, columns=["target", *LEVELS, "problem"])
+    table.attrs["command_id"] = command
+    failed = table[table.problem != ""]
+    _warn(warning, dict(zip(failed.target, failed.problem)))
+    return table
 
 
 def _label_bytes(row: LabelRow) -> int:
@@ -354,19 +448,6 @@ def _label_bytes(row: LabelRow) -> int:
 def _change(row: LabelRow) -> dict[str, Any]:
     target = {"digest": digest(row.target)} if row.kind == "path" else {row.kind: row.target}
     return target | {"labels": row.labels} | ({"level": row.level} if row.level else {})
-
-
-def _map(work: Callable, items: list[Any], at_once: int) -> Iterator[Any]:
-    """Yields each item with its result, in order. After an error no further item starts."""
-    pool = ThreadPoolExecutor(at_once)
-    try:
-        yield from zip(items, pool.map(work, items))
-    finally:
-        pool.shutdown(cancel_futures=True)
-
-
-def _progress(total: int, name: str, unit: str) -> tqdm:
-    return tqdm(total=total, desc=name, unit=f" {unit}", delay=1, disable=None)
 
 
 def _warn(what: str, problems: dict[str, str]) -> None:

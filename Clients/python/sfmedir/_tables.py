@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import numpy as np
 import pandas as pd
 
 from sfmedir._http import Connection, Error
@@ -84,6 +85,16 @@ def case_table(cases: Iterable[dict[str, Any]], preview) -> Cases:
     table = table[first + [name for name in table.columns if name not in first]]
     table._preview = preview
     return table
+
+
+def feature_table(cases: Iterable[dict[str, Any]]) -> pd.DataFrame:
+    """A row for each key slice. A series without any gets a row with empty vectors."""
+    vectors = ["descriptor", "embedding"]
+    rows = [
+        [case["id"], case["patient_id"], one["file_id"], one.get("frame", 1),
+         *(np.frombuffer(base64.b64decode(one.get(name, "")), np.int8) for name in vectors)]
+        for case in cases for one in case.get("features", [{"file_id": case["file_id"]}])]
+    return pd.DataFrame(rows, columns=["id", "patient_id", "file_id", "frame", *vectors])
 
 
 class LabelRow(NamedTuple):
