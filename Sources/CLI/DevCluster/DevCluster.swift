@@ -244,7 +244,7 @@ package struct DevCluster: Sendable {
     }
     let others = nodes.filter { $0.role != .keyControl }
     for node in others { try makeToken(roles: [node.role], name: node.name) }
-    try makeToken(roles: Role.people, name: DevPlan.operatorNode)
+    try makeToken(roles: Role.people.subtracting([.researcher]), name: DevPlan.operatorNode)
     // After 'sfmedir restore --master' one master has a state, and the other voters join it.
     let joins = plan.nodes(.master).contains {
       Runtime.disk.exists("\(folder.state($0.name))/state.sqlite")

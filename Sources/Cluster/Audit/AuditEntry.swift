@@ -51,7 +51,8 @@ extension AuditFilter {
     }
     if person.isEmpty || person == entry.person { return true }
     guard let identity = Identity(uri: entry.person) else { return false }
-    return person == identity.name || person == "\(identity.site)/\(identity.name)"
+    return [identity.name, "\(identity.site)/\(identity.name)"].map(Identity.person(named:))
+      .contains(Identity.person(named: person))
   }
 }
 

@@ -35,7 +35,7 @@ enum AuditPolicy {
     MasterCloudMethods.checkExcluded.name,
     ImageOwnerMethods.supportTraining.name,
     ImageOwnerMethods.ownerStatus.name,
-    ImageUserMethods.masterStatus.name,
+    ImageUserMethods.siteHealth.name,
     ImageUserMethods.syncSettings.name,
     MasterCloudMethods.readRows.name,
     // The call that uses the whole id is recorded.
@@ -92,7 +92,7 @@ enum AuditPolicy {
     PacsGatewayMethods.syncDay.name: ("searched PACS", .query),
     PacsGatewayMethods.sendInstance.name: ("sent to PACS", .sent),
     WebServerMethods.makeLink.name: ("made a link", .security),
-    WebServerMethods.admitProvider.name: ("admitted provider", .security),
+    WebServerMethods.admit.name: ("admitted logins", .security),
     WebServerMethods.endLogins.name: ("ended logins", .security),
     WebServerMethods.webStatus.name: ("listed logins", .security),
     // Events of the gateway.

@@ -81,6 +81,8 @@ extension Role {
         title: "participant in campaigns", program: "sfmedir-participant", stage: 5,
         settings: [.owner])
     case .reader: RoleProfile(title: "searches and opens files", program: "sfmedir")
+    case .researcher:
+      RoleProfile(title: "searches and opens pseudonymised files", program: "sfmedir")
     case .uploader: RoleProfile(title: "stores, lists and removes files", program: "sfmedir")
     case .admin: RoleProfile(title: "maintains the daemons of one site", program: "sfmedir")
     case .operator: RoleProfile(title: "maintains slaves and masters", program: "sfmedir")

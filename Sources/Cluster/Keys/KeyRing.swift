@@ -19,6 +19,8 @@ public final class KeyRing: Sendable {
   public let codeSpaces: [String]
   /// Only masters receive them.
   public let grants: [Grant]
+  /// Whether the records of the own site open as they do at other sites.
+  public let opensOnlyPseudonymised: Bool
 
   /// - Parameters:
   ///   - keys: each has 32 bytes.
@@ -39,6 +41,17 @@ public final class KeyRing: Sendable {
     self.codeSpaces = codeSpaces
     self.grants = grants
     self.inventory = inventory
+    opensOnlyPseudonymised = false
+  }
+
+  init(pseudonymised ring: KeyRing) {
+    held = ring.held
+    versions = ring.versions
+    known = ring.known
+    codeSpaces = ring.codeSpaces
+    grants = ring.grants
+    inventory = ring.inventory
+    opensOnlyPseudonymised = true
   }
 
   convenience init(keys: [KeyID: SecretBytes], _ reply: FetchKeysReply) {

@@ -42,6 +42,7 @@ public final class KeySource: Sendable {
   private let state: Locked<State>
   private let fetch: @Sendable (KeyRing) async throws -> KeyRing
   private let clock: any Clock
+  private let opensOnlyPseudonymised: Bool
 
   /// - Parameter fetch: a function that fetches all keys of this node's role, given its present
   ///   keys.
@@ -52,6 +53,15 @@ public final class KeySource: Sendable {
     state = Locked(State(ring: ring))
     self.clock = clock
     self.fetch = fetch
+    opensOnlyPseudonymised = false
+  }
+
+  /// Shares the keys and refreshes of another source. See ``KeyRing/opensOnlyPseudonymised``.
+  public init(pseudonymised source: KeySource) {
+    state = source.state
+    clock = source.clock
+    fetch = source.fetch
+    opensOnlyPseudonymised = true
   }
 
   /// Fetches the keys of `identity` and uses this channel for every refresh.
@@ -87,7 +97,10 @@ public final class KeySource: Sendable {
   }
 
   /// The keys as of the last refresh.
-  public var ring: KeyRing { state.withLock { $0.ring } }
+  public var ring: KeyRing {
+    let ring = state.withLock { $0.ring }
+    return opensOnlyPseudonymised ? KeyRing(pseudonymised: ring) : ring
+  }
 
   /// A problem with the keys that an operator must solve; empty if there is none.
   public var alarm: String {

@@ -12,6 +12,8 @@ public struct Terms: Sendable {
     case literal = "l"
     /// Any word of a report in another language.
     case unlisted = "u"
+    /// A word of a patient's name, a Patient ID or an accession number.
+    case named = "n"
 
     func line(_ words: some Sequence<String>) -> String { Terms.line(words, prefix: rawValue) }
     func terms(_ words: some Sequence<String>) -> [String] { words.map { rawValue + $0 } }
@@ -44,6 +46,8 @@ public struct Terms: Sendable {
 public indirect enum TermQuery: Hashable, Sendable {
   /// These terms in a row.
   case phrase([String])
+  /// A term that begins with this text.
+  case prefix(String)
   /// All these phrases in one clause.
   case clause([[String]])
   case all([TermQuery])
@@ -52,6 +56,7 @@ public indirect enum TermQuery: Hashable, Sendable {
   /// Which texts of a series can have the terms of a phrase.
   public static func texts(with phrase: [String]) -> (descriptions: Bool, reports: Bool) {
     let source = phrase.first?.unicodeScalars.first.flatMap { Terms.Source(rawValue: String($0)) }
+    if source == .named { return (true, false) }
     return (source == .described || source == .literal, source != .described)
   }
 
@@ -61,6 +66,8 @@ public indirect enum TermQuery: Hashable, Sendable {
     case .phrase(let phrase):
       let part = Array(Terms.line(phrase).utf8CString)
       return { $0.runs.contains { $0.withCString { strstr($0, part) != nil } } }
+    case .prefix(let start):
+      return { ($0.runs + $0.clauses).contains { strstr($0, " " + start) != nil } }
     case .clause(let phrases):
       let parts = phrases.map { Array(Terms.line($0).utf8CString) }
       return {

@@ -33,6 +33,22 @@ public struct WordQuery {
     add(literal: text)
   }
 
+  /// Also requires the findings of a text, or else its ``Beginnings``.
+  mutating func add(find text: String, _ reader: WordReader) {
+    let findings = WordQuery(text, reader)
+    excluded += findings.excluded
+    tests += findings.tests
+    dependsOnDenials = dependsOnDenials || findings.dependsOnDenials
+    guard findings.excluded.isEmpty, !findings.required.isEmpty,
+      !text.contains(where: Self.quotationMarks.contains),
+      let beginnings = Beginnings.query(text, reader)
+    else {
+      required += findings.required
+      return
+    }
+    required.append(.any([.all(findings.required), beginnings]))
+  }
+
   /// - Parameter readings: of one text in each language.
   private mutating func read(_ readings: [Passage]) {
     let passage = readings[0]

@@ -37,13 +37,22 @@ public final class WordReader {
     }
   }
 
-  public func query(_ text: String) -> WordQuery { WordQuery(text, self) }
+  /// - Parameter find: further words, which may also be names or beginnings.
+  public func query(_ text: String, find: String = "") -> WordQuery {
+    var query = WordQuery(text, self)
+    if !find.isEmpty { query.add(find: find, self) }
+    return query
+  }
 
   /// - Parameters:
   ///   - descriptions: first that of the examination, then the values of labels.
   ///   - hasReport: the series has a report besides these.
-  public func terms(descriptions: [String], reports: [String], hasReport: Bool = false) -> Terms {
+  ///   - names: the patient's name and id, and the accession number.
+  public func terms(
+    descriptions: [String], reports: [String], hasReport: Bool = false, names: String = ""
+  ) -> Terms {
     var terms = Terms()
+    if !names.isEmpty { terms.runs = [Terms.Source.named.line(Word.all(in: names).map(\.text))] }
     if recentReports.count + recentDescriptions.count > Self.maximumRecent { forgetTexts() }
     for text in reports {
       let own =

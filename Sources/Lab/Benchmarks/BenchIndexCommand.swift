@@ -22,7 +22,8 @@ struct BenchIndexCommand: ToolCommand {
         sfmedir-lab bench index --dir index --json
 
       JSON: one line {"type":"index"} with fill_seconds, or with series, start_seconds, \
-      memory_mib, checkpoint_seconds, purge_seconds, and for file and stored the figures \
+      memory_mib, checkpoint_seconds, purge_seconds, page_ms, counts_ms, name_ms, initials_ms, \
+      patient_id_ms, and for file and stored the figures \
       _ms, _exact_ms, _ratio and _recall.
       """)
 
@@ -68,6 +69,7 @@ struct BenchIndexCommand: ToolCommand {
       try folder.sweep()
     }
     report.add("memory_mib", BenchCatalogueCommand.residentMiB(), "memory", digits: 0, "MiB")
+    try await list(index, &report)
     var all = DescriptorSet()
     for number in 1...UInt32(count) {
       for object in try await index.objects(ofSeries: number) {
@@ -94,6 +96,30 @@ struct BenchIndexCommand: ToolCommand {
       _ = try await index.apply(ObjectChanges(changes: changes), keys: archive.keys)
     }
     try await index.save(at: ObjectChanges(), keys: archive.keys)
+  }
+
+  /// Times what the page's library asks for.
+  private func list(_ index: CatalogueIndex, _ report: inout BenchReport) async throws {
+    let name = SyntheticArchive.name(ofPatient: 300)
+    let texts: [(String, Substring)] = [
+      ("page", ""), ("counts", ""), ("name", name.prefix(5)), ("initials", name.prefix(2)),
+      ("patient_id", "P00003"),
+    ]
+    for (figure, text) in texts {
+      let condition = try Condition(
+        SeriesFilter(consented: true, searchable: true, find: String(text)))
+      var times: [Double] = []
+      for _ in 0..<5 {
+        let start = ContinuousClock.now
+        if figure == "counts" {
+          _ = try await index.counts(meeting: condition)
+        } else if try await index.series(meeting: condition, limit: 61).isEmpty {
+          throw ValidationError("'\(text)' finds no series.")
+        }
+        times.append((.now - start) / .milliseconds(1))
+      }
+      report.add("\(figure)_ms", times.sorted()[2], "library: \(figure)", "ms")
+    }
   }
 
   /// Runs both searches in turn, without a filter and with the guard.

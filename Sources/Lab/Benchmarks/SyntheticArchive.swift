@@ -99,12 +99,21 @@ struct SyntheticArchive {
     return Self.change(of: record)
   }
 
-  /// Masters do not send a site the parts for other sites.
+  /// The index does not read the parts for other sites.
   private static func change(of record: ObjectRecord) -> ObjectChange {
     var record = record
     record.sharedSummary = []
     for index in record.rows.indices { record.rows[index].shared = [] }
     return ObjectChange(objectID: record.objectID, record: record)
+  }
+
+  /// One of 8,000 family names, and one of 400 given names.
+  static func name(ofPatient number: Int) -> String {
+    let syllables = "ma le schmi ber ko an ri wa tho mu ne sa fi da ha go li pe tu jo".split(
+      separator: " ")
+    var random = SplitMix64(seed: UInt64(number))
+    return [3, 2].map { (0..<$0).map { _ in syllables[Int(random.next() % 20)] }.joined() }.joined(
+      separator: "^")
   }
 
   private static func newKey() -> SecretBytes {
@@ -177,7 +186,8 @@ struct SyntheticArchive {
     let plane = ["CT", "MR"].contains(modality) ? ["axial", "axial", "coronal", "sagittal"] : nil
     let root = "1.2.826.0.1.3680043.8.498.1234567890123456789.\(study)"
     let dicom = DicomAttributes(
-      patientID: "P" + String(10_000_000 + study / 3).dropFirst(), patientName: "NAME^\(study / 3)",
+      patientID: "P" + String(10_000_000 + study / 3).dropFirst(),
+      patientName: Self.name(ofPatient: study / 3),
       accession: "A\(study)", studyUid: root, seriesUid: "\(root).\(series % 4)",
       instanceUid: "\(root).\(series % 4).\(file)", classUid: "1.2.840.10008.5.1.4.1.1.2",
       transferSyntax: "1.2.840.10008.1.2.1", modality: modality, bodyPart: part,

@@ -489,7 +489,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__recoded_object__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__recoded_object__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__frame_display__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_display__field_descriptors[12] =
 {
   {
     "slope",
@@ -599,22 +599,61 @@ static const ProtobufCFieldDescriptor sfmedir__v1__frame_display__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "width_micrometres",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, width_micrometres),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "height_micrometres",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, height_micrometres),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_magnified",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, is_magnified),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__frame_display__field_indices_by_name[] = {
   7,   /* field[7] = down */
   8,   /* field[8] = frame_microseconds */
+  10,   /* field[10] = height_micrometres */
   5,   /* field[5] = hounsfield */
   1,   /* field[1] = intercept */
   4,   /* field[4] = inverted */
+  11,   /* field[11] = is_magnified */
   6,   /* field[6] = right */
   0,   /* field[0] = slope */
+  9,   /* field[9] = width_micrometres */
   2,   /* field[2] = window_center */
   3,   /* field[3] = window_width */
 };
 static const ProtobufCIntRange sfmedir__v1__frame_display__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor =
 {
@@ -624,7 +663,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor =
   "Sfmedir__V1__FrameDisplay",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FrameDisplay),
-  9,
+  12,
   sfmedir__v1__frame_display__field_descriptors,
   sfmedir__v1__frame_display__field_indices_by_name,
   1,  sfmedir__v1__frame_display__number_ranges,

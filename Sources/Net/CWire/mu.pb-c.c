@@ -31,6 +31,12 @@ void   sfmedir__v1__filter_counts__init
   static const Sfmedir__V1__FilterCounts init_value = SFMEDIR__V1__FILTER_COUNTS__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__slice_features__init
+                     (Sfmedir__V1__SliceFeatures         *message)
+{
+  static const Sfmedir__V1__SliceFeatures init_value = SFMEDIR__V1__SLICE_FEATURES__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__series_entry__init
                      (Sfmedir__V1__SeriesEntry         *message)
 {
@@ -187,6 +193,12 @@ void   sfmedir__v1__site_settings__init
   static const Sfmedir__V1__SiteSettings init_value = SFMEDIR__V1__SITE_SETTINGS__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__site_health_reply__init
+                     (Sfmedir__V1__SiteHealthReply         *message)
+{
+  static const Sfmedir__V1__SiteHealthReply init_value = SFMEDIR__V1__SITE_HEALTH_REPLY__INIT;
+  *message = init_value;
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__age_range__field_descriptors[2] =
 {
   {
@@ -238,7 +250,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__age_range__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[18] =
 {
   {
     "modalities",
@@ -444,12 +456,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "find",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesFilter, find),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   9,   /* field[9] = ages */
   2,   /* field[2] = body_parts */
   5,   /* field[5] = collections */
   13,   /* field[13] = consented */
+  17,   /* field[17] = find */
   15,   /* field[15] = fragments */
   16,   /* field[16] = ids */
   8,   /* field[8] = labels */
@@ -467,7 +492,7 @@ static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 17 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
 {
@@ -477,7 +502,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
   "Sfmedir__V1__SeriesFilter",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesFilter),
-  17,
+  18,
   sfmedir__v1__series_filter__field_descriptors,
   sfmedir__v1__series_filter__field_indices_by_name,
   1,  sfmedir__v1__series_filter__number_ranges,
@@ -612,7 +637,84 @@ const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__filter_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slice_features__field_descriptors[4] =
+{
+  {
+    "file_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SliceFeatures, file_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_number",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SliceFeatures, frame_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "descriptor_values",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SliceFeatures, descriptor_values),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "embedding",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SliceFeatures, embedding),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__slice_features__field_indices_by_name[] = {
+  2,   /* field[2] = descriptor_values */
+  3,   /* field[3] = embedding */
+  0,   /* field[0] = file_id */
+  1,   /* field[1] = frame_number */
+};
+static const ProtobufCIntRange sfmedir__v1__slice_features__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SliceFeatures",
+  "SliceFeatures",
+  "Sfmedir__V1__SliceFeatures",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SliceFeatures),
+  4,
+  sfmedir__v1__slice_features__field_descriptors,
+  sfmedir__v1__slice_features__field_indices_by_name,
+  1,  sfmedir__v1__slice_features__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__slice_features__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[9] =
 {
   {
     "central",
@@ -710,12 +812,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "features",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SeriesEntry, n_features),
+    offsetof(Sfmedir__V1__SeriesEntry, features),
+    &sfmedir__v1__slice_features__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
   0,   /* field[0] = central */
   6,   /* field[6] = clauses */
   5,   /* field[5] = collections */
+  8,   /* field[8] = features */
   1,   /* field[1] = files */
   4,   /* field[4] = labels */
   7,   /* field[7] = searched_literally */
@@ -724,7 +839,7 @@ static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -734,14 +849,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  8,
+  9,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
   1,  sfmedir__v1__series_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[10] =
 {
   {
     "filter",
@@ -839,6 +954,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_features",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_features),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pseudonymised",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, pseudonymised),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
   4,   /* field[4] = after */
@@ -846,14 +985,16 @@ static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] 
   6,   /* field[6] = ids */
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
+  9,   /* field[9] = pseudonymised */
   7,   /* field[7] = recent */
   5,   /* field[5] = with_counts */
+  8,   /* field[8] = with_features */
   2,   /* field[2] = with_files */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -863,7 +1004,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  8,
+  10,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
   1,  sfmedir__v1__list_series_request__number_ranges,
@@ -1967,7 +2108,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descriptors[6] =
 {
   {
     "file_id",
@@ -2029,18 +2170,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_file_request__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "pseudonymised",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFileRequest, pseudonymised),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_file_request__field_indices_by_name[] = {
   0,   /* field[0] = file_id */
   2,   /* field[2] = further_ids */
   1,   /* field[1] = maximum_age_milliseconds */
+  5,   /* field[5] = pseudonymised */
   4,   /* field[4] = recent */
   3,   /* field[3] = uncompressed */
 };
 static const ProtobufCIntRange sfmedir__v1__get_file_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
 {
@@ -2050,7 +2204,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_file_request__descriptor =
   "Sfmedir__V1__GetFileRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFileRequest),
-  5,
+  6,
   sfmedir__v1__get_file_request__field_descriptors,
   sfmedir__v1__get_file_request__field_indices_by_name,
   1,  sfmedir__v1__get_file_request__number_ranges,
@@ -3173,6 +3327,70 @@ const ProtobufCMessageDescriptor sfmedir__v1__site_settings__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__site_settings__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__site_health_reply__field_descriptors[3] =
+{
+  {
+    "cluster",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SiteHealthReply, cluster),
+    &sfmedir__v1__cluster_status_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "user",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SiteHealthReply, user),
+    &sfmedir__v1__node_status_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "daemons",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SiteHealthReply, daemons),
+    &sfmedir__v1__progress_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__site_health_reply__field_indices_by_name[] = {
+  0,   /* field[0] = cluster */
+  2,   /* field[2] = daemons */
+  1,   /* field[1] = user */
+};
+static const ProtobufCIntRange sfmedir__v1__site_health_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__site_health_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SiteHealthReply",
+  "SiteHealthReply",
+  "Sfmedir__V1__SiteHealthReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SiteHealthReply),
+  3,
+  sfmedir__v1__site_health_reply__field_descriptors,
+  sfmedir__v1__site_health_reply__field_indices_by_name,
+  1,  sfmedir__v1__site_health_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__site_health_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCEnumValue sfmedir__v1__likeness__enum_values_by_number[5] =
 {
   { "LIKENESS_UNSPECIFIED", "SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED", 0 },
@@ -3221,7 +3439,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "GetPixels", &sfmedir__v1__get_pixels_request__descriptor, &sfmedir__v1__pixels_header__descriptor },
   { "ListSeries", &sfmedir__v1__list_series_request__descriptor, &sfmedir__v1__list_series_reply__descriptor },
   { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
-  { "MasterStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__cluster_status_reply__descriptor },
+  { "SiteHealth", &sfmedir__v1__empty__descriptor, &sfmedir__v1__site_health_reply__descriptor },
   { "UserStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
@@ -3234,9 +3452,9 @@ const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
   9,        /* GetPixels */
   1,        /* KeepQuery */
   10,        /* ListSeries */
-  12,        /* MasterStatus */
   6,        /* QueryImages */
   5,        /* Similar */
+  12,        /* SiteHealth */
   0,        /* SyncSettings */
   13         /* UserStatus */
 };

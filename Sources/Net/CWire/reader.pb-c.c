@@ -43,7 +43,7 @@ void   sfmedir__v1__unpack_event__init
   static const Sfmedir__V1__UnpackEvent init_value = SFMEDIR__V1__UNPACK_EVENT__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[11] =
 {
   {
     "choice",
@@ -165,9 +165,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "digest_key",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, digest_key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
+  10,   /* field[10] = digest_key */
   5,   /* field[5] = encoder */
   4,   /* field[4] = encoder_side */
   8,   /* field[8] = encodes_as_shown */
@@ -181,7 +194,7 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -191,7 +204,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  10,
+  11,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
   1,  sfmedir__v1__reader_request__number_ranges,

@@ -25,6 +25,18 @@ void   sfmedir__v1__identity_provider__init
   static const Sfmedir__V1__IdentityProvider init_value = SFMEDIR__V1__IDENTITY_PROVIDER__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__service_account__init
+                     (Sfmedir__V1__ServiceAccount         *message)
+{
+  static const Sfmedir__V1__ServiceAccount init_value = SFMEDIR__V1__SERVICE_ACCOUNT__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__admit_request__init
+                     (Sfmedir__V1__AdmitRequest         *message)
+{
+  static const Sfmedir__V1__AdmitRequest init_value = SFMEDIR__V1__ADMIT_REQUEST__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__web_login__init
                      (Sfmedir__V1__WebLogin         *message)
 {
@@ -150,7 +162,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__login_link__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__login_link__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__identity_provider__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__identity_provider__field_descriptors[8] =
 {
   {
     "issuer",
@@ -236,12 +248,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__identity_provider__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "researchers",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__IdentityProvider, n_researchers),
+    offsetof(Sfmedir__V1__IdentityProvider, researchers),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__identity_provider__field_indices_by_name[] = {
   1,   /* field[1] = client_id */
   2,   /* field[2] = client_secret */
   0,   /* field[0] = issuer */
   5,   /* field[5] = readers */
+  7,   /* field[7] = researchers */
   4,   /* field[4] = roles_claim */
   3,   /* field[3] = scopes */
   6,   /* field[6] = uploaders */
@@ -249,7 +274,7 @@ static const unsigned sfmedir__v1__identity_provider__field_indices_by_name[] = 
 static const ProtobufCIntRange sfmedir__v1__identity_provider__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__identity_provider__descriptor =
 {
@@ -259,14 +284,129 @@ const ProtobufCMessageDescriptor sfmedir__v1__identity_provider__descriptor =
   "Sfmedir__V1__IdentityProvider",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__IdentityProvider),
-  7,
+  8,
   sfmedir__v1__identity_provider__field_descriptors,
   sfmedir__v1__identity_provider__field_indices_by_name,
   1,  sfmedir__v1__identity_provider__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__identity_provider__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__service_account__field_descriptors[3] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ServiceAccount, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "roles",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ServiceAccount, n_roles),
+    offsetof(Sfmedir__V1__ServiceAccount, roles),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "days",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ServiceAccount, days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__service_account__field_indices_by_name[] = {
+  2,   /* field[2] = days */
+  0,   /* field[0] = name */
+  1,   /* field[1] = roles */
+};
+static const ProtobufCIntRange sfmedir__v1__service_account__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__service_account__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ServiceAccount",
+  "ServiceAccount",
+  "Sfmedir__V1__ServiceAccount",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ServiceAccount),
+  3,
+  sfmedir__v1__service_account__field_descriptors,
+  sfmedir__v1__service_account__field_indices_by_name,
+  1,  sfmedir__v1__service_account__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__service_account__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__admit_request__field_descriptors[2] =
+{
+  {
+    "provider",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__AdmitRequest, subject_case),
+    offsetof(Sfmedir__V1__AdmitRequest, provider),
+    &sfmedir__v1__identity_provider__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "account",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__AdmitRequest, subject_case),
+    offsetof(Sfmedir__V1__AdmitRequest, account),
+    &sfmedir__v1__service_account__descriptor,
+    NULL,
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__admit_request__field_indices_by_name[] = {
+  1,   /* field[1] = account */
+  0,   /* field[0] = provider */
+};
+static const ProtobufCIntRange sfmedir__v1__admit_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__admit_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AdmitRequest",
+  "AdmitRequest",
+  "Sfmedir__V1__AdmitRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AdmitRequest),
+  2,
+  sfmedir__v1__admit_request__field_descriptors,
+  sfmedir__v1__admit_request__field_indices_by_name,
+  1,  sfmedir__v1__admit_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__admit_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[11] =
 {
   {
     "kind",
@@ -388,11 +528,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_service",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WebLogin, is_service),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
   5,   /* field[5] = created_at */
   1,   /* field[1] = digest */
   7,   /* field[7] = ends_at */
+  10,   /* field[10] = is_service */
   8,   /* field[8] = key_digest */
   0,   /* field[0] = kind */
   4,   /* field[4] = name */
@@ -404,7 +557,7 @@ static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__web_login__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
 {
@@ -414,7 +567,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
   "Sfmedir__V1__WebLogin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WebLogin),
-  10,
+  11,
   sfmedir__v1__web_login__field_descriptors,
   sfmedir__v1__web_login__field_indices_by_name,
   1,  sfmedir__v1__web_login__number_ranges,
@@ -562,7 +715,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__person_logins__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__person_logins__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__web_status_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__web_status_reply__field_descriptors[4] =
 {
   {
     "url",
@@ -600,16 +753,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__web_status_reply__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "token",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WebStatusReply, token),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__web_status_reply__field_indices_by_name[] = {
   2,   /* field[2] = people */
   1,   /* field[1] = provider */
+  3,   /* field[3] = token */
   0,   /* field[0] = url */
 };
 static const ProtobufCIntRange sfmedir__v1__web_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__web_status_reply__descriptor =
 {
@@ -619,7 +785,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__web_status_reply__descriptor =
   "Sfmedir__V1__WebStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WebStatusReply),
-  3,
+  4,
   sfmedir__v1__web_status_reply__field_descriptors,
   sfmedir__v1__web_status_reply__field_indices_by_name,
   1,  sfmedir__v1__web_status_reply__number_ranges,
@@ -715,19 +881,21 @@ const ProtobufCMessageDescriptor sfmedir__v1__end_logins_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__end_logins_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__login_kind__enum_values_by_number[5] =
+static const ProtobufCEnumValue sfmedir__v1__login_kind__enum_values_by_number[6] =
 {
   { "LOGIN_KIND_UNSPECIFIED", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED", 0 },
   { "LOGIN_KIND_LINK", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LINK", 1 },
   { "LOGIN_KIND_SESSION", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_SESSION", 2 },
   { "LOGIN_KIND_TOKEN", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_TOKEN", 3 },
   { "LOGIN_KIND_REVOCATION", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_REVOCATION", 4 },
+  { "LOGIN_KIND_LAST_LOGIN", "SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LAST_LOGIN", 5 },
 };
 static const ProtobufCIntRange sfmedir__v1__login_kind__value_ranges[] = {
-{0, 0},{0, 5}
+{0, 0},{0, 6}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__login_kind__enum_values_by_name[5] =
+static const ProtobufCEnumValueIndex sfmedir__v1__login_kind__enum_values_by_name[6] =
 {
+  { "LOGIN_KIND_LAST_LOGIN", 5 },
   { "LOGIN_KIND_LINK", 1 },
   { "LOGIN_KIND_REVOCATION", 4 },
   { "LOGIN_KIND_SESSION", 2 },
@@ -741,9 +909,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__login_kind__descriptor =
   "LoginKind",
   "Sfmedir__V1__LoginKind",
   "sfmedir.v1",
-  5,
+  6,
   sfmedir__v1__login_kind__enum_values_by_number,
-  5,
+  6,
   sfmedir__v1__login_kind__enum_values_by_name,
   1,
   sfmedir__v1__login_kind__value_ranges,
@@ -752,12 +920,12 @@ const ProtobufCEnumDescriptor sfmedir__v1__login_kind__descriptor =
 static const ProtobufCMethodDescriptor sfmedir__v1__web_server__method_descriptors[4] =
 {
   { "MakeLink", &sfmedir__v1__make_link_request__descriptor, &sfmedir__v1__login_link__descriptor },
-  { "AdmitProvider", &sfmedir__v1__identity_provider__descriptor, &sfmedir__v1__web_status_reply__descriptor },
+  { "Admit", &sfmedir__v1__admit_request__descriptor, &sfmedir__v1__web_status_reply__descriptor },
   { "EndLogins", &sfmedir__v1__end_logins_request__descriptor, &sfmedir__v1__end_logins_reply__descriptor },
   { "WebStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__web_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__web_server__method_indices_by_name[] = {
-  1,        /* AdmitProvider */
+  1,        /* Admit */
   2,        /* EndLogins */
   0,        /* MakeLink */
   3         /* WebStatus */

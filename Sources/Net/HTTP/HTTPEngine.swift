@@ -1,5 +1,6 @@
 import Base
 import CMicroHTTPD
+import Transport
 
 /// One daemon of libmicrohttpd, and its callbacks. They run on the thread of their connection.
 final class HTTPEngine: @unchecked Sendable {
@@ -89,6 +90,7 @@ final class HTTPEngine: @unchecked Sendable {
     guard connections.began(exchange, on: socket) else { return .NO }
     slot = Unmanaged.passRetained(exchange).toOpaque()
     var request = requestLine
+    request.peer = peerHost(of: socket)
     request.query = pairs(.GET_ARGUMENT_KIND, of: connection)
     for (name, value) in pairs(.HEADER_KIND, of: connection) {
       request.fields.merge([name.lowercased(): value]) { "\($0),\($1)" }

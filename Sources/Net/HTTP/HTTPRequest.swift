@@ -10,6 +10,8 @@ package struct HTTPRequest: Sendable {
   /// Names are in lower case. The values of a repeated field are joined by commas.
   package var fields: [String: String]
   package var body: HTTPBody
+  /// The IP address of the other end of the connection.
+  package var peer = ""
 
   package init(
     method: String, path: String, query: [(name: String, value: String)] = [],

@@ -17,6 +17,8 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case participant
   /// A person who searches and opens images.
   case reader
+  /// A person who searches and opens only pseudonymised images.
+  case researcher
   /// A person who stores, lists and removes the images of their site.
   case uploader
   /// A person who maintains the daemons of their site, and accepts its models and campaigns.
@@ -28,7 +30,9 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   /// A person who reads the audit journals.
   case auditor
 
-  public static let people: Set<Role> = [.reader, .uploader, .admin, .operator, .officer, .auditor]
+  public static let people: Set<Role> = [
+    .reader, .researcher, .uploader, .admin, .operator, .officer, .auditor,
+  ]
 
   public var isPerson: Bool { Self.people.contains(self) }
   /// Whether the role works for one site, and not for the whole cluster.
@@ -55,7 +59,7 @@ public enum Delegation {
   /// The roles of the people for whom a daemon may stand in. A server treats such a call as the
   /// person's own.
   public static func rolesStoodIn(by role: Role) -> Set<Role> {
-    role == .web ? [.reader, .uploader] : []
+    role == .web ? [.reader, .researcher, .uploader] : []
   }
 
   /// Whether the calls that serve this method name its caller. Masters call slaves, which must

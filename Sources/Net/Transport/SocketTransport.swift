@@ -340,3 +340,9 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     return TransportError(.certificateRevoked, "the peer's key was revoked")
   }
 }
+
+/// The IP address of a socket's peer, without its port.
+package func peerHost(of descriptor: Int32) -> String {
+  let name = SocketTransport.peerName(descriptor)
+  return name[..<(name.lastIndex(of: ":") ?? name.endIndex)].filter { $0 != "[" && $0 != "]" }
+}

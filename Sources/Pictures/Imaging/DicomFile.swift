@@ -34,20 +34,23 @@ struct DicomFile: FrameSource {
     try rendering.frame(index, samples.decode(isExcerpt ? 0 : index))
   }
 
-  /// Decodes all frames once, and returns their digest.
-  func read(_ wanted: Set<Int>, each: (Int, Frame) -> Void) throws(ImageError) -> [UInt8] {
+  /// Decodes all frames once, and returns their digest: the SHA-256 of their GMAC, which is much
+  /// faster than SHA-256 alone. Without the key nobody can make two pictures collide.
+  func read(_ wanted: Set<Int>, key: [UInt8] = [], each: (Int, Frame) -> Void) throws(ImageError)
+    -> [UInt8]
+  {
     let stored = samples.stored
     let shape = [
       stored.rows, stored.columns, stored.samplesPerPixel, samples.format.bytes,
       samples.isSigned ? 1 : 0,
     ]
-    var hasher = SHA256Hasher()
+    let hasher = GMAC(key: sha256(key), nonce: Array(repeating: 0, count: AES256GCM.nonceBytes))
     shape.map { UInt32($0).littleEndian }.withUnsafeBytes { hasher.update($0) }
     for index in 0..<frameCount {
       let decoded = try samples.decode(index)
-      hasher.update(decoded.bytes)
+      decoded.bytes.withUnsafeBytes(hasher.update)
       if wanted.contains(index) { each(index, try rendering.frame(index, decoded)) }
     }
-    return hasher.finalize()
+    return sha256(hasher.finalize())
   }
 }

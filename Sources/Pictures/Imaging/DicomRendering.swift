@@ -210,7 +210,25 @@ private struct FrameAttributes {
         FrameNotes.letters(cosines[..<3]), FrameNotes.letters(cosines[3...])
       )
     }
+    addPixelSize(to: &notes)
     return notes
+  }
+
+  private func addPixelSize(to notes: inout FrameNotes) {
+    let sizes = Self.spacings.prefix(3).map { holder(of: $0).numbers($0) }
+    guard let stated = sizes.firstIndex(where: { $0.count == 2 && $0[0] > 0 && $0[1] > 0 }) else {
+      return
+    }
+    let object = sets[sets.count - 1]
+    // A screen shot may keep the spacing of the picture that it shows at another scale.
+    if stated == 0, DicomUID.storageFamily(of: object.string(.classUID) ?? "") == 7 { return }
+    notes.pixelHeightMillimetres = sizes[stated][0]
+    notes.pixelWidthMillimetres = sizes[stated][1]
+    let isProjection = ["CR", "DX", "MG", "XA", "RF", "IO", "PX", "RG"].contains(
+      object.string(.modality) ?? "")
+    let calibration = DicomTag(0x0028, 0x0A02, .cs)
+    notes.isMagnified =
+      stated > 0 || isProjection && holder(of: calibration).string(calibration) == nil
   }
 
   var pixelShape: Double {

@@ -79,10 +79,13 @@ public struct PictureFile: Sendable {
   ///
   /// - Returns: for DICOM, the SHA-256 of the size and the stored samples of all frames. It is the
   ///   same in all lossless transfer syntaxes. Nil for other formats.
-  public func read(frames wanted: [Int], each: (Int, Frame) -> Void) throws(ImageError) -> [UInt8]?
+  public func read(frames wanted: [Int], digestKey: [UInt8] = [], each: (Int, Frame) -> Void)
+    throws(ImageError) -> [UInt8]?
   {
     for index in wanted where !(0..<frameCount).contains(index) { throw .noSuchFrame(index) }
-    if let dicom = source as? DicomFile { return try dicom.read(Set(wanted), each: each) }
+    if let dicom = source as? DicomFile {
+      return try dicom.read(Set(wanted), key: digestKey, each: each)
+    }
     for index in Set(wanted).sorted() { each(index, try source.frame(index)) }
     return nil
   }

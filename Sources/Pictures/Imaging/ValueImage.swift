@@ -26,6 +26,11 @@ public struct FrameNotes: Sendable, Equatable {
   public internal(set) var down = ""
   /// The time between the frames of a film; 0 if it is not known.
   public internal(set) var frameMilliseconds = 0.0
+  /// The size of a stored pixel; 0 if it is not known.
+  public internal(set) var pixelWidthMillimetres = 0.0
+  public internal(set) var pixelHeightMillimetres = 0.0
+  /// Whether that size is one of a projection without a calibration (PS3.3 10.7.1).
+  public internal(set) var isMagnified = false
 
   /// - Parameter cosines: of one direction with the patient's x, y and z axes.
   static func letters(_ cosines: ArraySlice<Double>) -> String {

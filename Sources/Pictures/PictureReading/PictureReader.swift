@@ -122,7 +122,7 @@ private struct Answer {
       }
     if request.choice == .indexed {
       do {
-        let digest = try file.read(frames: wanted) { add($1, at: $0) }
+        let digest = try file.read(frames: wanted, digestKey: request.digestKey) { add($1, at: $0) }
         reply.pixelDigest = digest ?? []
       } catch { recordFailure(error) }
       // The frames behind a damaged one may be intact.
@@ -161,7 +161,7 @@ private struct Answer {
       let shown = (values?.image ?? decoded.shown).limited(to: Int(request.previewSide))
       reply.preview = ReaderPreview(
         width: UInt32(shown.width), height: UInt32(shown.height), isColour: shown.channels > 1,
-        isDeep: shown.bitsPerSample > 8, display: FrameDisplay(values, decoded.notes))
+        isDeep: shown.bitsPerSample > 8, display: FrameDisplay(values, of: decoded))
       preview = shown.samples.withUnsafeBytes { Array($0) }
     }
     reply.frames.append(frame)
@@ -176,10 +176,17 @@ private struct Answer {
 }
 
 extension FrameDisplay {
-  fileprivate init(_ values: ValueImage?, _ notes: FrameNotes) {
+  fileprivate init(_ values: ValueImage?, of frame: Frame) {
+    let notes = frame.notes
     self.init(
       right: notes.right, down: notes.down,
       frameMicroseconds: UInt32(exactly: (1000 * notes.frameMilliseconds).rounded()) ?? 0)
+    func micrometres(_ pixel: Double, _ count: Int) -> UInt32 {
+      UInt32(exactly: (1000 * pixel * Double(count)).rounded()) ?? 0
+    }
+    widthMicrometres = micrometres(notes.pixelWidthMillimetres, frame.storedWidth)
+    heightMicrometres = micrometres(notes.pixelHeightMillimetres, frame.storedHeight)
+    isMagnified = notes.isMagnified
     guard let values else { return }
     (slope, intercept) = (values.slope.bitPattern, values.intercept.bitPattern)
     (windowCenter, windowWidth) = (values.window.center.bitPattern, values.window.width.bitPattern)

@@ -63,4 +63,11 @@ public struct ReadJob: Sendable {
     return maximumFrames * encoderInputBytes + 6 * Int(request.previewSide)
       * Int(request.previewSide)
   }
+
+  /// The same job, with the site's key for the pixel digest.
+  public func keyed(by key: [UInt8]) -> ReadJob {
+    var job = self
+    job.request.digestKey = key
+    return job
+  }
 }

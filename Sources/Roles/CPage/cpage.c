@@ -59,6 +59,24 @@ static const struct {
     {"drop.js", (const unsigned char[]){
 #embed "../WebServer/Page/drop.js" suffix(, 0)
     }},
+    {"studies.js", (const unsigned char[]){
+#embed "../WebServer/Page/studies.js" suffix(, 0)
+    }},
+    {"selection.js", (const unsigned char[]){
+#embed "../WebServer/Page/selection.js" suffix(, 0)
+    }},
+    {"health.js", (const unsigned char[]){
+#embed "../WebServer/Page/health.js" suffix(, 0)
+    }},
+    {"linking.js", (const unsigned char[]){
+#embed "../WebServer/Page/linking.js" suffix(, 0)
+    }},
+    {"changes.js", (const unsigned char[]){
+#embed "../WebServer/Page/changes.js" suffix(, 0)
+    }},
+    {"ruler.js", (const unsigned char[]){
+#embed "../WebServer/Page/ruler.js" suffix(, 0)
+    }},
     {"tokens.js", (const unsigned char[]){
 #embed "../WebServer/Page/tokens.js" suffix(, 0)
     }},

@@ -145,7 +145,9 @@ package actor CatalogueIndex {
     var labels: [UInt16: [Label]] = [:]
     if let opened, var entry = try insert(opened, digest: digest ?? 0, labels: &labels) {
       // A damaged record must neither raise the known versions nor make the index forget them.
-      if entry.flags.contains(.unopened) { entry.versions = binding ?? [] }
+      if entry.flags.contains(.unopened) || entry.versions.isEmpty {
+        entry.versions = binding ?? []
+      }
       entry.add(to: &progress.counts, 1)
       try engine.insert(entry, of: id)
     }
@@ -156,6 +158,12 @@ package actor CatalogueIndex {
   private func insert(_ opened: OpenedRecord, digest: Int64, labels: inout [UInt16: [Label]]) throws
     -> RecordEntry?
   {
+    if let files = opened.leftOutFiles {
+      // The count shows that the index is complete, and the versions reveal a replay.
+      return RecordEntry(
+        digest: 0, listing: progress.listing, files: files, flags: .withoutPictures,
+        versions: opened.view.flatMap { $0.flaw == nil ? $0.versions.encoded() : nil } ?? [])
+    }
     let object = opened.object
     var entry = RecordEntry(
       digest: digest, listing: progress.listing, files: object.layout.visibleCount)

@@ -15,9 +15,9 @@ package struct CatalogueObject: Sendable {
   /// The labels of patient and study that a narrower level overrides.
   private(set) var overridden: [Label] = []
 
-  init(_ view: CaseView) {
+  init(_ view: CaseView, isOwn: Bool) {
     id = view.id
-    isOwn = !view.rows.isEmpty
+    self.isOwn = isOwn
     layout = ObjectLayout(view.record, view.summary, hidden: view.hidden)
     common = view.summarisedEntry(of: ObjectFile())
     let applying = common.metadata?.labels ?? []
@@ -145,11 +145,11 @@ struct ObjectLayout: Sendable {
     guard let summary = try? ObjectSummary(decoding: places),
       let record = try? ObjectRecord(decoding: files)
     else { return nil }
-    self.summary = summary
+    self.summary = RunLengths.unpacked(summary)
     self.files = record.files
   }
 
-  var encodedPlaces: [UInt8] { summary.encoded() }
+  var encodedPlaces: [UInt8] { RunLengths.packed(summary).encoded() }
   var encodedFiles: [UInt8] { ObjectRecord(files: files).encoded() }
 
   var instanceNumbers: [UInt32] { summary.instanceNumbers }

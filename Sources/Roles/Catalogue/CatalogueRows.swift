@@ -60,7 +60,8 @@ struct SeriesTerms {
   var facets: Set = [Facet(.consented)]
   /// A line that describes the examination, and then the values of labels.
   private(set) var texts: [String]
-  /// What a viewer's search with wildcards can name, in lower case.
+  /// What a viewer's search with wildcards can name, in lower case. The first line is
+  /// ``SeriesTexts/names``.
   let names: String
   private(set) var collections: Set<String> = []
   /// The labels that apply to some file, each pair once. Only these match filters.
@@ -72,12 +73,18 @@ struct SeriesTerms {
 
   private static let maximumLabelBytes = 64 << 10
 
-  init(_ central: FileEntry) {
+  init(_ central: FileEntry, isOwn: Bool) {
     let metadata = central.metadata ?? FileMetadata()
-    let names = metadata.dicom.map {
-      [$0.patientName, $0.patientID, $0.accession, $0.studyDescription, $0.seriesDescription]
-    }
-    self.names = names?.joined(separator: "\n").lowercased() ?? ""
+    let dicom = metadata.dicom ?? DicomAttributes()
+    let identifying = [
+      isOwn ? dicom.patientName : "", dicom.patientID, metadata.labels[Label.patient] ?? "",
+      dicom.accession,
+    ]
+    let lines = [
+      identifying.joined(separator: "\t"), isOwn ? "" : dicom.patientName, dicom.studyDescription,
+      dicom.seriesDescription,
+    ]
+    names = lines.joined(separator: "\n").lowercased()
     let title =
       metadata.dicom.map {
         [$0.modality, $0.plane, $0.bodyPart, $0.studyDescription, $0.seriesDescription]

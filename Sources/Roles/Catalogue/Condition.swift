@@ -12,6 +12,8 @@ package struct Condition: Sendable {
   private(set) var groups: [[Facet]] = []
   /// For a ``WordQuery``. Invariant: it is empty, or has a word.
   private(set) var text = ""
+  /// Further words, which may be names or beginnings. The same invariant holds.
+  private(set) var find = ""
   /// In lower case. Each must be a part of the names of a series.
   private(set) var fragments: [String] = []
   /// Study dates as YYYYMMDD. Nil also admits series without a date.
@@ -64,9 +66,18 @@ package struct Condition: Sendable {
     }
     fragments = filter.fragments.map { $0.lowercased() }
     text = filter.text
-    let words = Word.all(in: text)
-    try require(!words.isEmpty || filter.text.isEmpty, "the text has no letter and no digit")
-    try require(words.count <= Self.maximumWords, "the text may have \(Self.maximumWords) words")
+    if filter.find.count(where: { $0 == "." }) >= 2, filter.find.count > 16,
+      DicomUID.isValid(filter.find)
+    {
+      groups.append([Facet(.name, filter.find)])
+    } else {
+      find = filter.find
+    }
+    for typed in [text, find] where !typed.isEmpty {
+      let words = Word.all(in: typed)
+      try require(!words.isEmpty, "the text has no letter and no digit")
+      try require(words.count <= Self.maximumWords, "the text may have \(Self.maximumWords) words")
+    }
   }
 
   /// Doubts the pictures that name another region of the body than the query does.
@@ -97,7 +108,9 @@ package struct Condition: Sendable {
     return condition
   }
 
-  var admitsAll: Bool { groups.isEmpty && text.isEmpty && fragments.isEmpty && dates == nil }
+  var hasWords: Bool { !text.isEmpty || !find.isEmpty }
+
+  var admitsAll: Bool { groups.isEmpty && !hasWords && fragments.isEmpty && dates == nil }
 
   /// 0 if the plane is unknown.
   static func number(ofPlane name: String) -> UInt8 {

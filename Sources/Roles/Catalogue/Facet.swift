@@ -22,6 +22,8 @@ struct Facet: Hashable, Sendable {
     switch kind {
     // Ids that differ in case belong to different patients.
     case .patient, .name: self.value = value
+    case .bodyPart: self.value = DicomAttributes(bodyPart: value).standardBodyPart
+    case .sex: self.value = DicomAttributes(sex: value).standardSex
     default: self.value = value.lowercased()
     }
   }
@@ -43,7 +45,7 @@ struct Facet: Hashable, Sendable {
       Facet(.collection, file.collection),
     ]
     let stated: [(Kind, String)] = [
-      (.bodyPart, dicom.bodyPart), (.sex, dicom.sex), (.patient, dicom.patientID),
+      (.bodyPart, dicom.standardBodyPart), (.sex, dicom.standardSex), (.patient, dicom.patientID),
       (.patient, metadata.labels[Label.patient] ?? ""), (.name, dicom.studyUid),
       (.name, dicom.seriesUid), (.name, dicom.accession),
       (.name, metadata.labels[Label.study] ?? ""),

@@ -29,8 +29,8 @@ struct FilterTally {
     let dicom = central.metadata?.dicom ?? DicomAttributes()
     let short = labels.filter { !omittedKeys.contains($0.key) && $0.value.utf8.count <= 64 }
     return SeriesFilter(
-      modalities: [dicom.modality], planes: [dicom.plane], bodyParts: [dicom.bodyPart],
-      sexes: [dicom.sex], sites: [central.site],
+      modalities: [dicom.modality], planes: [dicom.plane], bodyParts: [dicom.standardBodyPart],
+      sexes: [dicom.standardSex], sites: [central.site],
       labels: short.prefix(16).map { Label(key: $0.key, value: $0.value) })
   }
 

@@ -36,6 +36,8 @@ protocol IndexEngine: AnyObject {
 struct SeriesTexts {
   /// Tokens, separated by spaces.
   var facets = ""
+  /// The Patient ID and the accession number, and at the own site the patient's name.
+  var names = ""
   var descriptions: [String] = []
   /// Equal for the series of a study that have the same reports. Empty without a report.
   var reportsName = ""
@@ -78,8 +80,9 @@ extension IndexEngine {
     return Int64(bigEndian: sha256(bytes), at: 0) ?? 0
   }
 
+  /// A token begins with a digit, so that the beginning of a term never finds it.
   func token(_ facet: Facet) -> String {
-    String(UInt64(bitPattern: hash([facet.kind.rawValue, facet.value])), radix: 36)
+    String(UInt64(bitPattern: hash([facet.kind.rawValue, facet.value]) | .min), radix: 36)
   }
 }
 

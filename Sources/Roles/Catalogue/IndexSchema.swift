@@ -5,7 +5,7 @@ import Words
 /// The tables that both engines have.
 enum IndexSchema {
   /// Changes with the tables and their contents, so that another version fills its own index.
-  private static let format = 7
+  private static let format = 8
 
   /// Differs for indexes that the same records would fill differently.
   static func name(_ coding: Coding, _ lists: WordLists) -> String {

@@ -9,17 +9,22 @@ package struct OpenedRecord {
   let view: CaseView?
   package let object: CatalogueObject
   let pictureCount: Int
+  /// The number of files according to the masters, if researchers get none of them.
+  let leftOutFiles: Int?
 
   package init(_ record: ObjectRecord, id: ObjectID, keys: KeyRing) {
     pictureCount = record.pictures.count
     do {
       let opened = try CaseView(record, keys: keys)
       view = opened
-      object = CatalogueObject(opened)
+      object = CatalogueObject(opened, isOwn: keys.isAt(record.site))
     } catch {
       view = nil
       object = CatalogueObject(id, unopened: record, error)
     }
+    let absent = record.files.count { $0.isGone || $0.removedAtMilliseconds > 0 }
+    let isLeftOut = keys.opensOnlyPseudonymised && view?.isWithheld != false
+    leftOutFiles = isLeftOut ? max(0, min(Int(record.fileCount), ObjectLimits.files) - absent) : nil
   }
 }
 

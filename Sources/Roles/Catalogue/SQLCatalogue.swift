@@ -193,12 +193,13 @@ final class SQLCatalogue {
 
   private func texts(at position: Int64) throws -> SeriesTexts {
     try engine.first(
-      "SELECT facets, words, reports FROM series WHERE number = ?",
+      "SELECT facets, words, reports, names FROM series WHERE number = ?",
       [.integer(SeriesPosition.number(at: position))]
     ) { row in
       let hashes = row.text(2)
       return SeriesTexts(
-        facets: row.text(0), descriptions: Self.lines(row.text(1)), reportsName: hashes
+        facets: row.text(0), names: Self.lines(row.text(3)).first ?? "",
+        descriptions: Self.lines(row.text(1)), reportsName: hashes
       ) {
         try self.reports(hashes)
       }
@@ -241,7 +242,7 @@ final class SQLCatalogue {
       return nil
     }
     let first = centralObject.file(central.number).entry
-    var terms = SeriesTerms(first)
+    var terms = SeriesTerms(first, isOwn: centralObject.isOwn)
     terms.add(centralObject)
     var variants = Set(rows.filter { $0.row == central.row }.map(\.variant))
     for row in rows where variants.count < Self.maximumVariants {
@@ -286,7 +287,7 @@ final class SQLCatalogue {
     let (sql, values) = try engine.matching(condition, in: range, limit: max(1, limit))
     let positions = try engine.all(sql, values) { $0.integer(0) }
     defer { engine.words.forgetTexts() }
-    let query = condition.text.isEmpty ? nil : engine.words.query(condition.text)
+    let query = !condition.hasWords ? nil : engine.words.query(condition.text, find: condition.find)
     return try positions.compactMap { position in
       let number = SeriesPosition.number(at: position)
       guard let row = try entry(of: number, quoting: query) else { return nil }

@@ -6,8 +6,9 @@ import RPC
 
 extension ImageUser {
 
-  func getFile(_ call: ServerCall<GetFileRequest, GetFileHeader>) async throws {
-    let request = try await call.receiveMessage()
+  func getFile(_ request: GetFileRequest, _ call: ServerCall<GetFileRequest, GetFileHeader>)
+    async throws
+  {
     guard let fileID = FileID(request.fileID) else {
       throw RPCError(
         .invalidArgument, "a file id has 16 bytes, but \(request.fileID.count) were given")

@@ -31,24 +31,27 @@ public final class ImageUser: Sendable {
   /// Limits the frames that are decoded, but not yet counted in `framesInMemory`.
   let decoding: AdmissionGate
   /// Limits the decoded frames that are being sent.
-  let framesInMemory = AdmissionGate(
-    name: "frames in memory", places: 256, bytes: 512 << 20, queueLimit: 256)
+  let framesInMemory: AdmissionGate
   /// Limits the files of all calls in memory.
   let filesInMemory: AdmissionGate
   /// Limits the decompressed pixels of DICOM files.
-  let conversions = AdmissionGate(
-    name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)
+  let conversions: AdmissionGate
   let index: IndexKeeper
+  /// The index that knows the objections, if this is the view for researchers.
+  let mainIndex: IndexKeeper?
+  /// Nil if this is the view for researchers itself.
+  let research: ResearchView?
+  private let keyControl: Channel?
   private let alarms: RecordAlarms
   let damage: DamageAlarm
   let opener: ObjectOpener
   private let valueRows: [ValueRows]
   private let headKeeper = HeadKeeper()
-  let link = MasterLink()
+  let link: MasterLink
   let cache: ObjectCache
   let watch: ChangeWatch
   let readAhead = ReadAhead()
-  let sightings = Sightings()
+  let sightings: Sightings
   let openFrames = OpenFrames()
   /// The index has the changes up to this revision of the cache.
   private let indexedRevision = Locked<UInt64>(0)
@@ -70,13 +73,20 @@ public final class ImageUser: Sendable {
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     database: IndexDatabase? = nil, wordLists: WordLists = .builtIn,
     summaryLabels: Set<String> = [], pageURL: String? = nil,
-    audit: (any AuditTrail)? = nil, logger: Logger
+    keyControl: Channel? = nil, audit: (any AuditTrail)? = nil, logger: Logger
   ) {
     self.identity = identity
     self.models = models
     self.readers = readers
     self.keys = keys
     self.master = master
+    self.keyControl = keyControl
+    mainIndex = nil
+    link = MasterLink()
+    sightings = Sightings()
+    framesInMemory = AdmissionGate(
+      name: "frames in memory", places: 256, bytes: 512 << 20, queueLimit: 256)
+    conversions = AdmissionGate(name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)
     reads = MasterReads(leader: master, any: anyMaster, link: link)
     cache = ObjectCache(folder, site: identity.site, keys: keys)
     watch = ChangeWatch(forget: cache.noteChanges)
@@ -107,12 +117,65 @@ public final class ImageUser: Sendable {
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
       models: models, keys: keys, master: master)
     listing = FileListing(masters: reads, keys: keys)
+    let sources = Self.sources(leader: master, any: anyMaster)
+    research = ResearchView(besides: indexPath, database: database, sources: sources)
     index = IndexKeeper(
       models: models, lists: wordLists, keys: keys, site: identity.site, path: indexPath,
       database: database,
-      sources: Self.sources(leader: master, any: anyMaster), alarms: alarms, opener: opener,
+      sources: sources, alarms: alarms, opener: opener,
       link: link,
       logger: logger)
+  }
+
+  /// Shares connections and budgets with the main view, and nothing that it has decrypted.
+  init(_ view: ResearchView, of main: ImageUser) {
+    identity = main.identity
+    models = main.models
+    readers = main.readers
+    master = main.master
+    reads = main.reads
+    link = main.link
+    limits = main.limits
+    logger = main.logger
+    computing = main.computing
+    decoding = main.decoding
+    framesInMemory = main.framesInMemory
+    filesInMemory = main.filesInMemory
+    conversions = main.conversions
+    alarms = main.alarms
+    damage = main.damage
+    opener = main.opener
+    sightings = main.sightings
+    queries = main.queries
+    lists = main.lists
+    settings = main.settings
+    status = main.status
+    research = nil
+    mainIndex = main.index
+    keyControl = nil
+    pageURL = nil
+    summaryLabels = []
+    valueRows = []
+    interceptors = []
+    keys = KeySource(pseudonymised: main.keys)
+    cache = ObjectCache(
+      CacheFolder(), site: identity.site, keys: keys)
+    watch = ChangeWatch(forget: cache.noteChanges)
+    listing = FileListing(masters: reads, keys: keys)
+    index = IndexKeeper(
+      models: models, lists: main.index.lists, keys: keys, site: identity.site, path: view.path,
+      database: view.database, sources: view.sources, alarms: alarms, opener: nil, link: link,
+      logger: logger)
+  }
+
+  /// The view that opens only pseudonymised files.
+  var pseudonymised: ImageUser { research?.user(besides: self) ?? self }
+
+  /// The view that answers a call. Each method that returns cases must use it.
+  func view(for context: CallContext) -> ImageUser {
+    guard context.identity.isResearcher else { return self }
+    research?.noteResearcher()
+    return pseudonymised
   }
 
   /// Reads the index from disk, and keeps it and the heads up to date between queries.
@@ -121,6 +184,7 @@ public final class ImageUser: Sendable {
       openFrames.removeExpired()
       readAhead.removeExpired()
       _ = try await heads(of: followMasters())
+      await research?.follow()
       try await raiseAlarms()
       return .idle
     }
@@ -148,6 +212,9 @@ public final class ImageUser: Sendable {
       }
       // Indexes would only slow down the initial fill.
       try await tables.maintain(buildsIndexes: snapshot.isComplete)
+      if let other = await research?.active?.index.snapshot {
+        try await other.index.tables?.maintain(buildsIndexes: other.isComplete)
+      }
       return .idle
     }
   }
@@ -209,6 +276,7 @@ public final class ImageUser: Sendable {
 
   /// Removes erased files and retired keys from the index, the cache, the lists and the queries.
   public func purge(through logIndex: UInt64) async throws -> [String] {
+    try await research?.purge(isErasure: logIndex > 0)
     let remarks = try await index.purge(isErasure: logIndex > 0)
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot)
@@ -270,38 +338,51 @@ public final class ImageUser: Sendable {
     }
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
     router.streaming(ImageUserMethods.getFrame) { [self] in
-      try await FrameService(user: self).serve($0)
+      try await FrameService(user: view(for: $0.context)).serve($0)
     }
     router.streaming(ImageUserMethods.getHeaders) { [self] in
-      try await InstanceService(user: self, context: $0.context).headers($0)
+      try await InstanceService(user: view(for: $0.context), context: $0.context).headers($0)
     }
     router.streaming(ImageUserMethods.getPixels) { [self] in
-      try await InstanceService(user: self, context: $0.context, use: .viewer).pixels($0)
+      try await InstanceService(user: view(for: $0.context), context: $0.context, use: .viewer)
+        .pixels($0)
     }
-    router.streaming(ImageUserMethods.queryImages) { [self] in try await queryImages($0) }
-    router.streaming(ImageUserMethods.getFile) { [self] in try await getFile($0) }
+    router.streaming(ImageUserMethods.queryImages) { [self] in
+      try await view(for: $0.context).queryImages($0)
+    }
+    router.streaming(ImageUserMethods.getFile) { [self] call in
+      let request = try await call.receiveMessage()
+      try await (request.pseudonymised ? pseudonymised : view(for: call.context)).getFile(
+        request, call)
+    }
     router.streaming(ImageUserMethods.listSeries) { [self] in
-      try await SeriesListing.run($0, at: self)
+      try await SeriesListing.run($0, at: view(for: $0.context))
     }
-    router.unary(ImageUserMethods.completeID) { [self] in try await completeID($0, $1) }
-    router.unary(ImageUserMethods.masterStatus) { [self] _, context in
-      try await reads.ask(maximumAgeMilliseconds: 0, within: context) {
-        try await $0.unary(
-          MasterCloudMethods.clusterStatus, Empty(), CallOptions(within: context))
+    router.unary(ImageUserMethods.completeID) { [self] in try await view(for: $1).completeID($0, $1)
+    }
+    router.unary(ImageUserMethods.siteHealth) { [self] _, context in
+      let options = CallOptions(within: context, atMost: .seconds(4))
+      async let cluster = try? link.run {
+        try await self.master.unary(MasterCloudMethods.clusterStatus, Empty(), options)
       }
+      async let daemons = try? keyControl?.unary(TrustMethods.progress, Empty(), options)
+      let own = await ownStatus(context)
+      return await SiteHealthReply(cluster: cluster, user: own, daemons: daemons)
     }
-    router.unary(ImageUserMethods.userStatus) { [self] _, context in
-      var reply = await status.reply(context, link: link)
-      // The status should not lag behind an upload that has just ended.
-      if !reply.master.isEmpty {
-        let snapshot = await index.current(timeout: .seconds(1))
-        if models.encoder != nil { reply.heads = await heads(of: snapshot, waits: true).statuses }
-      }
-      if reply.problem.isEmpty { reply.problem = await index.outage }
-      if reply.problem.isEmpty { reply.problem = await index.unopenedText(of: site) ?? "" }
-      await index.describe(in: &reply)
-      return reply
+    router.unary(ImageUserMethods.userStatus) { [self] in await ownStatus($1) }
+  }
+
+  private func ownStatus(_ context: CallContext) async -> NodeStatusReply {
+    var reply = await status.reply(context, link: link)
+    // The status should not lag behind an upload that has just ended.
+    if !reply.master.isEmpty {
+      let snapshot = await index.current(timeout: .seconds(1))
+      if models.encoder != nil { reply.heads = await heads(of: snapshot, waits: true).statuses }
     }
+    if reply.problem.isEmpty { reply.problem = await index.outage }
+    if reply.problem.isEmpty { reply.problem = await index.unopenedText(of: site) ?? "" }
+    await index.describe(in: &reply)
+    return reply
   }
 
   var site: String { identity.site }

@@ -2,6 +2,7 @@ import Base
 import Catalogue
 import Messages
 import RPC
+import Similarity
 
 /// Answers `ListSeries` from the catalogue.
 struct SeriesListing {
@@ -20,6 +21,7 @@ struct SeriesListing {
 
   /// With one more item, a message still fits into a frame.
   private static let maximumReplyBytes = 256 << 10
+  private static let maximumFeatures = 256
 
   private init(
     call: ServerCall<ListSeriesRequest, ListSeriesReply>, request: ListSeriesRequest,
@@ -34,7 +36,10 @@ struct SeriesListing {
     async throws
   {
     let request = try await call.receiveMessage()
-    let site = call.context.identity.roles.contains(.reader) ? nil : user.site
+    let site = call.context.identity.opensFiles ? nil : user.site
+    guard site == nil || !request.withFeatures else {
+      throw RPCError(.permissionDenied, "embeddings need the role reader or researcher")
+    }
     let condition = try Condition(request.filter ?? SeriesFilter(), site: site)
     let subjects = try CatalogueView.subjects(request.ids)
     let access = CaseAccess(
@@ -91,12 +96,51 @@ struct SeriesListing {
     if numbers.insert(number).inserted { files += entry.files }
     if let patient = PatientID(entry.central?.patientID ?? []) { patients.insert(patient) }
     if let study = StudyID(entry.central?.studyID ?? []) { studies.insert(study) }
+    if request.pseudonymised {
+      return try await add(pseudonymised: number, central: entry.central?.fileID)
+    }
+    var entry = entry
+    if request.withFeatures { entry.features = try await features(ofSeries: number) }
     try await add(.series(entry), naming: request.withFiles ? nil : entry.central)
     guard request.withFiles else { return }
     let isNamed = !request.ids.isEmpty || request.filter?.names.isEmpty == false
     let found = try await view.files(ofSeries: number, isBrief: !isNamed)
     if view.access.isOffline { omittedFiles += entry.files - min(entry.files, UInt64(found.count)) }
     for file in found { try await add(.file(file), naming: file) }
+  }
+
+  /// Takes nothing but ids from the catalogue.
+  private mutating func add(pseudonymised number: UInt32, central: [UInt8]?) async throws {
+    let access = CaseAccess(
+      user: view.access.user.pseudonymised, context: call.context, showsWithheld: false)
+    var found: [FileEntry] = []
+    var seen: Set<[UInt8]> = []
+    try await view.forEachObject(ofSeries: number) { [index] object in
+      let all = try await CatalogueView(index: index, access: access).descriptions(in: object.id)
+      found += all.filter {
+        !object.common.withheld && access.admits($0) && seen.insert($0.fileID).inserted
+      }
+      return all.count
+    }
+    guard let first = found.first(where: { $0.fileID == central }) ?? found.first else { return }
+    try await add(.series(SeriesEntry(central: first, files: UInt64(found.count))), naming: nil)
+    for file in found { try await add(.file(file), naming: file) }
+  }
+
+  private func features(ofSeries number: UInt32) async throws -> [SliceFeatures] {
+    var all: [SliceFeatures] = []
+    try await view.forEachObject(ofSeries: number) { object in
+      for picture in try await index.pictures(of: object.id) where all.count < Self.maximumFeatures
+      {
+        guard let file = object.namedFile(UInt32(picture.file)) else { continue }
+        all.append(
+          SliceFeatures(
+            fileID: file.entry.fileID, frameNumber: picture.frame &+ 1,
+            descriptorValues: picture.descriptor.bytes, embedding: picture.embedding?.bytes ?? []))
+      }
+      return object.visibleFiles
+    }
+    return all
   }
 
   private mutating func add(_ item: ListedItem.Item, naming file: FileEntry?) async throws {

@@ -70,7 +70,8 @@ extension NodeDaemon {
         indexPath: settings.stateDirectory + "/index", database: database,
         wordLists: wordLists,
         summaryLabels: summaryLabels,
-        pageURL: pageURL, audit: node.audit, logger: node.logger)
+        pageURL: pageURL, keyControl: node.keyControlChannel(), audit: node.audit,
+        logger: node.logger)
       user.register(on: &router)
       return UserService(user: user, readers: readers, workers: node.workers)
     }

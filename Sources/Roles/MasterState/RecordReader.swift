@@ -131,7 +131,7 @@ package struct RecordReader: StateTable {
     record.files = []
     record.partBytes = []
     if audience.site != entry.site { record.sealedSummary = [] }
-    if audience.site == entry.site || audience.site == nil { record.sharedSummary = [] }
+    if !audience.isUser { record.sharedSummary = [] }
     record.rows = try entry.rowNames.compactMap { try row($0, at: entry.site) }
     return record
   }

@@ -11,6 +11,7 @@ final class WebContext: Sendable {
   let logins: LoginStore
   let siteLogins: SiteLogins
   let provider: ProviderClient
+  let visitors: Visitors
   let audit: any AuditTrail
   let logger: Logger
   let usage = Locked(Usage())
@@ -34,6 +35,7 @@ final class WebContext: Sendable {
     (self.audit, self.logger, self.stateDirectory) = (audit, logger, stateDirectory)
     logins = try LoginStore(
       path: stateDirectory + "/logins", idleMilliseconds: settings.idleMilliseconds, clock: clock)
+    visitors = Visitors(audit: audit, clock: clock)
     siteLogins = SiteLogins(cache: logins, site: site, clock: clock)
     provider = ProviderClient(
       callbackURL: settings.url + "/auth/callback", clock: clock, fetch: fetch)

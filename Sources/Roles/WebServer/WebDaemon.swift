@@ -78,6 +78,10 @@ private struct WebService: NodeService {
       }
       return .idle
     }
+    workers.start(Worker("refusals", every: .seconds(10))) { [web] in
+      try await web.visitors.flush()
+      return .idle
+    }
     server.start()
   }
 
@@ -96,6 +100,7 @@ private struct WebService: NodeService {
   func stop() async {
     // Only the times of last use can be lost.
     try? await web.logins.save()
+    try? await web.visitors.flush()
     web.site.close()
   }
 

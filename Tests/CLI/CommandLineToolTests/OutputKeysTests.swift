@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Messages
 import RPC
 import TestScheduling
@@ -139,25 +140,25 @@ import Testing
         "scrub_findings", "version", "awaits_audit",
       ])
     (slave.freeBytes, slave.reserveBytes) = (11, 10)
-    #expect(ClusterReport.state(of: slave) == "ok")
+    #expect(slave.stateName == "ok")
     slave.freeBytes = 10
-    #expect(ClusterReport.state(of: slave) == "full")
+    #expect(slave.stateName == "full")
     slave.badShadows = 1
-    #expect(ClusterReport.state(of: slave) == "bad shadows")
+    #expect(slave.stateName == "bad shadows")
     slave.distrusted = true
-    #expect(ClusterReport.state(of: slave) == "distrusted")
+    #expect(slave.stateName == "distrusted")
     slave.readOnly = true
-    #expect(ClusterReport.state(of: slave) == "read-only")
+    #expect(slave.stateName == "read-only")
     slave.condition = .draining
-    #expect(ClusterReport.state(of: slave) == "drained")
+    #expect(slave.stateName == "drained")
     slave.placedShadows = 1
-    #expect(ClusterReport.state(of: slave) == "draining")
+    #expect(slave.stateName == "draining")
     slave.reachable = false
-    #expect(ClusterReport.state(of: slave) == "unreachable")
+    #expect(slave.stateName == "unreachable")
     slave.givenUp = true
-    #expect(ClusterReport.state(of: slave) == "given up")
+    #expect(slave.stateName == "given up")
     slave.condition = .lost
-    #expect(ClusterReport.state(of: slave) == "lost")
+    #expect(slave.stateName == "lost")
   }
 
   /// Without a terminal, texts have any length.

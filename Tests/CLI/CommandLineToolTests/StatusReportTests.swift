@@ -1,3 +1,4 @@
+import ImagePipeline
 import Messages
 import RPC
 import TestScheduling
@@ -23,23 +24,23 @@ import Testing
   }
 
   @Test mutating func theMarginIsThatOfTheWeakestPart() {
-    #expect(answers.margin == 2)
+    #expect(answers.health.margin == 2)
     report.state?.slaves[0].reachable = false
-    #expect(answers.margin == 1)
+    #expect(answers.health.margin == 1)
     report.state?.repair = RepairStatus(pendingFiles: 1)
-    #expect(answers.margin == 0)
+    #expect(answers.health.margin == 0)
     report.state?.repair = nil
     report.state?.journal?.completeCopies = 1
-    #expect(answers.margin == 0)
+    #expect(answers.health.margin == 0)
   }
 
   @Test mutating func aSiteStoresWhileOneOwnerAndTheJournalWork() {
     report.daemons[0].problem = "full"
-    #expect(answers.storeProblem == "mo-1: full" && answers.findProblem == nil)
+    #expect(answers.health.storeProblem == "mo-1: full" && answers.health.findProblem == nil)
     report.daemons.append(DaemonReport(role: .imageOwner, address: "h:2", node: "north/mo"))
-    #expect(answers.storeProblem != nil)
+    #expect(answers.health.storeProblem != nil)
     report.daemons.append(DaemonReport(role: .imageOwner, address: "h:3", node: "mo-2"))
-    #expect(answers.storeProblem == nil && !report.isHealthy)
+    #expect(answers.health.storeProblem == nil && !report.isHealthy)
     report.daemons[0].problem = ""
     report.state?.journal?.problem = "too few slaves"
     #expect(answers.lines[0].hasSuffix("NO, too few slaves") && !report.isHealthy)

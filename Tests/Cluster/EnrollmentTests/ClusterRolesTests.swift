@@ -43,20 +43,20 @@ import Testing
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks StartScrub SlaveStatus
     mu: SearchCodes StreamChanges FetchRegions ReportResults SampleObjects
-    web reader: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels
-    reader uploader: ImageUser/CompleteID
+    web reader researcher: QueryImages GetFile KeepQuery GetFrame GetHeaders GetPixels
+    web reader uploader: SiteHealth
     web: SyncSettings
-    web reader uploader: ListSeries GetLists ChangeList
-    reader uploader: MakeLink
-    officer: AdmitProvider EndLogins
+    web reader researcher uploader: ImageUser/CompleteID ListSeries GetLists ChangeList
+    reader researcher uploader: MakeLink
+    officer: Admit EndLogins
     officer auditor: WebStatus
-    web uploader: CheckFiles SetLabels
+    web uploader: CheckFiles SetLabels Remove History Undo
     gateway web uploader: Store
     reader admin operator: UserStatus
     gateway: Similar
     gateway uploader: CheckInstances
     uploader: DiscardRefused SyncDay SendInstance
-    uploader: Remove Move History Undo ListObjections ListEntries
+    uploader: Move ListObjections ListEntries
     uploader admin operator: OwnerStatus GatewayStatus
     uploader admin: RetryRefused
     uploader: ImageOwner/CompleteID
@@ -64,7 +64,7 @@ import Testing
     mo: CheckExcluded
     participant: SupportTraining
     uploader officer auditor: ListGrants
-    admin operator: DaemonStatus AcknowledgeAlarms MasterStatus
+    admin operator: DaemonStatus AcknowledgeAlarms
     operator: ReleaseNode
     officer: AnswerGrant
     operator: ExplainObject ListEndangered SetSlaveCondition AddSlave RemoveSlave SetQuota
@@ -72,7 +72,7 @@ import Testing
     operator officer auditor: ListKeys
     officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken
     officer: RevokeMember SignDecision TakeEmergencyAccess OrderErasure
-    admin operator officer auditor: Progress
+    mu admin operator officer auditor: Progress
     officer auditor: ListMembers ListDecisions ListErasures
     auditor: SearchAudit CopyAudit
     """
@@ -90,7 +90,7 @@ import Testing
       var roles = Set(try #require(row, "\(method)")[0].compactMap { Role(rawValue: $0) })
       // Coordinator and participant may call what all members may.
       if roles.isSuperset(of: [.slave, .witness, .reader]) {
-        roles.formUnion([.coordinator, .participant])
+        roles.formUnion([.coordinator, .participant, .researcher])
       }
       #expect(try mayCall(method) == roles, "\(method)")
       let isRefused = table.refusal(of: method, to: person) != nil

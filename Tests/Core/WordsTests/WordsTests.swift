@@ -48,6 +48,21 @@ import Testing
   }
 
   @Test(arguments: [
+    ("mül", true), ("MULLER, an", true), ("anna müller", true), ("ller", false), ("P-47", true),
+    ("A20", true), ("müller berta", false), ("effus", true), ("pneumoth", false), ("thor", true),
+    ("müller effusion", true), ("müller pneumothorax", false), ("no pneumothorax", true),
+  ])
+  func findsNamesAndWordsByTheirBeginnings(text: String, isFound: Bool) {
+    let reader = WordReader(.builtIn)
+    let query = reader.query("", find: text)
+    let terms = reader.terms(
+      descriptions: ["CT Thorax"], reports: ["Small effusion. No pneumothorax."],
+      names: "Müller^Anna P-4711 A2026")
+    #expect(query.required.allSatisfy { $0.matches(terms) } == isFound)
+    #expect(!query.excluded.contains { $0.matches(terms) })
+  }
+
+  @Test(arguments: [
     ("left effusion", true), ("left pneumothorax", false), ("effusion, pneumothorax", true),
     ("cardiomegaly without edema", true), ("cardiomegaly, no mass or effusion", false),
     ("mass or effusion", true), ("mass and effusion", false), ("Pleuraerguss links", true),

@@ -96,8 +96,10 @@ import Testing
   @Test func theStatusNamesTheMasterAndTheDaemon() async throws {
     let fixture = try UserFixture()
     try await fixture.store(TestImages.png())
-    let master = try await fixture.client.unary(
-      ImageUserMethods.masterStatus, Empty(), fixture.options)
+    let master =
+      try await fixture.client.unary(
+        ImageUserMethods.siteHealth, Empty(), fixture.options
+      ).cluster ?? ClusterStatusReply()
     #expect((master.node, master.files) == ("mcs-1", 1))
     // A status does not wait for a slow master.
     try await eventually {

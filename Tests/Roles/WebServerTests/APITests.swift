@@ -83,7 +83,7 @@ import Testing
         try await channel.unary(ImageOwnerMethods.checkFiles, .init(), options)
       },
       await #expect(throws: RPCError.self) {
-        try await channel.unary(ImageOwnerMethods.remove, .init(), own)
+        try await channel.unary(ImageOwnerMethods.move, .init(), own)
       },
     ]
     #expect(errors.allSatisfy { $0?.code == .permissionDenied })

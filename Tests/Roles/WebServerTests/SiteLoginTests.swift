@@ -54,7 +54,8 @@ import Testing
     site.daemons.state.withLock { $0 = before }
     try site.restart()
     #expect(await site.ask("GET /api/cases", token.bearer).status == 401)
-    #expect(before.settings.count == 1 && site.daemons.state.withLock { $0.settings.isEmpty })
+    // The record of the last login stays.
+    #expect(before.settings.count == 2 && site.daemons.state.withLock { $0.settings.count == 1 })
     await site.stop()
   }
 

@@ -42,7 +42,7 @@ final class WebFixture: Sendable {
         note(call)
         return CheckFilesReply()
       }
-      router.unary(ImageOwnerMethods.remove) { _, _ in ChangeReply() }
+      router.unary(ImageOwnerMethods.move) { _, _ in ChangeReply() }
       daemons.register(on: &router)
     }.server
     try restart()
@@ -105,8 +105,10 @@ final class WebFixture: Sendable {
     await ask("DELETE /api/tokens/\(token.json.string("id") ?? "")", session).status
   }
 
-  func token(_ session: [String: String], roles: String = #"["reader"]"#) async -> HTTPResponse {
-    await ask("POST /api/tokens", session, json: #"{"name":"n","days":2,"roles":\#(roles)}"#)
+  func token(_ session: [String: String], roles: String = #"["reader"]"#, days: Int = 2) async
+    -> HTTPResponse
+  {
+    await ask("POST /api/tokens", session, json: #"{"name":"n","days":\#(days),"roles":\#(roles)}"#)
   }
 }
 
@@ -124,6 +126,7 @@ final class FakeProvider: Sendable {
     readers: ["radiology"], uploaders: ["pacs"])
 
   let idToken = Locked("")
+  let userInfo = Locked<JSONObject>(["sub": "17"])
   let beforeAnswer = Locked<@Sendable () -> Void>({})
   private let secret = P256.Signing.PrivateKey().rawRepresentation
 
@@ -160,12 +163,15 @@ final class FakeProvider: Sendable {
       let base = Self.settings.issuer
       let answer: JSONObject =
         switch url {
-        case "\(base)/token": ["id_token": .string(idToken.withLock { $0 })]
+        case "\(base)/token": ["id_token": .string(idToken.withLock { $0 }), "access_token": "a"]
+        case "\(base)/me": userInfo.withLock { $0 }
         case "\(base)/keys": ["keys": .list([jwk])]
         default:
           [
             "issuer": .string(base), "authorization_endpoint": .string("\(base)/in"),
             "token_endpoint": .string("\(base)/token"), "jwks_uri": .string("\(base)/keys"),
+            "userinfo_endpoint": .string("\(base)/me"),
+            "end_session_endpoint": .string("\(base)/out"),
           ]
         }
       return (200, Array(answer.line.utf8))

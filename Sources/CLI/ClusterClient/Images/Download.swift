@@ -42,6 +42,8 @@ package struct Downloads {
   private var waiting: ArraySlice<(id: [UInt8], path: String)>
   private var done: Set<String> = []
   private let replacing: Bool
+  /// Fetches the form for researchers.
+  package var isPseudonymised = false
   private let maximumAgeMilliseconds: UInt64
 
   private static let filesAtOnce = 200
@@ -88,7 +90,8 @@ package struct Downloads {
     if !done.contains(path), waiting.count > 1 { await fetchAhead() }
     if done.remove(path) != nil { return }
     _ = try await user.download(
-      GetFileRequest(fileID: id, maximumAgeMilliseconds: maximumAgeMilliseconds),
+      GetFileRequest(
+        fileID: id, maximumAgeMilliseconds: maximumAgeMilliseconds, pseudonymised: isPseudonymised),
       to: .file(path, replacing: replacing))
   }
 
@@ -105,7 +108,7 @@ package struct Downloads {
       try await call.sendLast(
         GetFileRequest(
           fileID: ids[0], maximumAgeMilliseconds: maximumAgeMilliseconds,
-          furtherIDs: Array(ids.dropFirst())))
+          furtherIDs: Array(ids.dropFirst()), pseudonymised: isPseudonymised))
       for (id, path) in files {
         guard let header = try await call.receiveMessage(), header.fileID == id else { return }
         let sink = try OriginalSink(

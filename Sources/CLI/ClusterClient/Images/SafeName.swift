@@ -1,3 +1,5 @@
+import ImagePipeline
+
 /// Makes file names from untrusted metadata.
 enum SafeName {
   static let maximumBytes = 96
@@ -31,7 +33,9 @@ enum SafeName {
   static func result(
     rank: Int, measure: String, _ value: Int, fileID: String, fileName: String
   ) -> String {
-    "\(padded(rank, 2))-\(measure)\(padded(value, 3))-\(fileID.prefix(12))-\(component(fileName))"
+    let name = component(fileName)
+    return "\(padded(rank, 2))-\(measure)\(padded(value, 3))-\(fileID.prefix(12))-\(name)"
+      + (ExportManifest.hasHarmlessEnding(name) ? "" : "_")
   }
 
   private static func padded(_ number: Int, _ digits: Int) -> String {

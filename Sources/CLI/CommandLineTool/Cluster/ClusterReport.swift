@@ -1,5 +1,6 @@
 import Base
 import ClusterClient
+import ImagePipeline
 import Messages
 import RPC
 import Terminal
@@ -29,7 +30,7 @@ struct ClusterReport: Sendable {
 
   private var isSound: Bool {
     guard let state, (daemons + slaves).allSatisfy({ $0.works || !$0.isUsed }) else { return false }
-    return state.slaves.allSatisfy(Self.isWell) && state.missingKeys.isEmpty
+    return state.slaves.allSatisfy(\.isWell) && state.missingKeys.isEmpty
       && (state.repair ?? RepairStatus()).lostFiles == 0 && state.storeProblem == nil
   }
 
@@ -88,27 +89,6 @@ struct ClusterReport: Sendable {
     }
     daemons = daemons.map(completed)
     slaves = slaves.map(completed)
-  }
-
-  static func state(of slave: SlaveHealth) -> String {
-    if slave.condition == .lost { return "lost" }
-    if !slave.reachable { return slave.givenUp ? "given up" : "unreachable" }
-    if slave.condition == .draining { return slave.placedShadows > 0 ? "draining" : "drained" }
-    if slave.readOnly { return "read-only" }
-    if slave.bucket?.problem.isEmpty == false { return "bucket fails" }
-    if slave.distrusted { return "distrusted" }
-    if slave.badShadows > 0 { return "bad shadows" }
-    return slave.freeBytes <= slave.reserveBytes ? "full" : "ok"
-  }
-
-  /// Whether the slave is healthy. That includes a drained slave, and a lost one whose shadows are
-  /// all rebuilt.
-  private static func isWell(_ slave: SlaveHealth) -> Bool {
-    switch state(of: slave) {
-    case "ok", "draining", "drained": true
-    case "lost": slave.placedShadows == 0
-    default: false
-    }
   }
 
   // MARK: Printing
@@ -214,7 +194,7 @@ struct ClusterReport: Sendable {
     ])
     for slave in slaves {
       table.add([
-        slave.node, slave.address, state(of: slave), "\(slave.shadows)",
+        slave.node, slave.address, slave.stateName, "\(slave.shadows)",
         Units.bytes(slave.storedBytes), Units.bytes(slave.freeBytes),
         Units.time(milliseconds: slave.lastFullScrubMilliseconds), slave.message,
       ])
@@ -326,7 +306,7 @@ struct ClusterReport: Sendable {
 
   static func line(of slave: SlaveHealth) -> JSONObject {
     var line = JSONObject("slave", of: slave)
-    line["state"] = .string(state(of: slave))
+    line["state"] = .string(slave.stateName)
     line["condition"] = .string(SlaveText.name(of: slave.condition))
     return line
   }

@@ -5,6 +5,10 @@ import RPC
 
 /// Asks all daemons for their state.
 enum ClusterSurvey {
+  /// If the link is down, the first calls to the clouds get this time, and further ones the grace.
+  private static let patienceAfterCut = Duration.milliseconds(1400)
+  private static let graceAfterCut = Duration.milliseconds(200)
+
   static func gather(_ cluster: ClusterConnection, timeout: Duration) async -> ClusterReport {
     let isOperator = cluster.person.roles.contains(.operator)
     async let owners = cluster.configuration.imageOwners.concurrentMap {
@@ -14,22 +18,37 @@ enum ClusterSurvey {
       await node($0, .imageUser, ImageUserMethods.userStatus, cluster, timeout)
     }
     async let doors = doors(cluster, timeout)
+    let start = Instant.now
+    let clouds = Task {
+      async let keyControl = isOperator ? keyControl(cluster, timeout) : nil
+      async let masters = isOperator ? masters(cluster, timeout) : []
+      async let state = state(cluster, timeout)
+      async let register = try? cluster.keyControl().unary(
+        TrustMethods.progress, Empty(), CallOptions(timeout: timeout))
+      return await (keyControl: keyControl, masters: masters, state: state, register: register)
+    }
     // If no daemon of the site reaches a master, its link is probably down.
     let reached = await (owners + users).compactMap(\.status?.master)
+    let isCut = !reached.isEmpty && reached.allSatisfy(\.isEmpty)
+    if isCut {
+      try? await Runtime.clock.sleep(for: max(.zero, start + patienceAfterCut - .now))
+      clouds.cancel()
+    }
+    let answers = await withTaskCancellationHandler {
+      await clouds.value
+    } onCancel: {
+      clouds.cancel()
+    }
     let remote =
-      !reached.isEmpty && reached.allSatisfy(\.isEmpty) ? min(timeout, .seconds(2)) : timeout
-    async let keyControl = isOperator ? keyControl(cluster, remote) : nil
-    async let masters = isOperator ? masters(cluster, remote) : []
-    async let state = state(cluster, remote)
-    async let register = try? cluster.keyControl().unary(
-      TrustMethods.progress, Empty(), CallOptions(timeout: remote))
+      !isCut
+      ? timeout : answers.masters.contains(where: \.isReachable) ? .seconds(2) : graceAfterCut
     var report = ClusterReport(
       cluster: cluster.configuration.cluster,
       operatorExpiresMilliseconds: cluster.certificateExpiresMilliseconds, site: cluster.person.site
     )
-    if let (daemon, keys) = await keyControl { (report.daemons, report.keys) = ([daemon], keys) }
-    report.daemons += await masters
-    report.state = await state
+    if let (daemon, keys) = answers.keyControl { (report.daemons, report.keys) = ([daemon], keys) }
+    report.daemons += answers.masters
+    report.state = answers.state
     report.daemons += await comparingModels(owners + users) + doors
     report.slaves = await (isOperator ? report.state?.slaves ?? [] : []).concurrentMap { slave in
       let daemon = DaemonReport(
@@ -43,7 +62,7 @@ enum ClusterSurvey {
       guard doubtful.contains(where: { silent.contains($0.node) }) else { break }
       report.state = await Self.state(cluster, timeout)
     }
-    report.register = await register
+    report.register = answers.register
     let others = report.unlistedDaemons(for: cluster.person)
     report.addRegistered(
       await others.concurrentMap { daemon in
@@ -94,7 +113,7 @@ enum ClusterSurvey {
       return (daemon, keys)
     } catch {
       daemon.isReachable = false
-      daemon.problem = error.message
+      daemon.problem = error.code == .cancelled ? "it does not answer" : error.message
       return (daemon, nil)
     }
   }
@@ -154,7 +173,7 @@ enum ClusterSurvey {
       await daemon.inspect(channel, timeout)
     } catch {
       daemon.isReachable = false
-      daemon.problem = error.message
+      daemon.problem = error.code == .cancelled ? "it does not answer" : error.message
     }
     return daemon
   }
@@ -174,7 +193,7 @@ enum ClusterSurvey {
       await daemon.inspect(cluster.channel(to: address, role: role), timeout)
     } catch {
       daemon.isReachable = false
-      daemon.problem = error.message
+      daemon.problem = error.code == .cancelled ? "it does not answer" : error.message
     }
     return daemon
   }

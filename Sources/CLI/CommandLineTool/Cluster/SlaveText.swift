@@ -1,3 +1,4 @@
+import ImagePipeline
 import Messages
 
 enum SlaveText {
@@ -16,8 +17,8 @@ enum SlaveText {
     case .lost where slave.placedShadows == 0: "lost, replaced"
     case .lost: "lost, \(slave.placedShadows) to rebuild"
     default:
-      ClusterReport.state(of: slave) == "ok"
-        ? "active" : "active, \(ClusterReport.state(of: slave))"
+      slave.stateName == "ok"
+        ? "active" : "active, \(slave.stateName)"
     }
   }
 

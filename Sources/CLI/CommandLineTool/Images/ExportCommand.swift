@@ -14,12 +14,15 @@ struct ExportCommand: ClusterCommand {
       Withheld patients are left out. After an interruption, run it again: files with the same \
       content stay. An export deletes nothing; it names the files that are left from earlier ones.
 
+      --pseudonymised writes files, paths and manifest as other sites and researchers get them. \
+      Reports, free labels, and pictures that may show text or a face are left out.
+
       --all is for a site that leaves or moves. It writes all files of your site, also those of \
       withheld patients, and labels.csv, objections.csv and lists.csv. 'sfmedir import' reads such \
       a folder. It requires the roles uploader, reader and admin.
 
       EXAMPLE
-        sfmedir export cohort/ --modality CT --text nodule
+        sfmedir export cohort/ --modality CT --text nodule --pseudonymised
         sfmedir export teaching/ --list teaching
         sfmedir export archive/ --all
 
@@ -27,7 +30,8 @@ struct ExportCommand: ClusterCommand {
       path, and for a missing one error, advice, code, reason; a line {"type":"leftover"} with \
       path for each other file; a line {"type":"uncorrected"} with study_id for each study whose \
       corrected files are gone; then one {"type":"summary"} with exported, series, studies, \
-      patients, failed, withheld (files left out), and with --all omitted_list_entries.
+      patients, failed, withheld and not_pseudonymised (files left out), and with --all \
+      omitted_list_entries.
 
       Exit codes: 0; 1 some files, labels or corrections are missing; 66 nothing matches.
       """)
@@ -37,6 +41,7 @@ struct ExportCommand: ClusterCommand {
   @Option(help: ArgumentHelp("The cases of the list with this name or id.", valueName: "name"))
   var list: String?
   @Flag(help: "All files, labels, objections and lists of your site.") var all = false
+  @Flag(help: "Without names, true ids and true dates.") var pseudonymised = false
 
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
   @OptionGroup var connection: ConnectionOptions
@@ -46,6 +51,7 @@ struct ExportCommand: ClusterCommand {
     var files: [(row: CaseSummary, file: FileEntry)] = []
     var listEntries: [CaseListEntry] = []
     var withheld = 0
+    var notPseudonymised = 0
     var tables: SiteTables?
   }
 
@@ -53,11 +59,13 @@ struct ExportCommand: ClusterCommand {
     guard [all, list != nil, !filters.isEmpty, !ids.isEmpty].count(where: { $0 }) == 1 else {
       throw ValidationError("give either ids, filters, --list or --all")
     }
+    if all, pseudonymised { throw ValidationError("--all and --pseudonymised exclude each other") }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let user = try await connection.remote(.imageUser, output)
-    let plan = try await all ? planSite(user) : planCases(user, output)
+    var plan = try await all ? planSite(user) : planCases(user, output)
+    if pseudonymised { plan = try await withoutNames(plan, user, output) }
     try OutputPaths.makeImageFolder(folder)
     var manifest = ExportManifest(entries: plan.listEntries)
     let names = plan.files.map { manifest.path(of: $0.file, in: $0.row) }
@@ -66,6 +74,7 @@ struct ExportCommand: ClusterCommand {
     }
     var downloads = Downloads(
       zip(plan.files, names).map { ($0.file.fileID, "\(folder)/\($1)") }, from: user)
+    downloads.isPseudonymised = pseudonymised
     var failures: [CommandFailure] = []
     var written: [FileEntry] = []
     try await downloads.run(on: output) { index, failure in
@@ -167,6 +176,40 @@ struct ExportCommand: ClusterCommand {
     return plan
   }
 
+  /// Keeps only the ids of a plan. Its order would reveal that of the true dates.
+  private func withoutNames(_ named: Plan, _ user: Remote, _ output: Output) async throws -> Plan {
+    if let path = presentPaths.first(where: {
+      FileID(hex: String($0.lastPathPart.prefix(32))) == nil
+    }) {
+      throw CommandFailure(
+        .inputOutput, "\(printable(folder + "/" + path)) is not pseudonymised",
+        advice: "use an empty folder")
+    }
+    var wanted = Set(named.files.map(\.file.fileID))
+    var plan = Plan(withheld: named.withheld)
+    var row = CaseSummary(SeriesEntry())
+    for ids in Set(named.files.compactMap { SeriesID($0.file.seriesID) }).sorted().map(\.bytes)
+      .calls()
+    {
+      try await user.listSeries(ListSeriesRequest(ids: ids, pseudonymised: true)) { item in
+        if case .series(let series) = item { row = CaseSummary(series) }
+        if case .file(let file) = item, wanted.remove(file.fileID) != nil {
+          plan.files.append((row, file))
+        }
+      }
+    }
+    plan.notPseudonymised = wanted.count
+    let remark = ExportManifest.remark(leftOut: wanted.count)
+    guard !plan.files.isEmpty else {
+      throw CommandFailure(
+        .notFound, remark,
+        advice: "an owner's rule with allow_faces or allow_burnt_in_text can admit such pictures",
+        code: "NOT_FOUND")
+    }
+    if !wanted.isEmpty { output.remark(remark) }
+    return plan
+  }
+
   /// The paths of the files that the folders of series have, relative to the export.
   private var presentPaths: [String] {
     func children(of path: String) -> [String] {
@@ -197,7 +240,7 @@ struct ExportCommand: ClusterCommand {
   private func report(_ plan: Plan, _ counts: SubjectCounts, failed: Int, _ output: Output) {
     var summary: JSONObject = [
       "type": "summary", "exported": JSONValue(counts.files), "failed": JSONValue(failed),
-      "withheld": JSONValue(plan.withheld),
+      "withheld": JSONValue(plan.withheld), "not_pseudonymised": JSONValue(plan.notPseudonymised),
     ]
     counts.add(to: &summary)
     if let omitted = plan.tables?.foreignEntries {

@@ -11,6 +11,10 @@ struct FilterOptions: ParsableArguments, Sendable {
   @Option(
     help: ArgumentHelp("Findings that reports, labels or descriptions affirm.", valueName: "words"))
   var text: [String] = []
+  @Option(
+    help: ArgumentHelp(
+      "The beginning of a name, Patient ID, accession number or word.", valueName: "text"))
+  var find: String?
   @Option(help: ArgumentHelp("A label, or any value of a key.", valueName: "key[=value]"))
   var label: [String] = []
   @Option(help: "Such as CT or MR.") var modality: [String] = []
@@ -34,7 +38,9 @@ struct FilterOptions: ParsableArguments, Sendable {
   func filter() throws -> SeriesFilter {
     // An unset variable in a script must not select everything.
     let lists = [text, label, modality, plane, bodyPart, sex, patient, study, site, collection]
-    guard !lists.joined().contains("") else { throw ValidationError("a filter has an empty value") }
+    guard !lists.joined().contains(""), find != "" else {
+      throw ValidationError("a filter has an empty value")
+    }
     let planes = Self.split(plane).map { $0.lowercased() }
     for name in planes where ImagePlane(rawValue: name) == nil {
       throw ValidationError("--plane must be axial, coronal, sagittal or oblique, not '\(name)'")
@@ -52,7 +58,8 @@ struct FilterOptions: ParsableArguments, Sendable {
       modalities: Self.split(modality), planes: planes, bodyParts: Self.split(bodyPart),
       sexes: sexes, sites: site, collections: collection, patients: patient, names: study,
       labels: labels, ages: try age.map(Self.ages), since: try Self.date(since, of: "--since"),
-      until: try Self.date(until, of: "--until"), text: text.joined(separator: ", "))
+      until: try Self.date(until, of: "--until"), text: text.joined(separator: ", "),
+      find: find ?? "")
   }
 
   private static func split(_ texts: [String]) -> [String] {

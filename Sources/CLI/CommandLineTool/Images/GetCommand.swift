@@ -42,7 +42,7 @@ struct GetCommand: ClusterCommand {
   @Option(
     name: [.customShort("o"), .customLong("out"), .customLong("output")],
     help: ArgumentHelp("The file or folder to write, or - for standard output.", valueName: "path"))
-  var path: String
+  var path = "./"
 
   @Flag(help: "Replace existing files.") var force = false
 

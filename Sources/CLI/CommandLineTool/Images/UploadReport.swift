@@ -40,12 +40,14 @@ struct UploadReport {
     fileCount = outcomes.count + unreadable.count
     failures = unreadable.map { ($0.path, CommandFailure($0)) }
     counts = SubjectCounts(of: outcomes.compactMap(\.stored).flatMap(\.subjectIDs))
-    var notes: [String] = []
+    var notes: [(path: String, text: String)] = []
+    var onPictures: [(path: String, text: String)] = []
     for outcome in outcomes {
       if case .stored(let reply) = outcome.result, let note = Self.note(on: reply) {
         // Damaged files come first, because they fail the upload.
         notes.insert(
-          "\(outcome.item.path): \(note)", at: reply.damageNote == nil ? notes.count : damaged)
+          (outcome.item.path, "\(outcome.item.path): \(note)"),
+          at: reply.damageNote == nil ? notes.count : damaged)
         if reply.damageNote != nil { damaged += 1 }
       }
       switch outcome.result {
@@ -58,7 +60,8 @@ struct UploadReport {
         bytes += outcome.item.sizeBytes
         sealedBytes = sealedBytes.addingClamped(reply.sealedBytes)
         shadowBytes = shadowBytes.addingClamped(reply.shadowBytes)
-        remarks += reply.remarks.compactMap { QueryRemarks.text($0, of: outcome.item.path) }
+        onPictures += reply.remarks.compactMap { QueryRemarks.text($0, of: outcome.item.path) }.map
+        { (outcome.item.path, $0) }
       case .alreadyStored: alreadyStored += 1
       case .duplicate: duplicates += 1
       case .notAnImage(let why):
@@ -69,7 +72,30 @@ struct UploadReport {
       }
     }
     // Only the first remarks are printed.
-    remarks = notes + remarks
+    remarks = Self.counted(notes + onPictures).map(\.text)
+  }
+
+  /// One failure for each cause.
+  var causes: [CommandFailure] {
+    Self.counted(failures.map { ($0.path, $0.failure.message) }).map { index, text in
+      var failure = failures[index].failure
+      failure.message = text
+      return failure
+    }
+  }
+
+  /// Keeps the first of the texts that differ only in their paths, and counts the others.
+  private static func counted(_ items: [(path: String, text: String)]) -> [(
+    index: Int, text: String
+  )] {
+    let groups = Dictionary(grouping: items.indices) {
+      printable(items[$0].text).replacing(printable(items[$0].path), with: "")
+    }
+    return groups.values.sorted { $0[0] < $1[0] }.map {
+      let others =
+        $0.count == 1 ? "" : " (and \(Units.count($0.count - 1, "more file")); --json names all)"
+      return ($0[0], items[$0[0]].text + others)
+    }
   }
 
   /// Whether all pictures are stored intact. Other files do not matter.
@@ -148,7 +174,7 @@ struct UploadReport {
       ])
     }
     output.emit(summaryLine(of: command))
-    output.fail(items: failures.map(\.failure))
+    output.fail(items: causes)
     for remark in remarks.prefix(Self.shownRemarks) { output.remark(printable(remark)) }
     if remarks.count > Self.shownRemarks {
       output.remark("\(remarks.count - Self.shownRemarks) more remarks; see --json")

@@ -142,7 +142,8 @@ struct MemberAddCommand: ClusterCommand {
       A person uses the file with 'sfmedir login'; a daemon's configuration names it as \
       join_file. To change a person's roles, revoke the person and add them again.
 
-      Roles of people: reader (searches and opens files), uploader (stores, lists and removes \
+      Roles of people: reader (searches and opens files), researcher (the same, but only \
+      pseudonymised), uploader (stores, lists and removes \
       them), operator (maintains slaves and masters), officer (decides about keys, members and \
       erasure), auditor (reads the audit). Roles of nodes: mo, mu, mcs, witness, scs.
 

@@ -9,7 +9,9 @@ struct WebCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "web",
     abstract: "Decide who can log in to the page and the HTTP API.",
-    subcommands: [WebStatusCommand.self, WebAdmitCommand.self, WebRevokeCommand.self])
+    subcommands: [
+      WebStatusCommand.self, WebAdmitCommand.self, WebAccountCommand.self, WebRevokeCommand.self,
+    ])
 }
 
 struct WebStatusCommand: ClusterCommand {
@@ -41,7 +43,7 @@ struct WebStatusCommand: ClusterCommand {
       lines[1] = "provider   \(provider.issuer), client \(provider.clientID)"
       lines += [
         "redirect   \(status.url)/auth/callback", "readers    \(holders(provider.readers))",
-        "uploaders  \(holders(provider.uploaders))",
+        "uploaders  \(holders(provider.uploaders))", "research   \(holders(provider.researchers))",
       ]
     }
     for line in lines { output.print(printable(line)) }
@@ -71,7 +73,7 @@ struct WebAdmitCommand: ClusterCommand {
     abstract: "Let the people of an OpenID Connect provider log in at this site.",
     discussion: """
       Register a client at the provider first, with the code flow and the redirect URL \
-      URL/auth/callback. The ID token must have the claim that gives the roles. Other settings \
+      URL/auth/callback. The ID token or UserInfo must have the claim for roles. Other settings \
       replace the present ones, and end the sessions and tokens of the provider's people.
 
       EXAMPLE
@@ -100,10 +102,14 @@ struct WebAdmitCommand: ClusterCommand {
   var reader: [String] = []
   @Option(help: ArgumentHelp("A value of the claim that makes an uploader.", valueName: "value"))
   var uploader: [String] = []
+  @Option(help: ArgumentHelp("A value of the claim that makes a researcher.", valueName: "value"))
+  var researcher: [String] = []
   @Option(help: "The scopes to request besides openid.") var scopes = "profile"
 
   func validate() throws {
-    guard !(reader + uploader).isEmpty else { throw ValidationError("give --reader or --uploader") }
+    guard !(reader + uploader + researcher).isEmpty else {
+      throw ValidationError("give --reader, --researcher or --uploader")
+    }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -111,14 +117,50 @@ struct WebAdmitCommand: ClusterCommand {
     var provider = IdentityProvider(
       issuer: issuer, clientID: client, clientSecret: Array(text.prefix { $0 != 10 && $0 != 13 }),
       scopes: scopes.split { $0 == " " || $0 == "," }.map(String.init), rolesClaim: claim,
-      readers: reader, uploaders: uploader)
+      readers: reader, uploaders: uploader, researchers: researcher)
     defer {
       zero(&text)
       zero(&provider.clientSecret)
     }
     let status = try await connection.remote(.web, output).call(
-      WebServerMethods.admitProvider, provider, during: "admitting the provider")
+      WebServerMethods.admit, AdmitRequest(subject: .provider(provider)),
+      during: "admitting the provider")
     WebStatusCommand.show(status, output)
+    return .success
+  }
+}
+
+struct WebAccountCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "account",
+    abstract: "Make the token of a service account, for a script that runs for months.",
+    discussion: """
+      A person's token ends 7 days after that person's last login. This one does not. It is \
+      printed once, and replaces the former token of the account. Audit, history and \
+      'sfmedir admin web revoke' call the account service-NAME.
+
+      EXAMPLE
+        sfmedir admin web account nightly --role researcher --days 180
+
+      JSON: one line {"type":"account"} with person, url, token.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "Small letters, digits and hyphens.") var name: String
+  @Option(help: "reader, researcher or uploader; can be repeated.") var role: [String]
+  @Option(help: "Days until the token ends, at most 400.") var days: UInt32 = 365
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let request = AdmitRequest(
+      subject: .account(ServiceAccount(name: name, roles: role, days: days)))
+    let reply = try await connection.remote(.web, output).call(
+      WebServerMethods.admit, request, during: "making the account")
+    output.emit([
+      "type": "account", "person": .string("service-\(name)"), "url": .string(reply.url),
+      "token": .string(reply.token),
+    ])
+    output.print(printable("export SFMEDIR_URL=\(reply.url)"))
+    output.print(printable("export SFMEDIR_TOKEN=\(reply.token)"))
     return .success
   }
 }
@@ -132,7 +174,7 @@ struct WebRevokeCommand: ClusterCommand {
       'sfmedir admin member revoke' also ends the logins that a certificate has started.
 
       EXAMPLE
-        sfmedir admin web revoke anna-meier-3f9c2a1b7d
+        sfmedir admin web revoke anna-meier-3f9c2a1b7d04e6c5
         sfmedir admin web revoke --provider
 
       JSON: one line {"type":"summary"} with ended.

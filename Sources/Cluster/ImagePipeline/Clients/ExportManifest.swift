@@ -33,7 +33,7 @@ package struct ExportManifest {
   package mutating func path(of file: FileEntry, in row: CaseSummary) -> String {
     if taken.series != row.file.seriesID { taken = (row.file.seriesID, []) }
     let folder = Self.folder(of: row)
-    let name = Self.safe(file.metadata?.fileName ?? "", or: file.fileID.hex)
+    let name = Self.name(of: file.metadata, or: file.fileID.hex)
     let isNew = taken.paths.insert(name.lowercased()).inserted
     return isNew ? "\(folder)/\(name)" : "\(folder)/\(file.fileID.hex)-\(name)"
   }
@@ -55,6 +55,36 @@ package struct ExportManifest {
     return labels.count == items.count ? labels : nil
   }
 
+  /// The safe name of a file. If a double click could run it, the ending of its format follows.
+  package static func name(of file: FileMetadata?, or fallback: String) -> String {
+    let name = safe(file?.fileName ?? "", or: fallback)
+    return hasHarmlessEnding(name) ? name : name + "." + (endings[file?.format ?? ""] ?? "dcm")
+  }
+
+  private static let endings = ["png": "png", "jpeg": "jpg", "tiff": "tif", "nifti": "nii"]
+
+  /// Many DICOM files have no ending, or are named after their UID.
+  package static func hasHarmlessEnding(_ name: String) -> Bool {
+    guard let ending = name.lowercased().split(separator: ".").dropFirst().last else { return true }
+    return ending.first?.isNumber == true || endings.values.contains(String(ending))
+      || ["dcm", "dicom", "dic", "ima", "jpeg", "tiff", "gz"].contains(ending)
+  }
+
+  /// Windows takes some names for devices, and drops a last dot.
+  private static func harmlessOnWindows(_ name: String) -> String {
+    let stem = name.prefix { $0 != "." }.uppercased()
+    let isPort =
+      stem.count == 4 && ["COM", "LPT"].contains(stem.prefix(3)) && stem.last?.isNumber == true
+    let isDevice = isPort || ["CON", "PRN", "AUX", "NUL"].contains(stem)
+    return (isDevice ? "_" : "") + name + (name.last == "." ? "_" : "")
+  }
+
+  /// What an export without names says about the files that it lacks.
+  package static func remark(leftOut count: Int) -> String {
+    "left out: \(SubjectLevel.file.text(count: count)) that cannot be pseudonymised, such as reports, or whose"
+      + " pixels may show text or a face"
+  }
+
   /// A name that is harmless on every system. Texts that differ keep different names.
   package static func safe(_ text: String, or fallback: String) -> String {
     // Programs need the ending, so a long name loses its middle.
@@ -65,7 +95,7 @@ package struct ExportManifest {
         && (character.isLetter || character.isNumber || "-_.".contains(character))
         ? character : "_"
     }
-    let name = String(kept.drop { $0 == "." || $0 == "-" })
+    let name = harmlessOnWindows(String(kept.drop { $0 == "." || $0 == "-" }))
     if name == text || text.isEmpty { return text.isEmpty ? fallback : text }
     // If only spaces were replaced, the name gets no hash prefix.
     if name == text.replacing(" ", with: "_") { return name }

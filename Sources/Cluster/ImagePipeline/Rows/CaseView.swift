@@ -18,6 +18,9 @@ public final class CaseView: Sendable {
   /// The numbers of the files that are removed or gone.
   public let hidden: Set<UInt32>
   private let joined: JoinedRows
+  private let isPseudonymisedView: Bool
+  /// The keys open only pseudonymised files, and these are none. They count as withheld and hidden.
+  private let isLeftOut: Bool
   /// The study's Patient ID as a label, if the files state none.
   private let patientLabels: [Label]
 
@@ -27,7 +30,11 @@ public final class CaseView: Sendable {
       throw .malformedRecord("it has an id of \(record.objectID.count) bytes")
     }
     let joined = try JoinedRows(record, keys: ring)
-    summary = try Self.summary(of: record, joined.keys)
+    var summary = try Self.summary(of: record, joined.keys)
+    isPseudonymisedView = ring.opensOnlyPseudonymised
+    isLeftOut = ring.opensOnlyPseudonymised && !Self.suitsResearch(summary.common, joined)
+    if isLeftOut { summary.common = FileMetadata() }
+    self.summary = summary
     self.record = record
     self.id = id
     self.joined = joined
@@ -35,7 +42,16 @@ public final class CaseView: Sendable {
     let isUnstated = !joined.patient.isEmpty && summary.common?.patientIDs.isEmpty == true
     patientLabels = isUnstated ? [Label(key: Label.patient, value: joined.patient)] : []
     let numbers = joined.object.removed + record.files.filter(\.isGone).map(\.number)
-    hidden = Set(numbers.filter { $0 < record.fileCount })
+    hidden = isLeftOut ? Set(0..<record.fileCount) : Set(numbers.filter { $0 < record.fileCount })
+  }
+
+  /// The rules for other sites. If the pixels may show text or a face, an owner's rule must have
+  /// admitted the object to a collection (docs/formats/pseudonym.md).
+  private static func suitsResearch(_ files: FileMetadata?, _ joined: JoinedRows) -> Bool {
+    guard let files, files.pseudonymised, files.staysAtSite.isEmpty, !joined.isWithheld else {
+      return false
+    }
+    return joined.isShared || !files.burntInText && !files.mayShowFace
   }
 
   /// Fetches newer keys first if the record needs them.
@@ -66,7 +82,7 @@ public final class CaseView: Sendable {
   // MARK: Consent and state
 
   /// The patient has objected, or that cannot be ruled out because a row is damaged.
-  public var isWithheld: Bool { joined.isWithheld }
+  public var isWithheld: Bool { joined.isWithheld || isLeftOut }
 
   /// The collection through which the object is shared now, or else the default one.
   public var collection: String {
@@ -171,6 +187,7 @@ public final class CaseView: Sendable {
   /// Opens a file that has come with its description.
   public func open(_ file: ObjectFile) throws(PipelineError) -> OpenedFile {
     guard let id = FileID(file.fileID) else { throw .malformedRecord("its file has no id") }
+    guard !isLeftOut else { throw .malformedRecord("it has no pseudonymised form") }
     let opened = try OpenedFile(file, id: id, keys: joined.keys, labels: labels(of: id))
     guard record.fileDelays.isEmpty || joined.keys.own == nil || opened.isBoundToSalt else {
       throw .malformedRecord("file \(file.number) was exchanged when its object was written anew")
@@ -185,6 +202,8 @@ public final class CaseView: Sendable {
     entry.problem = flaw?.description ?? ""
     entry.collection = collection
     entry.withheld = isWithheld
+    // Most files are stored on the true day of their study.
+    if isPseudonymisedView { entry.storedAtMilliseconds = 0 }
     entry.seriesID = lineage.series.bytes
     entry.studyID = lineage.study.bytes
     entry.patientID = lineage.patient.bytes

@@ -46,9 +46,11 @@ struct JoinedRows: Sendable {
     if ring.isAt(record.site) {
       let opened = try cipher.open(objectRow)
       guard let key = opened.objectKey else { throw .malformedRecord("its row has no key") }
-      keys = ObjectKeys(own: key)
+      let own = ObjectKeys(own: key)
+      keys = ring.opensOnlyPseudonymised ? ObjectKeys(shared: own.shared) : own
       plain[opened.name] = opened
       joinOwn(record.rows.filter { $0.kind != .object }, cipher)
+      if ring.opensOnlyPseudonymised { keepSharedParts() }
     } else {
       let share = try cipher.openShare(objectRow)
       keys = ObjectKeys(shared: share.object)
@@ -100,6 +102,16 @@ struct JoinedRows: Sendable {
         if sealed.kind != .labels { isWithheld = true }
       }
     }
+  }
+
+  /// Forgets all that other sites do not learn from the rows.
+  private mutating func keepSharedParts() {
+    for subject in labels.keys {
+      let row = subject.level == .patient ? nil : plain[RowName(.labels, subject.bytes)]
+      labels[subject] = row?.content.sharedLabels.map { $0.at(subject.level) }
+    }
+    patient = ""
+    plain = [:]
   }
 
   private mutating func joinShared(_ row: SealedRow, under key: SecretBytes, _ cipher: RowCipher) {

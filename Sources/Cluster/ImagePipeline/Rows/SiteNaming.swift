@@ -19,6 +19,7 @@ public struct SiteNaming: Sendable {
     case caller = 5
     /// What a correction of an instance may change.
     case description = 6
+    case pixels = 7
   }
 
   private let key: SecretBytes
@@ -75,6 +76,9 @@ public struct SiteNaming: Sendable {
   func token(_ attribute: Attribute, _ values: [String]) -> [UInt8] {
     Array(hash(attribute.rawValue, values).prefix(ObjectLimits.tokenBytes))
   }
+
+  /// The key under which readers compute the digests of pixels. It opens nothing.
+  public var pixelDigestKey: [UInt8] { token(.pixels, "key") }
 
   /// The id of the consent row of all who have this Patient ID.
   public func consentToken(_ id: String) -> [UInt8] { token(.consent, [Patient.id(from: id)]) }

@@ -437,7 +437,7 @@ struct  Sfmedir__V1__ObjectRecord
   size_t n_pictures;
   Sfmedir__V1__SearchablePicture **pictures;
   /*
-   * An ObjectSummary for the own site, and one for other sites. An answer has only the caller's.
+   * An ObjectSummary for the own site, and one for other sites. Other sites get only the second.
    */
   ProtobufCBinaryData sealed_summary;
   ProtobufCBinaryData shared_summary;

@@ -243,10 +243,19 @@ struct  Sfmedir__V1__FrameDisplay
    * The time between the frames of a film. 0: unknown.
    */
   uint32_t frame_microseconds;
+  /*
+   * The size of the whole frame in micrometres. 0: unknown.
+   */
+  uint32_t width_micrometres;
+  uint32_t height_micrometres;
+  /*
+   * The size is that of a projection, which magnifies the patient.
+   */
+  protobuf_c_boolean is_magnified;
 };
 #define SFMEDIR__V1__FRAME_DISPLAY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_display__descriptor) \
-    , 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+    , 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
 
 
 /*

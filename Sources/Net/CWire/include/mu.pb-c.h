@@ -13,11 +13,13 @@ PROTOBUF_C__BEGIN_DECLS
 #include "common.pb-c.h"
 #include "mcs.pb-c.h"
 #include "mo.pb-c.h"
+#include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__AgeRange Sfmedir__V1__AgeRange;
 typedef struct Sfmedir__V1__SeriesFilter Sfmedir__V1__SeriesFilter;
 typedef struct Sfmedir__V1__FilterCount Sfmedir__V1__FilterCount;
 typedef struct Sfmedir__V1__FilterCounts Sfmedir__V1__FilterCounts;
+typedef struct Sfmedir__V1__SliceFeatures Sfmedir__V1__SliceFeatures;
 typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
 typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
 typedef struct Sfmedir__V1__ListedItem Sfmedir__V1__ListedItem;
@@ -44,6 +46,7 @@ typedef struct Sfmedir__V1__GetListsRequest Sfmedir__V1__GetListsRequest;
 typedef struct Sfmedir__V1__ChangeListRequest Sfmedir__V1__ChangeListRequest;
 typedef struct Sfmedir__V1__SiteSetting Sfmedir__V1__SiteSetting;
 typedef struct Sfmedir__V1__SiteSettings Sfmedir__V1__SiteSettings;
+typedef struct Sfmedir__V1__SiteHealthReply Sfmedir__V1__SiteHealthReply;
 
 
 /* --- enums --- */
@@ -138,10 +141,14 @@ struct  Sfmedir__V1__SeriesFilter
    */
   size_t n_ids;
   ProtobufCBinaryData *ids;
+  /*
+   * As `text`, or else the beginnings of names, Patient IDs, accession numbers and words; or a UID.
+   */
+  char *find;
 };
 #define SFMEDIR__V1__SERIES_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_filter__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -185,6 +192,31 @@ struct  Sfmedir__V1__FilterCounts
 
 
 /*
+ * What searches compare of a frame. The bytes are signed.
+ */
+struct  Sfmedir__V1__SliceFeatures
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData file_id;
+  /*
+   * Counted from 1.
+   */
+  uint32_t frame_number;
+  /*
+   * 64 bytes (docs/formats/descriptor.md).
+   */
+  ProtobufCBinaryData descriptor_values;
+  /*
+   * 768 bytes, or none if the frame has no embedding.
+   */
+  ProtobufCBinaryData embedding;
+};
+#define SFMEDIR__V1__SLICE_FEATURES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slice_features__descriptor) \
+    , {0,NULL}, 0, {0,NULL}, {0,NULL} }
+
+
+/*
  * A row of the catalogue. A file without a Series Instance UID is a series of its own.
  */
 struct  Sfmedir__V1__SeriesEntry
@@ -219,10 +251,15 @@ struct  Sfmedir__V1__SeriesEntry
    * A report is in a language without word lists, so the filter has not understood its denials.
    */
   protobuf_c_boolean searched_literally;
+  /*
+   * Only with `with_features`; at most 256.
+   */
+  size_t n_features;
+  Sfmedir__V1__SliceFeatures **features;
 };
 #define SFMEDIR__V1__SERIES_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
-    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0 }
+    , NULL, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL }
 
 
 struct  Sfmedir__V1__ListSeriesRequest
@@ -256,10 +293,15 @@ struct  Sfmedir__V1__ListSeriesRequest
    * The daemon need not ask the masters if they have reported their changes within the last 5 s.
    */
   protobuf_c_boolean recent;
+  protobuf_c_boolean with_features;
+  /*
+   * List the selected series and their files as a researcher sees them. Omits those without that form.
+   */
+  protobuf_c_boolean pseudonymised;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0 }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0 }
 
 
 typedef enum {
@@ -598,10 +640,14 @@ struct  Sfmedir__V1__GetFileRequest
    * As in ListSeriesRequest. The daemon also refuses withheld patients, and reads ahead.
    */
   protobuf_c_boolean recent;
+  /*
+   * Return the form that a researcher gets.
+   */
+  protobuf_c_boolean pseudonymised;
 };
 #define SFMEDIR__V1__GET_FILE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_file_request__descriptor) \
-    , {0,NULL}, 0, 0,NULL, 0, 0 }
+    , {0,NULL}, 0, 0,NULL, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__GetHeadersRequest
@@ -919,6 +965,24 @@ struct  Sfmedir__V1__SiteSettings
     , 0,NULL }
 
 
+struct  Sfmedir__V1__SiteHealthReply
+{
+  ProtobufCMessage base;
+  /*
+   * Absent if no leader answers.
+   */
+  Sfmedir__V1__ClusterStatusReply *cluster;
+  Sfmedir__V1__NodeStatusReply *user;
+  /*
+   * Absent if the key control entity does not answer.
+   */
+  Sfmedir__V1__ProgressReply *daemons;
+};
+#define SFMEDIR__V1__SITE_HEALTH_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__site_health_reply__descriptor) \
+    , NULL, NULL, NULL }
+
+
 /* Sfmedir__V1__AgeRange methods */
 void   sfmedir__v1__age_range__init
                      (Sfmedir__V1__AgeRange         *message);
@@ -931,6 +995,9 @@ void   sfmedir__v1__filter_count__init
 /* Sfmedir__V1__FilterCounts methods */
 void   sfmedir__v1__filter_counts__init
                      (Sfmedir__V1__FilterCounts         *message);
+/* Sfmedir__V1__SliceFeatures methods */
+void   sfmedir__v1__slice_features__init
+                     (Sfmedir__V1__SliceFeatures         *message);
 /* Sfmedir__V1__SeriesEntry methods */
 void   sfmedir__v1__series_entry__init
                      (Sfmedir__V1__SeriesEntry         *message);
@@ -1009,6 +1076,9 @@ void   sfmedir__v1__site_setting__init
 /* Sfmedir__V1__SiteSettings methods */
 void   sfmedir__v1__site_settings__init
                      (Sfmedir__V1__SiteSettings         *message);
+/* Sfmedir__V1__SiteHealthReply methods */
+void   sfmedir__v1__site_health_reply__init
+                     (Sfmedir__V1__SiteHealthReply         *message);
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__likeness__descriptor;
@@ -1016,6 +1086,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__filter_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__slice_features__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor;
@@ -1042,6 +1113,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descript
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_setting__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__site_settings__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__site_health_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor;
 
 PROTOBUF_C__END_DECLS

@@ -15,6 +15,8 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Sfmedir__V1__MakeLinkRequest Sfmedir__V1__MakeLinkRequest;
 typedef struct Sfmedir__V1__LoginLink Sfmedir__V1__LoginLink;
 typedef struct Sfmedir__V1__IdentityProvider Sfmedir__V1__IdentityProvider;
+typedef struct Sfmedir__V1__ServiceAccount Sfmedir__V1__ServiceAccount;
+typedef struct Sfmedir__V1__AdmitRequest Sfmedir__V1__AdmitRequest;
 typedef struct Sfmedir__V1__WebLogin Sfmedir__V1__WebLogin;
 typedef struct Sfmedir__V1__WebState Sfmedir__V1__WebState;
 typedef struct Sfmedir__V1__PersonLogins Sfmedir__V1__PersonLogins;
@@ -34,7 +36,11 @@ typedef enum _Sfmedir__V1__LoginKind {
    * No credential. It ends the token with its digest. If it has a name, it also ends the logins of
    * that person, once at each server.
    */
-  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_REVOCATION = 4
+  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_REVOCATION = 4,
+  /*
+   * No credential. `name` is the person, and `person` has the roles of the last login, or is empty.
+   */
+  SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_LAST_LOGIN = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOGIN_KIND)
 } Sfmedir__V1__LoginKind;
 
@@ -85,7 +91,7 @@ struct  Sfmedir__V1__IdentityProvider
   size_t n_scopes;
   char **scopes;
   /*
-   * A claim of the ID token, or a path of claims with dots between them.
+   * A claim of the ID token or of UserInfo, or a path of claims with dots between them.
    */
   char *roles_claim;
   /*
@@ -95,10 +101,49 @@ struct  Sfmedir__V1__IdentityProvider
   char **readers;
   size_t n_uploaders;
   char **uploaders;
+  size_t n_researchers;
+  char **researchers;
 };
 #define SFMEDIR__V1__IDENTITY_PROVIDER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__identity_provider__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, 0,NULL }
+
+
+/*
+ * An account for a script. Its token depends on nobody's login.
+ */
+struct  Sfmedir__V1__ServiceAccount
+{
+  ProtobufCMessage base;
+  char *name;
+  size_t n_roles;
+  char **roles;
+  uint32_t days;
+};
+#define SFMEDIR__V1__SERVICE_ACCOUNT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__service_account__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL, 0 }
+
+
+typedef enum {
+  SFMEDIR__V1__ADMIT_REQUEST__SUBJECT__NOT_SET = 0,
+  SFMEDIR__V1__ADMIT_REQUEST__SUBJECT_PROVIDER = 1,
+  SFMEDIR__V1__ADMIT_REQUEST__SUBJECT_ACCOUNT = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__ADMIT_REQUEST__SUBJECT__CASE)
+} Sfmedir__V1__AdmitRequest__SubjectCase;
+
+struct  Sfmedir__V1__AdmitRequest
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__AdmitRequest__SubjectCase subject_case;
+  union {
+    Sfmedir__V1__IdentityProvider *provider;
+    Sfmedir__V1__ServiceAccount *account;
+  };
+};
+#define SFMEDIR__V1__ADMIT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__admit_request__descriptor) \
+    , SFMEDIR__V1__ADMIT_REQUEST__SUBJECT__NOT_SET, {0} }
 
 
 /*
@@ -135,10 +180,11 @@ struct  Sfmedir__V1__WebLogin
    */
   ProtobufCBinaryData key_digest;
   char *purpose;
+  protobuf_c_boolean is_service;
 };
 #define SFMEDIR__V1__WEB_LOGIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__web_login__descriptor) \
-    , SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string }
+    , SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -177,10 +223,14 @@ struct  Sfmedir__V1__WebStatusReply
   Sfmedir__V1__IdentityProvider *provider;
   size_t n_people;
   Sfmedir__V1__PersonLogins **people;
+  /*
+   * Only for a new service account.
+   */
+  char *token;
 };
 #define SFMEDIR__V1__WEB_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__web_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, NULL, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 typedef enum {
@@ -223,6 +273,12 @@ void   sfmedir__v1__login_link__init
 /* Sfmedir__V1__IdentityProvider methods */
 void   sfmedir__v1__identity_provider__init
                      (Sfmedir__V1__IdentityProvider         *message);
+/* Sfmedir__V1__ServiceAccount methods */
+void   sfmedir__v1__service_account__init
+                     (Sfmedir__V1__ServiceAccount         *message);
+/* Sfmedir__V1__AdmitRequest methods */
+void   sfmedir__v1__admit_request__init
+                     (Sfmedir__V1__AdmitRequest         *message);
 /* Sfmedir__V1__WebLogin methods */
 void   sfmedir__v1__web_login__init
                      (Sfmedir__V1__WebLogin         *message);
@@ -247,6 +303,8 @@ extern const ProtobufCEnumDescriptor    sfmedir__v1__login_kind__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__make_link_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__login_link__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__identity_provider__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__service_account__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__admit_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__web_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__person_logins__descriptor;

@@ -152,12 +152,16 @@ public struct FrameDisplay: WireMessage, Equatable {
   public var right: String = ""
   public var down: String = ""
   public var frameMicroseconds: UInt32 = 0
+  public var widthMicrometres: UInt32 = 0
+  public var heightMicrometres: UInt32 = 0
+  public var isMagnified: Bool = false
 
   public init() {}
   public init(
     slope: UInt64 = 0, intercept: UInt64 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0,
     inverted: Bool = false, hounsfield: Bool = false, right: String = "", down: String = "",
-    frameMicroseconds: UInt32 = 0
+    frameMicroseconds: UInt32 = 0, widthMicrometres: UInt32 = 0, heightMicrometres: UInt32 = 0,
+    isMagnified: Bool = false
   ) {
     self.slope = slope
     self.intercept = intercept
@@ -168,6 +172,9 @@ public struct FrameDisplay: WireMessage, Equatable {
     self.right = right
     self.down = down
     self.frameMicroseconds = frameMicroseconds
+    self.widthMicrometres = widthMicrometres
+    self.heightMicrometres = heightMicrometres
+    self.isMagnified = isMagnified
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameDisplay>) { sfmedir__v1__frame_display__init(c) }
@@ -181,6 +188,9 @@ public struct FrameDisplay: WireMessage, Equatable {
     try a.copy(&right, &c.right)
     try a.copy(&down, &c.down)
     try a.copy(&frameMicroseconds, &c.frame_microseconds)
+    try a.copy(&widthMicrometres, &c.width_micrometres)
+    try a.copy(&heightMicrometres, &c.height_micrometres)
+    try a.copy(&isMagnified, &c.is_magnified)
   }
 }
 

@@ -39,6 +39,7 @@ public struct SeriesFilter: WireMessage, Equatable {
   public var searchable: Bool = false
   public var fragments: [String] = []
   public var ids: [[UInt8]] = []
+  public var find: String = ""
 
   public init() {}
   public init(
@@ -46,7 +47,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     sexes: [String] = [], sites: [String] = [], collections: [String] = [], patients: [String] = [],
     names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil, since: UInt32 = 0,
     until: UInt32 = 0, text: String = "", consented: Bool = false, searchable: Bool = false,
-    fragments: [String] = [], ids: [[UInt8]] = []
+    fragments: [String] = [], ids: [[UInt8]] = [], find: String = ""
   ) {
     self.modalities = modalities
     self.planes = planes
@@ -65,6 +66,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     self.searchable = searchable
     self.fragments = fragments
     self.ids = ids
+    self.find = find
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFilter>) { sfmedir__v1__series_filter__init(c) }
@@ -86,6 +88,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     try a.copy(&searchable, &c.searchable)
     try a.copy(&fragments, &c.fragments, &c.n_fragments)
     try a.copy(&ids, &c.ids, &c.n_ids)
+    try a.copy(&find, &c.find)
   }
 }
 
@@ -133,6 +136,32 @@ public struct FilterCounts: WireMessage, Equatable {
   }
 }
 
+public struct SliceFeatures: WireMessage, Equatable {
+  public var fileID: [UInt8] = []
+  public var frameNumber: UInt32 = 0
+  public var descriptorValues: [UInt8] = []
+  public var embedding: [UInt8] = []
+
+  public init() {}
+  public init(
+    fileID: [UInt8] = [], frameNumber: UInt32 = 0, descriptorValues: [UInt8] = [],
+    embedding: [UInt8] = []
+  ) {
+    self.fileID = fileID
+    self.frameNumber = frameNumber
+    self.descriptorValues = descriptorValues
+    self.embedding = embedding
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SliceFeatures>) { sfmedir__v1__slice_features__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SliceFeatures, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileID, &c.file_id)
+    try a.copy(&frameNumber, &c.frame_number)
+    try a.copy(&descriptorValues, &c.descriptor_values)
+    try a.copy(&embedding, &c.embedding)
+  }
+}
+
 public struct SeriesEntry: WireMessage, Equatable {
   public var central: FileEntry?
   public var files: UInt64 = 0
@@ -142,12 +171,13 @@ public struct SeriesEntry: WireMessage, Equatable {
   public var collections: [String] = []
   public var clauses: [String] = []
   public var searchedLiterally: Bool = false
+  public var features: [SliceFeatures] = []
 
   public init() {}
   public init(
     central: FileEntry? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
     labels: [Label] = [], collections: [String] = [], clauses: [String] = [],
-    searchedLiterally: Bool = false
+    searchedLiterally: Bool = false, features: [SliceFeatures] = []
   ) {
     self.central = central
     self.files = files
@@ -157,6 +187,7 @@ public struct SeriesEntry: WireMessage, Equatable {
     self.collections = collections
     self.clauses = clauses
     self.searchedLiterally = searchedLiterally
+    self.features = features
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesEntry>) { sfmedir__v1__series_entry__init(c) }
@@ -169,6 +200,7 @@ public struct SeriesEntry: WireMessage, Equatable {
     try a.copy(&collections, &c.collections, &c.n_collections)
     try a.copy(&clauses, &c.clauses, &c.n_clauses)
     try a.copy(&searchedLiterally, &c.searched_literally)
+    try a.copy(&features, &c.features, &c.n_features)
   }
 }
 
@@ -181,12 +213,15 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var withCounts: Bool = false
   public var ids: [[UInt8]] = []
   public var recent: Bool = false
+  public var withFeatures: Bool = false
+  public var pseudonymised: Bool = false
 
   public init() {}
   public init(
     filter: SeriesFilter? = nil, limit: UInt32 = 0, withFiles: Bool = false,
     maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
-    ids: [[UInt8]] = [], recent: Bool = false
+    ids: [[UInt8]] = [], recent: Bool = false, withFeatures: Bool = false,
+    pseudonymised: Bool = false
   ) {
     self.filter = filter
     self.limit = limit
@@ -196,6 +231,8 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     self.withCounts = withCounts
     self.ids = ids
     self.recent = recent
+    self.withFeatures = withFeatures
+    self.pseudonymised = pseudonymised
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -208,6 +245,8 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&withCounts, &c.with_counts)
     try a.copy(&ids, &c.ids, &c.n_ids)
     try a.copy(&recent, &c.recent)
+    try a.copy(&withFeatures, &c.with_features)
+    try a.copy(&pseudonymised, &c.pseudonymised)
   }
 }
 
@@ -610,17 +649,19 @@ public struct GetFileRequest: WireMessage, Equatable {
   public var furtherIDs: [[UInt8]] = []
   public var uncompressed: Bool = false
   public var recent: Bool = false
+  public var pseudonymised: Bool = false
 
   public init() {}
   public init(
     fileID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = [],
-    uncompressed: Bool = false, recent: Bool = false
+    uncompressed: Bool = false, recent: Bool = false, pseudonymised: Bool = false
   ) {
     self.fileID = fileID
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.furtherIDs = furtherIDs
     self.uncompressed = uncompressed
     self.recent = recent
+    self.pseudonymised = pseudonymised
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFileRequest>) { sfmedir__v1__get_file_request__init(c) }
@@ -630,6 +671,7 @@ public struct GetFileRequest: WireMessage, Equatable {
     try a.copy(&furtherIDs, &c.further_ids, &c.n_further_ids)
     try a.copy(&uncompressed, &c.uncompressed)
     try a.copy(&recent, &c.recent)
+    try a.copy(&pseudonymised, &c.pseudonymised)
   }
 }
 
@@ -1024,6 +1066,28 @@ public struct SiteSettings: WireMessage, Equatable {
   }
 }
 
+public struct SiteHealthReply: WireMessage, Equatable {
+  public var cluster: ClusterStatusReply?
+  public var user: NodeStatusReply?
+  public var daemons: ProgressReply?
+
+  public init() {}
+  public init(
+    cluster: ClusterStatusReply? = nil, user: NodeStatusReply? = nil, daemons: ProgressReply? = nil
+  ) {
+    self.cluster = cluster
+    self.user = user
+    self.daemons = daemons
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SiteHealthReply>) { sfmedir__v1__site_health_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SiteHealthReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&cluster, &c.cluster)
+    try a.copy(&user, &c.user)
+    try a.copy(&daemons, &c.daemons)
+  }
+}
+
 /// Methods of the service ImageUser.
 public enum ImageUserMethods {
   public static let syncSettings = Method<SiteSettings, SiteSettings>(
@@ -1050,8 +1114,8 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/ListSeries", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let completeID = Method<CompletionRequest, CompletionReply>(
     "sfmedir.v1.ImageUser/CompleteID", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let masterStatus = Method<Empty, ClusterStatusReply>(
-    "sfmedir.v1.ImageUser/MasterStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let siteHealth = Method<Empty, SiteHealthReply>(
+    "sfmedir.v1.ImageUser/SiteHealth", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let userStatus = Method<Empty, NodeStatusReply>(
     "sfmedir.v1.ImageUser/UserStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

@@ -25,13 +25,14 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var isExcerpt: Bool = false
   public var encodesAsShown: Bool = false
   public var unpack: UnpackJob?
+  public var digestKey: [UInt8] = []
 
   public init() {}
   public init(
     choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], withModel: Bool = false,
     previewSide: UInt32 = 0, encoderSide: UInt32 = 0, encoder: String = "",
     withValues: Bool = false, isExcerpt: Bool = false, encodesAsShown: Bool = false,
-    unpack: UnpackJob? = nil
+    unpack: UnpackJob? = nil, digestKey: [UInt8] = []
   ) {
     self.choice = choice
     self.frames = frames
@@ -43,6 +44,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.isExcerpt = isExcerpt
     self.encodesAsShown = encodesAsShown
     self.unpack = unpack
+    self.digestKey = digestKey
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -57,6 +59,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&isExcerpt, &c.is_excerpt)
     try a.copy(&encodesAsShown, &c.encodes_as_shown)
     try a.copy(&unpack, &c.unpack)
+    try a.copy(&digestKey, &c.digest_key)
   }
 }
 

@@ -45,11 +45,13 @@ public struct IdentityProvider: WireMessage, Equatable {
   public var rolesClaim: String = ""
   public var readers: [String] = []
   public var uploaders: [String] = []
+  public var researchers: [String] = []
 
   public init() {}
   public init(
     issuer: String = "", clientID: String = "", clientSecret: [UInt8] = [], scopes: [String] = [],
-    rolesClaim: String = "", readers: [String] = [], uploaders: [String] = []
+    rolesClaim: String = "", readers: [String] = [], uploaders: [String] = [],
+    researchers: [String] = []
   ) {
     self.issuer = issuer
     self.clientID = clientID
@@ -58,6 +60,7 @@ public struct IdentityProvider: WireMessage, Equatable {
     self.rolesClaim = rolesClaim
     self.readers = readers
     self.uploaders = uploaders
+    self.researchers = researchers
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__IdentityProvider>) { sfmedir__v1__identity_provider__init(c) }
@@ -69,6 +72,66 @@ public struct IdentityProvider: WireMessage, Equatable {
     try a.copy(&rolesClaim, &c.roles_claim)
     try a.copy(&readers, &c.readers, &c.n_readers)
     try a.copy(&uploaders, &c.uploaders, &c.n_uploaders)
+    try a.copy(&researchers, &c.researchers, &c.n_researchers)
+  }
+}
+
+public struct ServiceAccount: WireMessage, Equatable {
+  public var name: String = ""
+  public var roles: [String] = []
+  public var days: UInt32 = 0
+
+  public init() {}
+  public init(
+    name: String = "", roles: [String] = [], days: UInt32 = 0
+  ) {
+    self.name = name
+    self.roles = roles
+    self.days = days
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ServiceAccount>) { sfmedir__v1__service_account__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ServiceAccount, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&roles, &c.roles, &c.n_roles)
+    try a.copy(&days, &c.days)
+  }
+}
+
+public struct AdmitRequest: WireMessage, Equatable {
+  public enum Subject: Equatable, Sendable {
+    case provider(IdentityProvider)
+    case account(ServiceAccount)
+  }
+
+  public var subject: Subject?
+
+  public init() {}
+  public init(
+    subject: Subject? = nil
+  ) {
+    self.subject = subject
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AdmitRequest>) { sfmedir__v1__admit_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AdmitRequest, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch subject {
+      case .provider(let v):
+        c.subject_case.rawValue = 1
+        c.provider = v.wire(in: a)
+      case .account(let v):
+        c.subject_case.rawValue = 2
+        c.account = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.subject_case.rawValue {
+      case 1: subject = .provider(try .init(wire: c.provider, in: a))
+      case 2: subject = .account(try .init(wire: c.account, in: a))
+      default: break
+      }
+    }
   }
 }
 
@@ -81,6 +144,7 @@ public struct LoginKind: WireEnum {
   public static let session = LoginKind(rawValue: 2)
   public static let token = LoginKind(rawValue: 3)
   public static let revocation = LoginKind(rawValue: 4)
+  public static let lastLogin = LoginKind(rawValue: 5)
 }
 
 public struct WebLogin: WireMessage, Equatable {
@@ -94,12 +158,13 @@ public struct WebLogin: WireMessage, Equatable {
   public var endsAt: UInt64 = 0
   public var keyDigest: [UInt8] = []
   public var purpose: String = ""
+  public var isService: Bool = false
 
   public init() {}
   public init(
     kind: LoginKind = LoginKind(rawValue: 0), digest: [UInt8] = [], person: String = "",
     title: String = "", name: String = "", createdAt: UInt64 = 0, usedAt: UInt64 = 0,
-    endsAt: UInt64 = 0, keyDigest: [UInt8] = [], purpose: String = ""
+    endsAt: UInt64 = 0, keyDigest: [UInt8] = [], purpose: String = "", isService: Bool = false
   ) {
     self.kind = kind
     self.digest = digest
@@ -111,6 +176,7 @@ public struct WebLogin: WireMessage, Equatable {
     self.endsAt = endsAt
     self.keyDigest = keyDigest
     self.purpose = purpose
+    self.isService = isService
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WebLogin>) { sfmedir__v1__web_login__init(c) }
@@ -125,6 +191,7 @@ public struct WebLogin: WireMessage, Equatable {
     try a.copy(&endsAt, &c.ends_at)
     try a.copy(&keyDigest, &c.key_digest)
     try a.copy(&purpose, &c.purpose)
+    try a.copy(&isService, &c.is_service)
   }
 }
 
@@ -180,14 +247,17 @@ public struct WebStatusReply: WireMessage, Equatable {
   public var url: String = ""
   public var provider: IdentityProvider?
   public var people: [PersonLogins] = []
+  public var token: String = ""
 
   public init() {}
   public init(
-    url: String = "", provider: IdentityProvider? = nil, people: [PersonLogins] = []
+    url: String = "", provider: IdentityProvider? = nil, people: [PersonLogins] = [],
+    token: String = ""
   ) {
     self.url = url
     self.provider = provider
     self.people = people
+    self.token = token
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WebStatusReply>) { sfmedir__v1__web_status_reply__init(c) }
@@ -195,6 +265,7 @@ public struct WebStatusReply: WireMessage, Equatable {
     try a.copy(&url, &c.url)
     try a.copy(&provider, &c.provider)
     try a.copy(&people, &c.people, &c.n_people)
+    try a.copy(&token, &c.token)
   }
 }
 
@@ -255,8 +326,8 @@ public struct EndLoginsReply: WireMessage, Equatable {
 public enum WebServerMethods {
   public static let makeLink = Method<MakeLinkRequest, LoginLink>(
     "sfmedir.v1.WebServer/MakeLink", clientStreams: false, serverStreams: true, idempotency: .idempotent)
-  public static let admitProvider = Method<IdentityProvider, WebStatusReply>(
-    "sfmedir.v1.WebServer/AdmitProvider", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let admit = Method<AdmitRequest, WebStatusReply>(
+    "sfmedir.v1.WebServer/Admit", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let endLogins = Method<EndLoginsRequest, EndLoginsReply>(
     "sfmedir.v1.WebServer/EndLogins", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let webStatus = Method<Empty, WebStatusReply>(

@@ -54,6 +54,21 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
     node.firstIndex(of: "/").map { String(node[..<$0]) } ?? mainSite
   }
 
+  /// A text that is equal for all names of one person. The name of a login provider's person ends
+  /// with 16 digits from issuer and subject; the user name before them may change.
+  public static func person(named node: String) -> String {
+    guard let digits = node.split(separator: "-").dropFirst().last,
+      [UInt8](hex: String(digits))?.count == 8
+    else { return node }
+    return "\(site(of: node))/#\(digits)"
+  }
+
+  /// Whether the holder gets only pseudonymised cases.
+  public var isResearcher: Bool { roles.contains(.researcher) && !roles.contains(.reader) }
+
+  /// Whether the holder may see pictures in any form.
+  public var opensFiles: Bool { roles.contains(.researcher) || roles.contains(.reader) }
+
   /// The node's name at its site.
   public var name: String {
     node.firstIndex(of: "/").map { String(node[node.index(after: $0)...]) } ?? node

@@ -21,6 +21,14 @@ public struct QueryCandidate: Sendable {
     }
   }
 
+  /// The indices of all files in the series of one, in anatomical order.
+  public static func series(of index: Int, among files: [QueryCandidate]) -> [Int] {
+    let own = files.indices.filter {
+      files[$0].kind == files[index].kind && files[$0].seriesUID == files[index].seriesUID
+    }
+    return SeriesGeometry(own.map { files[$0].place }).order.map { own[$0] }
+  }
+
   /// The indices of the files to try: three middle slices of each series, the largest scan first.
   public static func ranked(_ files: [QueryCandidate]) -> [Int] {
     let series = Dictionary(grouping: files.indices) { "\(files[$0].kind) \(files[$0].seriesUID)" }

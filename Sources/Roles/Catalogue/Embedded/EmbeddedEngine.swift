@@ -97,7 +97,7 @@ final class EmbeddedEngine: IndexEngine {
     TextSearch(
       in: texts, facets: condition.groups.map { $0.map(token) },
       everything: token(Facet(.everything)),
-      fragments: condition.fragments, words: words.query(condition.text))
+      fragments: condition.fragments, words: words.query(condition.text, find: condition.find))
   }
 
   // MARK: Pictures

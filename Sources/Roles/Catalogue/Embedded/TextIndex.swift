@@ -85,7 +85,8 @@ final class TextIndex {
     }
     let hasReport = !texts.reportsName.isEmpty
     try write(
-      words.terms(descriptions: texts.descriptions, reports: [], hasReport: hasReport),
+      words.terms(
+        descriptions: texts.descriptions, reports: [], hasReport: hasReport, names: texts.names),
       after: texts.facets, to: "series_terms", row: position)
     guard hasReport else { return nil }
     let name = DatabaseValue.text("\(position >> 32) \(texts.reportsName)")
@@ -166,6 +167,7 @@ final class TextIndex {
   private static func expression(of query: TermQuery) -> String {
     switch query {
     case .phrase(let terms): return "\"\(terms.joined(separator: " "))\""
+    case .prefix(let start): return "\"\(start)\"*"
     case .clause(let phrases):
       let all = phrases.map { expression(of: .phrase($0)) }.joined(separator: " ")
       return "NEAR(\(all), \(Terms.clauseTerms - 2))"

@@ -171,13 +171,17 @@ final class TextSearch {
   private static func plan(_ query: TermQuery) -> Plan {
     switch query {
     case .clause: return .reports(query)
-    case .phrase(let phrase):
-      let texts = TermQuery.texts(with: phrase)
-      guard texts.reports else { return .series(query) }
-      return texts.descriptions ? .any([.reports(query), .series(query)]) : .reports(query)
+    case .phrase(let phrase): return plan(query, ofTerms: phrase)
+    case .prefix(let start): return plan(query, ofTerms: [start])
     case .all(let parts): return plan(parts, TermQuery.all, Plan.all)
     case .any(let parts): return plan(parts, TermQuery.any, Plan.any)
     }
+  }
+
+  private static func plan(_ query: TermQuery, ofTerms terms: [String]) -> Plan {
+    let texts = TermQuery.texts(with: terms)
+    guard texts.reports else { return .series(query) }
+    return texts.descriptions ? .any([.reports(query), .series(query)]) : .reports(query)
   }
 
   /// Joins the parts for each index into one query.

@@ -9,6 +9,8 @@ public struct IndexDatabase: Sendable {
   let url: String
   /// The start of the names of this site's schemas.
   let prefix: String
+  /// Gives the researchers' index a schema of its own.
+  package var isPseudonymised = false
 
   /// Why the URL cannot be used; nil if it can.
   package static func problem(withURL url: String) -> String? { Connection.problem(withURL: url) }

@@ -112,7 +112,8 @@ final class PostgreSQLEngine: IndexEngine {
 
   func index(_ position: Int64, _ texts: () throws -> SeriesTexts) throws {
     let texts = try texts()
-    let words = words.terms(descriptions: texts.descriptions, reports: try texts.reports())
+    let words = words.terms(
+      descriptions: texts.descriptions, reports: try texts.reports(), names: texts.names)
     let lines = words.runs + words.clauses
     try run(
       """
@@ -166,7 +167,7 @@ final class PostgreSQLEngine: IndexEngine {
         )
       }
       + condition.fragments.map { ("strpos(names, ?) > 0", .text($0)) }
-    let query = words.query(condition.text)
+    let query = words.query(condition.text, find: condition.find)
     let ofWords = query.required.map(TermRule.init) + query.excluded.map { TermRule($0).negated }
     return (
       (rules.map(\.0) + ofWords.map(\.sql)).joined(separator: " AND "),

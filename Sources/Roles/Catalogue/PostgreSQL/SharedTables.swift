@@ -23,7 +23,7 @@ package final class SharedTables: Sendable {
 
   init(_ database: IndexDatabase, coding: Coding, lists: WordLists) {
     self.database = database
-    let models = IndexSchema.name(coding, lists)
+    let models = IndexSchema.name(coding, lists) + (database.isPseudonymised ? " research" : "")
     schema = database.prefix + sha256(Array(models.utf8)).hex.prefix(12)
   }
 

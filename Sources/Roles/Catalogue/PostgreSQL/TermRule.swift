@@ -11,6 +11,7 @@ struct TermRule {
   private static func tsquery(_ query: TermQuery) -> String {
     switch query {
     case .phrase(let terms): "(\(terms.map { "'\($0)'" }.joined(separator: " & ")))"
+    case .prefix(let start): "'\(start)':*"
     case .clause(let phrases): tsquery(.phrase(Array(phrases.joined())))
     case .all(let parts): "(\(parts.map(tsquery).joined(separator: " & ")))"
     case .any(let parts): "(\(parts.map(tsquery).joined(separator: " | ")))"
@@ -21,6 +22,7 @@ struct TermRule {
     switch query {
     case .phrase(let terms):
       return TermRule(sql: "strpos(lines, ?) > 0", values: [Terms.line(terms)])
+    case .prefix(let start): return TermRule(sql: "strpos(lines, ?) > 0", values: [" " + start])
     case .clause(let phrases) where phrases.count == 1: return exact(.phrase(phrases[0]))
     case .clause(let phrases):
       let rules = phrases.map { _ in "strpos(line, ?) > 0" }.joined(separator: " AND ")

@@ -100,7 +100,7 @@ struct Committer: Sendable {
   ) async throws -> CommitReply {
     try draft.checkDamagedObjects()
     let effects = ChangeEffects(of: rows, in: draft, storing: record)
-    let caller = draft.naming.token(.caller, command.person)
+    let caller = draft.naming.token(.caller, Identity.person(named: command.person))
     let budget = owner.limits.removalsPerDay
     do {
       let reply = try await owner.rows.sealing(rows) { sealed in
@@ -149,6 +149,6 @@ struct Committer: Sendable {
 extension CallContext {
   var isFromGateway: Bool { caller?.role == .gateway }
 
-  /// Gateways and the web server cannot call `Remove`, but their files can remove others.
+  /// Only a person with a certificate removes without a limit. A gateway's files can remove others.
   var hasRemovalBudget: Bool { isFromGateway || standIn != nil }
 }

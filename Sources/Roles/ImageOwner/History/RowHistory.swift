@@ -83,7 +83,8 @@ extension ChangeSelection {
   func includes(_ step: RowHistory.Step) -> Bool {
     let row = step.after
     return row.command.hex.hasPrefix(commandDigits.lowercased())
-      && (person.isEmpty || row.content.person == person)
+      && (person.isEmpty
+        || Identity.person(named: row.content.person) == Identity.person(named: person))
       && (step.isDamaged || row.content.writtenAtMilliseconds >= sinceMilliseconds)
   }
 }

@@ -181,7 +181,8 @@ struct StoreStream: Sendable {
   private func prepare(_ file: IncomingFile, _ slot: FileSlot) async throws -> PreparedFile {
     let caller = call.context.caller
     let reading = try await owner.readers.read(
-      file.file, file.job(with: owner.models.model), for: caller)
+      file.file, file.job(with: owner.models.model).keyed(by: owner.naming.pixelDigestKey),
+      for: caller)
     @Sendable func prepared() throws -> PreparedFile {
       try PreparedFile(file, reading, naming: owner.naming, pseudonymises: owner.pseudonymises)
     }

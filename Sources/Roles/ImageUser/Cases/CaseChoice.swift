@@ -21,6 +21,13 @@ struct CaseChoice {
   /// The ranking without those whom the call may not see and, on request, the query's patient.
   /// - Parameter places: the number of results that the groups of a head share.
   func ranking(places: Int) async throws -> Ranking {
+    var ranking = try await grouped(places: places)
+    // A box or examples order the results by something else than the term describes.
+    if header.region == nil, header.exampleCount == 0 { ranking.alignTermsWithOrder() }
+    return ranking
+  }
+
+  private func grouped(places: Int) async throws -> Ranking {
     var ranking = try await access.user.ranking(for: query, header, access)
     var own = Self.marks(of: query.metadata, at: query.stored?.site ?? access.user.site)
     func admitted(_ candidates: [Ranking.Candidate]) -> [Ranking.Candidate] {

@@ -48,7 +48,7 @@ actor IndexKeeper {
   private let saved: SavedIndex?
   private let database: IndexDatabase?
   private let alarms: RecordAlarms
-  private let opener: ObjectOpener
+  private let opener: ObjectOpener?
   private let link: MasterLink
   private let contact: LastContact
   private let logger: Logger
@@ -86,7 +86,7 @@ actor IndexKeeper {
   init(
     models: ModelSet, lists: WordLists, keys: KeySource, site: String, path: String?,
     database: IndexDatabase?,
-    sources: [Source], alarms: RecordAlarms, opener: ObjectOpener, link: MasterLink, logger: Logger
+    sources: [Source], alarms: RecordAlarms, opener: ObjectOpener?, link: MasterLink, logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
     self.database = database
@@ -311,7 +311,7 @@ actor IndexKeeper {
       let known = (try? await latest.index.objects([id])) ?? []
       if known.allSatisfy({ $0 == nil }) { replacements.append(id) }
     }
-    await opener.note(message.changes, isListing: isListing, replacements: replacements)
+    await opener?.note(message.changes, isListing: isListing, replacements: replacements)
   }
 
   /// Only messages with changes are written to the file. Others would only make it longer.

@@ -71,6 +71,12 @@ final class CacheFolder: Sendable {
   private static let pauseAfterFailure = Duration.seconds(10)
   private static let diskBlockBytes = 4096
 
+  /// A cache that keeps nothing.
+  init() {
+    path = "/dev/null"
+    capacityBytes = 0
+  }
+
   /// Reads what the folder has. Blocks.
   init(path: String, capacityBytes: Int) {
     self.path = path

@@ -34,7 +34,7 @@ struct CaseAccess: Sendable {
   ) {
     self.user = user
     self.context = context
-    self.showsWithheld = showsWithheld
+    self.showsWithheld = showsWithheld && user.mainIndex == nil
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.use = use
     firstRevision = user.cache.revision
@@ -79,6 +79,7 @@ struct CaseAccess: Sendable {
   /// Whether the call may see an entry of the catalogue.
   func admits(_ entry: FileEntry) -> Bool {
     (showsWithheld || !entry.withheld) && (!isOffline || entry.site == user.site)
+      && (user.mainIndex == nil || entry.problem.isEmpty)
   }
 
   /// Returns the view of a fetched file. Throws `NotStored` if the call may not see it.
@@ -86,7 +87,8 @@ struct CaseAccess: Sendable {
     let view = try fetched.view.get()
     guard !view.hidden.contains(fetched.file.number) else { throw Self.unavailable }
     if showsWithheld { return view }
-    guard !view.isWithheld, await !user.index.contradictsConsent(of: view) else {
+    guard !view.isWithheld, await !(user.mainIndex ?? user.index).contradictsConsent(of: view)
+    else {
       throw Self.unavailable
     }
     return view

@@ -88,9 +88,10 @@ struct ObjectReader: Sendable {
       return .whole(bytes)
     }
     // Only the digest shows that an owner has exchanged a file when it wrote the object anew.
+    // The command line verifies the digest itself; a browser that saves an export does not.
     let content = try await file.content(
       sealed: sealed, from: source(of: file, in: view), wholeFileBytes: user.limits.wholeFileBytes,
-      trustsOwner: access.use.isViewed && view.record.fileDelays.isEmpty)
+      trustsOwner: access.use != .export && view.record.fileDelays.isEmpty)
     if case .whole(let bytes) = content, unpacks(file), !view.isWithheld {
       await cache.write(
         [.init(name: name, key: file.cacheKey, bytes: bytes)], askedAt: access.firstRevision)

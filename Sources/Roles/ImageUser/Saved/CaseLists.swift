@@ -41,7 +41,7 @@ struct CaseLists: Sendable {
     return try await rows.retryingConflicts {
       let row = try await rows.row(id, context)
       let old = Self.list(in: row)
-      if let old, old.author != change.author {
+      if let old, !old.isBy(change.author) {
         throw RPCError(.permissionDenied, "only \(old.author) can change this list")
       }
       if change.deleteList {
@@ -122,7 +122,7 @@ struct CaseLists: Sendable {
     let growsLarge = list.encodedByteCount > max(Self.smallBytes, old?.encodedByteCount ?? 0)
     guard old == nil || growsLarge else { return }
     let lists = try await all(context)
-    let ofAuthor = lists.count { $0.author == list.author }
+    let ofAuthor = lists.count { $0.isBy(list.author) }
     if old == nil, ofAuthor >= Self.maximumOfAuthor || lists.count >= Self.maximumLists {
       throw RPCError(
         .listFull,

@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Keys
 import Messages
 import RPC
@@ -52,9 +53,11 @@ public actor KeptQueries {
 
   /// Returns the id of the file when it is on stable storage.
   func keep(_ file: [UInt8], for caller: Identity) throws -> [UInt8] {
-    let id = Array(try folder.keyedHash(of: file).prefix(Self.idBytes))
+    // A researcher's copy must not pass to the next person who keeps the same file.
+    let named = caller.isResearcher ? sha256(file) + Self.keeper(caller).utf8 : file
+    let id = Array(try folder.keyedHash(of: named).prefix(Self.idBytes))
     let entry = Entry(
-      id: id.hex, keeper: Array(sha256(Array(caller.node.utf8)).prefix(8)).hex,
+      id: id.hex, keeper: Self.keeper(caller),
       keptAtMilliseconds: clock.wallMilliseconds(), sizeBytes: max(file.count, Self.leastBytes))
     try folder.write(file, as: entry.name)
     if let old = entries.updateValue(entry, forKey: entry.id), old.name != entry.name {
@@ -62,6 +65,16 @@ public actor KeptQueries {
     }
     try makeRoom(sparing: entry.id)
     return id
+  }
+
+  private static func keeper(_ caller: Identity) -> String {
+    Array(sha256(Array(Identity.person(named: caller.author).utf8)).prefix(8)).hex
+  }
+
+  /// Throws `NoSuchQuery` if a researcher names the file of someone else, which may have a name.
+  func admit(_ id: [UInt8], to caller: Identity?) throws {
+    guard let caller, caller.isResearcher else { return }
+    guard try entry(id).keeper == Self.keeper(caller) else { throw Self.unknown }
   }
 
   /// An upper bound. Throws `NoSuchQuery`.

@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Messages
 import RPC
 
@@ -24,7 +25,7 @@ struct ListService {
       if request.ofSite {
         context.audit(detail: "all lists of the site")
       } else {
-        lists.removeAll { $0.author != context.identity.node }
+        lists.removeAll { !$0.isBy(context.identity.author) }
       }
     } else {
       lists = [try await user.lists.list(request.listID, context)]
@@ -39,7 +40,7 @@ struct ListService {
     try await user.link.require(context)
     let view = try await catalogue(context, forSite: !request.author.isEmpty)
     var change = request
-    if change.author.isEmpty { change.author = context.identity.node }
+    if change.author.isEmpty { change.author = context.identity.author }
     change.put = try await files(of: request.put, in: view)
     let wider = Set(request.remove.filter { Subject($0)?.level ?? .file != .file })
     if !wider.isEmpty {
@@ -79,13 +80,14 @@ struct ListService {
 
   /// - Parameter forSite: the call is part of an export or an import.
   private func catalogue(_ context: CallContext, forSite: Bool) async throws -> CatalogueView {
-    let needed: [Role] = forSite ? [.uploader, .admin] : [.reader]
-    guard needed.allSatisfy(context.identity.roles.contains) else {
+    let caller = context.identity
+    guard forSite ? [.uploader, .admin].allSatisfy(caller.roles.contains) : caller.opensFiles else {
       let roles = forSite ? "roles uploader and admin" : "role reader"
       throw RPCError(.permissionDenied, "these lists need the \(roles)")
     }
     return try await CatalogueView(
-      current: CaseAccess(user: user, context: context, showsWithheld: forSite))
+      current: CaseAccess(
+        user: forSite ? user : user.view(for: context), context: context, showsWithheld: forSite))
   }
 
   private func shown(_ list: CaseList, in view: CatalogueView) async throws -> CaseList {
@@ -94,6 +96,14 @@ struct ListService {
     let ids = Set(known.stored.map(\.fileID) + (view.access.showsWithheld ? known.unreadable : []))
     var list = list
     list.entries.removeAll { !ids.contains($0.fileID) }
+    if view.access.user !== user, !list.isBy(view.access.context.identity.author) {
+      // A reader's words may name patients.
+      list.name = "Shared list"
+      list.changedAtMilliseconds = 0
+      list.entries = list.entries.map {
+        CaseListEntry(fileID: $0.fileID, frameNumber: $0.frameNumber)
+      }
+    }
     return list
   }
 }

@@ -97,6 +97,7 @@ extension ImageUser {
   func withKeptQuery<Value: Sendable>(
     _ id: [UInt8], _ context: CallContext, read: ([UInt8]) async throws -> Value
   ) async throws -> Value {
+    try await queries.admit(id, to: context.caller)
     let sizeBytes = try await queries.sizeBytes(of: id)
     context.audit(detail: "query \(id.hex)")
     // For the sealed file and two copies while it is opened.

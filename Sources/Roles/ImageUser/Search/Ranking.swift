@@ -35,6 +35,21 @@ struct Ranking: Sendable {
   var index: CatalogueIndex?
   /// Whether the candidates have all changes from before the query.
   var isCurrent = false
+
+  /// Lowers a term that is better than one before it in its group. Pictures with and without an
+  /// embedding have different scales.
+  mutating func alignTermsWithOrder() {
+    var last: [String: Candidate] = [:]
+    for at in candidates.indices where candidates[at].likeness != .samePicture {
+      if let earlier = last[candidates[at].group],
+        earlier.likeness.rawValue > candidates[at].likeness.rawValue
+      {
+        candidates[at].likeness = earlier.likeness
+        candidates[at].percent = min(candidates[at].percent, earlier.percent)
+      }
+      last[candidates[at].group] = candidates[at]
+    }
+  }
 }
 
 extension Ranking.Candidate {

@@ -15,7 +15,7 @@ struct Proposal: Sendable {
 
   /// The members of their own site that an officer adds alone. All others hold keys, or have power
   /// over the whole cluster.
-  static let addedAlone: Set<Role> = [.reader, .uploader]
+  static let addedAlone: Set<Role> = [.reader, .researcher, .uploader]
   /// A stolen key must end quickly, but one officer must not be able to stop other sites.
   static let revokedAlone = addedAlone.union([
     .admin, .auditor, .imageOwner, .imageUser, .gateway, .web, .participant,

@@ -1,5 +1,6 @@
 import Base
 import Dicom
+import FoundationEssentials
 import HTTP
 import ImagePipeline
 import Messages
@@ -12,13 +13,17 @@ struct CaseRoutes {
   private static let maximumSeriesOfStudy: UInt32 = 200
 
   func list() async throws -> HTTPResponse {
-    let parameters = try context.parameters(Parameters.filters + ["limit", "after"])
+    let parameters = try context.parameters(
+      Parameters.filters + ["limit", "after", "counts", "features"])
     let after = try parameters.number("after", in: 1...UInt64.max) ?? 0
+    let wantsCounts =
+      try after == 0 && (parameters.text("counts") == nil || parameters.flag("counts"))
+    let withFeatures = try parameters.flag("features")
     let reply = try await context.site.list(
       ListSeriesRequest(
         filter: try parameters.filter(),
-        limit: UInt32(try parameters.number("limit", in: 1...500) ?? 50),
-        after: after, withCounts: after == 0))
+        limit: UInt32(try parameters.number("limit", in: 1...(withFeatures ? 50 : 500)) ?? 50),
+        after: after, withCounts: wantsCounts, withFeatures: withFeatures))
     var json: JSONObject = [
       "cases": .list(reply.series.map { CaseSummary($0).json(at: context.web) }),
       "listed": .counts(reply.listed ?? SubjectCounts()),
@@ -32,6 +37,21 @@ struct CaseRoutes {
         })
     }
     return HTTPResponse(json: json)
+  }
+
+  /// Finds the whole id for its first digits.
+  func complete() async throws -> HTTPResponse {
+    guard let prefix = IDPrefix(context.names[0]) else {
+      throw Problem(404, "An id has 12 to 32 hexadecimal digits.")
+    }
+    let ids = try await context.site.call(
+      ImageUserMethods.completeID, CompletionRequest(digits: prefix.digits)
+    ).ids
+    guard let id = ids.first else { throw RPCError(.notStored, "") }
+    guard ids.count == 1 else {
+      throw Problem(409, "Several ids begin with these digits.", advice: "Give more digits.")
+    }
+    return HTTPResponse(json: ["id": .string(id.hex)])
   }
 
   func describe() async throws -> HTTPResponse {
@@ -71,6 +91,16 @@ struct CaseRoutes {
   }
 }
 
+extension SliceFeatures {
+  fileprivate var json: JSONObject {
+    [
+      "file_id": .string(fileID.hex), "frame": JSONValue(frameNumber),
+      "descriptor": .string(Data(descriptorValues).base64EncodedString()),
+      "embedding": .string(Data(embedding).base64EncodedString()),
+    ]
+  }
+}
+
 extension CaseSummary {
   /// A record that does not open names no series, so its file stands for it.
   var id: [UInt8] { file.seriesID.isEmpty ? file.fileID : file.seriesID }
@@ -81,8 +111,12 @@ extension CaseSummary {
     let texts: KeyValuePairs<String, String> = [
       "id": id.hex, "file_id": file.fileID.hex, "study_id": file.studyID.hex,
       "patient_id": file.patientID.hex,
-      "site": site, "patient": patient, "age": dicom.age, "sex": dicom.sex,
-      "date": date, "modality": dicom.modality, "plane": dicom.plane, "body_part": dicom.bodyPart,
+      "site": site, "patient": patient,
+      "patient_name": site == ownSite && !metadata.pseudonymised ? dicom.patientName : "",
+      "birth_date": site == ownSite ? dicom.birthDate : "", "age": dicom.age,
+      "sex": dicom.standardSex,
+      "date": date, "modality": dicom.modality, "plane": dicom.plane,
+      "body_part": dicom.standardBodyPart,
       "study_description": dicom.studyDescription, "series_description": dicom.seriesDescription,
       "accession": site == ownSite ? dicom.accession : "", "study_uid": dicom.studyUid,
       "series_uid": dicom.seriesUid, "file_name": metadata.fileName, "format": metadata.format,
@@ -95,6 +129,8 @@ extension CaseSummary {
     for (key, number) in numbers { json.append(new: key, JSONValue(number)) }
     json.append(new: "own", .bool(site == ownSite))
     json.append(new: "labels", .object(labels))
+    json.append(new: "pseudonymised", .bool(metadata.pseudonymised))
+    if !series.features.isEmpty { json.append(new: "features", .list(series.features.map(\.json))) }
     series.addClauses(to: &json)
     if withReport { json.append(new: "report", .string(series.labels[Label.report] ?? "")) }
     return json

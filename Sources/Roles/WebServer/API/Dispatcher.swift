@@ -69,6 +69,11 @@ struct Route: Sendable {
     Route("POST /api/files") { try await UploadRoutes(context: $0).store() },
     Route("POST /api/digests") { try await UploadRoutes(context: $0).check() },
     Route("PATCH /api/labels") { try await LabelRoutes(context: $0).change() },
+    Route("POST /api/removals") { try await ChangeRoutes(context: $0).remove() },
+    Route("POST /api/undo") { try await ChangeRoutes(context: $0).undo() },
+    Route("GET /api/cases/{id}/history") { try await ChangeRoutes(context: $0).history() },
+    Route("GET /api/ids/{id}") { try await CaseRoutes(context: $0).complete() },
+    Route("GET /api/health") { try await HealthRoutes(context: $0).describe() },
     Route("POST /api/tables") { try await ReadingRoutes(context: $0).table() },
     Route("POST /api/middle") { try await ReadingRoutes(context: $0).middle() },
     Route("POST /api/export") { try await ExportRoutes(context: $0).export() },
@@ -108,7 +113,14 @@ struct Dispatcher {
     "X-Content-Type-Options": "nosniff",
   ]
 
-  func answer(_ request: HTTPRequest) async -> HTTPResponse {
+  func answer(_ received: HTTPRequest) async -> HTTPResponse {
+    var request = received
+    // Without a certificate of its own, an https server stands behind a proxy on this machine.
+    if web.settings.isSecure, web.settings.tlsFiles == nil,
+      let last = request.fields["x-forwarded-for"]?.split(separator: ",").last
+    {
+      request.peer = String(last.filter { $0.isHexDigit || $0 == "." || $0 == ":" }.prefix(45))
+    }
     let isDicomWeb = request.path.hasPrefix(DicomWebRoutes.root + "/")
     var response = HTTPResponse(status: 204)
     if isDicomWeb, request.method == "OPTIONS" {
@@ -117,6 +129,7 @@ struct Dispatcher {
       response = await route(request)
     }
     if isDicomWeb { response.fields.merge(DicomWebRoutes.fields) { own, _ in own } }
+    if web.settings.isSecure { response.fields["Strict-Transport-Security"] = "max-age=31536000" }
     response.fields.merge(Self.protections) { own, _ in own }
     return response
   }
@@ -151,14 +164,15 @@ struct Dispatcher {
     -> HTTPResponse
   {
     if request.path.hasPrefix("/api/"), Self.isFromOtherOrigin(request) {
+      web.visitors.refuse(request, "a page of another origin")
       throw Problem(403, "Pages of other origins may not use this API.")
     }
     switch route.handler {
     case .open(let handler): return try await handler(web, request)
     case .loggedIn(let handler):
-      // The page asks for its session to learn that it has ended.
+      // The page repeats these requests while nobody uses it.
       let login = try await LoginRoutes(web: web).login(
-        of: request, prolongs: route.name != "GET /api/session")
+        of: request, prolongs: !["GET /api/session", "GET /api/health"].contains(route.name))
       return try await Self.run(
         RequestContext(web: web, login: login, request: request, names: names), handler)
     }
@@ -170,10 +184,11 @@ struct Dispatcher {
   ) async throws
     -> HTTPResponse
   {
+    let holder = Identity.person(named: context.site.person.node)
     @Sendable @discardableResult func count(_ step: Int) -> Int {
       context.web.running.withLock { running in
-        let count = running[context.site.person.node, default: 0] + step
-        running[context.site.person.node] = count == 0 ? nil : count
+        let count = running[holder, default: 0] + step
+        running[holder] = count == 0 ? nil : count
         return count
       }
     }
@@ -190,6 +205,9 @@ struct Dispatcher {
       // A client must not conclude that the case was removed.
       try context.site.requireCurrent()
       throw error
+    } catch let problem as Problem where problem.status == 403 {
+      context.web.visitors.refuse(context.request, of: context.login.person, problem.detail)
+      throw problem
     }
     if case let time = context.site.asOfMilliseconds.withLock({ $0 }), time > 0 {
       response.fields["As-Of"] = timeText(milliseconds: time)

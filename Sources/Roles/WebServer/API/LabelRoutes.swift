@@ -61,7 +61,7 @@ struct LabelRoutes {
     return LabelChange(target: target, labels: try fields.labels())
   }
 
-  private static func result(of outcome: TargetOutcome) throws -> JSONObject {
+  static func result(of outcome: TargetOutcome) throws -> JSONObject {
     var result: JSONObject = [
       "counts": .counts(outcome.counts ?? SubjectCounts()), "changed": .bool(outcome.changed),
       "remark": .string(outcome.remark),

@@ -65,7 +65,7 @@ struct ListRoutes {
   private func summary(_ list: CaseList) -> JSONObject {
     [
       "id": .string(list.listID.hex), "name": .string(list.name), "author": .string(list.author),
-      "own": .bool(list.author == context.site.person.node), "cases": JSONValue(list.entries.count),
+      "own": .bool(list.isBy(context.site.person.author)), "cases": JSONValue(list.entries.count),
       "changed_at": .time(list.changedAtMilliseconds),
     ]
   }

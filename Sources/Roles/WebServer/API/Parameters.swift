@@ -9,7 +9,8 @@ struct Parameters: Sendable {
   private let values: [String: [String]]
 
   static let filters = [
-    "text", "modality", "plane", "body_part", "sex", "age", "since", "until", "label", "site",
+    "text", "find", "modality", "plane", "body_part", "sex", "age", "since", "until", "label",
+    "site",
     "collection", "patient", "uid", "within", "searchable",
   ]
 
@@ -83,7 +84,8 @@ struct Parameters: Sendable {
       patients: all("patient"), names: all("uid"), labels: labels, ages: try ages(),
       since: try date("since"), until: try date("until"), text: all("text").joined(separator: ", "),
       consented: true, searchable: try flag("searchable"),
-      ids: try all("within").map { text throws(Problem) in try JSONFields.id(text, "within", 16) })
+      ids: try all("within").map { text throws(Problem) in try JSONFields.id(text, "within", 16) },
+      find: try text("find") ?? "")
   }
 
   private func ages() throws(Problem) -> AgeRange? {
@@ -160,7 +162,8 @@ enum SearchParameters {
       ("every_series", header.everySeries), ("any_kind", header.anyKind), ("robust", header.robust),
     ]
     var pairs = [
-      source, ("text", filter.text), ("head", header.withoutHead ? noHead : header.head),
+      source, ("text", filter.text), ("find", filter.find),
+      ("head", header.withoutHead ? noHead : header.head),
     ]
     pairs += lists.flatMap { name, values in values.map { (name, $0) } }
     pairs +=

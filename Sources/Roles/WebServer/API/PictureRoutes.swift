@@ -12,12 +12,20 @@ struct PictureRoutes {
   ///   - kept: the id is that of a query.
   ///   - values: samples instead of a JPEG file.
   func frame(kept: Bool, values: Bool) async throws -> HTTPResponse {
-    let parameters = try context.parameters(["frame", "size"])
-    let request = GetFrameRequest(
+    let parameters = try context.parameters(["frame", "size", "window"])
+    var request = GetFrameRequest(
       picture: kept ? .queryID(try context.id(bytes: 8)) : .id(try context.id()),
       frameNumber: UInt32(try parameters.number("frame", in: 1...1_000_000) ?? 0),
       side: UInt32(try parameters.number("size", in: 16...4096) ?? (values ? 4096 : 256)),
       withValues: values)
+    if let parts = try parameters.text("window")?.split(separator: ",") {
+      let numbers = parts.compactMap { Double($0) }.filter(\.isFinite)
+      guard parts.count == 2, numbers.count == 2, numbers[1] > 0 else {
+        throw Problem(400, "'window' must be center,width.")
+      }
+      request.windowCenter = numbers[0].bitPattern
+      request.windowWidth = numbers[1].bitPattern
+    }
     let (call, header) = try await context.site.stream(
       ImageUserMethods.getFrame, request, seconds: 600
     ) {
@@ -32,15 +40,15 @@ struct PictureRoutes {
   }
 
   func original() async throws -> HTTPResponse {
-    _ = try context.parameters([])
+    let uncompressed = try context.parameters(["uncompressed"]).flag("uncompressed")
     let id = try await context.site.mainSeries(of: context.id()).file.fileID
-    let (call, header) = try await context.site.original(id)
+    let (call, header) = try await context.site.original(id, uncompressed: uncompressed)
     var response = HTTPResponse(
       type: "application/octet-stream",
       .stream(sizeBytes: header.fileBytes) { try await call.relay(count: header.fileBytes, to: $0) }
     )
     response.fields["Content-Disposition"] =
-      "attachment; filename=\"\(ExportManifest.safe(header.metadata?.fileName ?? "", or: id.hex))\""
+      "attachment; filename=\"\(ExportManifest.name(of: header.metadata, or: id.hex))\""
     return response
   }
 
@@ -54,6 +62,9 @@ struct PictureRoutes {
       "frame": JSONValue(header.frameNumber), "frames": JSONValue(header.frames),
       "right": .string(display.right), "down": .string(display.down),
       "frame_milliseconds": .number(Double(display.frameMicroseconds) / 1000),
+      "width_millimetres": .number(Double(display.widthMicrometres) / 1000),
+      "height_millimetres": .number(Double(display.heightMicrometres) / 1000),
+      "magnified": .bool(display.isMagnified),
     ]
     guard withValues else { return json }
     let numbers = [
@@ -68,11 +79,16 @@ struct PictureRoutes {
 
 extension SiteClient {
   /// The file follows on the call.
-  func original(_ id: [UInt8]) async throws -> (
-    ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader
-  ) {
+  func original(_ id: [UInt8], uncompressed: Bool = false, pseudonymised: Bool = false) async throws
+    -> (
+      ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader
+    )
+  {
     try await stream(
-      ImageUserMethods.getFile, GetFileRequest(fileID: id, recent: true), seconds: 3600
+      ImageUserMethods.getFile,
+      GetFileRequest(
+        fileID: id, uncompressed: uncompressed, recent: true, pseudonymised: pseudonymised),
+      seconds: 3600
     ) {
       ($0, try await $0.header())
     }

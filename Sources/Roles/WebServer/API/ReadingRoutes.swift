@@ -41,7 +41,7 @@ struct ReadingRoutes {
   /// Chooses the query among files. The body has the start of each, after its length (BE32).
   func middle() async throws -> HTTPResponse {
     let bytes = try await context.bodyBytes(maximum: Self.maximumBodyBytes, growth: 2)
-    let ranked = try await compute {
+    let (ranked, series) = try await compute {
       var files: [QueryCandidate] = []
       var offset = 0
       var deflated = 0
@@ -61,9 +61,12 @@ struct ReadingRoutes {
         files.append(QueryCandidate(header))
         offset += 4 + count
       }
-      return QueryCandidate.ranked(files)
+      let ranked = QueryCandidate.ranked(files)
+      return (ranked, ranked.first.map { QueryCandidate.series(of: $0, among: files) } ?? [])
     }
-    return HTTPResponse(json: ["files": .array(ranked.map { JSONValue($0) })])
+    return HTTPResponse(json: [
+      "files": .array(ranked.map { JSONValue($0) }), "series": .array(series.map { JSONValue($0) }),
+    ])
   }
 
   private static func json(_ row: LabelTable.Row, of table: LabelTable) -> JSONObject {

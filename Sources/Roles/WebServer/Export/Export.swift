@@ -15,6 +15,9 @@ struct Export: Sendable {
   private var files: UInt64 = 0
   private var entries: [CaseListEntry] = []
   private var name = "cases"
+  private let isPseudonymised: Bool
+  /// The files that have no pseudonymised form.
+  private(set) var leftOut = 0
 
   /// Manifest and directory stay in memory until the end.
   static let maximumFiles: UInt64 = 100_000
@@ -26,9 +29,41 @@ struct Export: Sendable {
   /// - Parameter named: ids of any level instead. The id of a file means only that file.
   init(_ context: RequestContext, named: [[UInt8]]? = nil) async throws {
     self.context = context
-    let parameters = try context.parameters(named == nil ? Parameters.filters + ["list"] : [])
+    guard context.site.person.opensFiles else {
+      throw Problem(403, "This needs the role reader or researcher.")
+    }
+    let parameters = try context.parameters(
+      ["pseudonymised"] + (named == nil ? Parameters.filters + ["list"] : []))
+    isPseudonymised = try parameters.flag("pseudonymised") && !context.site.person.isResearcher
+    try await select(named, parameters)
+    if isPseudonymised { try await dropNames() }
+  }
+
+  /// Keeps only ids. The order of the cases would reveal that of their true dates.
+  private mutating func dropNames() async throws {
+    name = "pseudonymised"
+    entries = []
+    cases = []
+    var kept = 0
+    for id in wholeSeries.union(namedFiles.keys).sorted(by: { $0.lexicographicallyPrecedes($1) }) {
+      let found = try await context.site.list(ListSeriesRequest(ids: [id], pseudonymised: true))
+        .files.map(\.fileID)
+      namedFiles[id]?.formIntersection(found)
+      let count = namedFiles[id]?.count ?? found.count
+      if count > 0 { cases.append(id) }
+      kept += count
+    }
+    leftOut = max(0, Int(files) - kept)
+    guard kept > 0 || leftOut == 0 else {
+      throw Problem(
+        409, "Everything is \(ExportManifest.remark(leftOut: leftOut)).",
+        advice: "Your administrator can admit such pictures by a rule.")
+    }
+  }
+
+  private mutating func select(_ named: [[UInt8]]?, _ parameters: Parameters) async throws {
     if let id = try parameters.text("list") {
-      _ = try context.parameters(["list"])
+      _ = try context.parameters(["list", "pseudonymised"])
       let list = try await context.site.lists(JSONFields.id(id, "list", 16)).first ?? CaseList()
       name = ExportManifest.safe(list.name, or: name)
       entries = list.entries
@@ -60,6 +95,7 @@ struct Export: Sendable {
     var response = HTTPResponse(
       type: "application/zip", .stream(sizeBytes: nil) { try await write(to: $0) })
     response.fields["Content-Disposition"] = "attachment; filename=\"\(name).zip\""
+    if isPseudonymised { response.fields["Left-Out-Files"] = "\(leftOut)" }
     return response
   }
 
@@ -103,12 +139,14 @@ struct Export: Sendable {
     for page in Self.pages(of: cases) {
       let rows = try await context.site.series(of: page).map(CaseSummary.init)
       var missing = Set(page).subtracting(rows.flatMap(\.ids))
-      for row in rows {
+      for selected in rows {
         guard manifest.bytes.count <= Self.maximumManifestBytes else {
           throw Problem(413, "The labels are too long for one export.")
         }
-        let request = ListSeriesRequest(withFiles: true, ids: [row.id])
-        let all = row.series.files == 1 ? [row.file] : try await context.site.list(request).files
+        guard let (row, all) = try await content(of: selected) else {
+          missing.insert(selected.id)
+          continue
+        }
         let named = namedFiles[row.id]
         missing.formUnion((named ?? [row.file.fileID]).subtracting(all.map(\.fileID)))
         for file in all where named?.contains(file.fileID) ?? true {
@@ -130,6 +168,15 @@ struct Export: Sendable {
     try await write(zip.finish())
   }
 
+  /// A series with its files, in the form of the export.
+  private func content(of row: CaseSummary) async throws -> (CaseSummary, [FileEntry])? {
+    if row.series.files == 1, !isPseudonymised { return (row, [row.file]) }
+    let reply = try await context.site.list(
+      ListSeriesRequest(withFiles: true, ids: [row.id], pseudonymised: isPseudonymised))
+    return isPseudonymised
+      ? reply.series.first.map { (CaseSummary($0), reply.files) } : (row, reply.files)
+  }
+
   /// Returns why the file is missing, or an empty text.
   private func copy(
     _ file: FileEntry, as path: String, _ zip: ZipWriter, _ write: HTTPResponse.Write
@@ -138,7 +185,9 @@ struct Export: Sendable {
   {
     try context.requireLogin()
     let (call, header): (ClientCall<GetFileRequest, GetFileHeader>, GetFileHeader)
-    do { (call, header) = try await context.site.original(file.fileID) } catch {
+    do {
+      (call, header) = try await context.site.original(file.fileID, pseudonymised: isPseudonymised)
+    } catch {
       let problem = Problem(error)
       if problem.endsRequest { throw problem }
       return problem.detail

@@ -5,23 +5,28 @@ import Messages
 struct ExportRoutes {
   let context: RequestContext
 
-  func export() async throws -> HTTPResponse {
-    guard context.request.body.sizeBytes != 0 else { return try await Export(context).response }
-    let cases = try await context.body(keys: ["cases"], maximumBytes: 4 << 20)
-      .ids("cases", count: 1...Int(Export.maximumFiles))
-    return try await Export(context, named: cases).response
+  func export() async throws -> HTTPResponse { try await Export(context, named: named()).response }
+
+  /// The ids in the body, if there is one.
+  private func named() async throws -> [[UInt8]]? {
+    guard context.request.body.sizeBytes != 0 else { return nil }
+    return try await context.body(keys: ["cases"], maximumBytes: 4 << 20).ids(
+      "cases", count: 1...Int(Export.maximumFiles))
   }
 
   /// A browser can save a stream only from a link, and a link has no field Authorization.
   func makeTicket() async throws -> HTTPResponse {
     // The page can show a problem now, but not during the download.
-    _ = try await Export(context)
+    let named = try await named()
+    let export = try await Export(context, named: named)
     let ticket = DownloadTickets.Ticket(
       login: context.login,
       cookie: LoginRoutes(web: context.web).sessionCookie(of: context.request),
-      query: context.request.query)
+      query: context.request.query, named: named)
     let secret = context.web.downloads.withLock { $0.add(ticket) }
-    return HTTPResponse(status: 201, json: ["url": .string("/api/downloads/\(secret)")])
+    return HTTPResponse(
+      status: 201,
+      json: ["url": .string("/api/downloads/\(secret)"), "left_out": JSONValue(export.leftOut)])
   }
 
   static func download(_ request: HTTPRequest, at web: WebContext) async throws -> HTTPResponse {
@@ -35,7 +40,7 @@ struct ExportRoutes {
     return try await Dispatcher.run(
       RequestContext(web: web, login: ticket.login, request: request, names: [])
     ) {
-      try await Export($0).response
+      try await Export($0, named: ticket.named).response
     }
   }
 }
@@ -46,15 +51,16 @@ struct DownloadTickets {
     let login: WebLogin
     let cookie: String
     let query: [(name: String, value: String)]
+    let named: [[UInt8]]?
     fileprivate let expiry = Instant.now + .seconds(60)
   }
 
   /// By the digests of their secrets.
   private var tickets: [[UInt8]: Ticket] = [:]
 
-  /// Replaces the earlier ticket of the login.
+  /// Replaces the earlier ticket of the person.
   mutating func add(_ ticket: Ticket) -> String {
-    tickets = tickets.filter { .now < $1.expiry && $1.login.digest != ticket.login.digest }
+    tickets = tickets.filter { .now < $1.expiry && $1.login.holder != ticket.login.holder }
     let secret = Runtime.entropy.bytes(32).hex
     tickets[sha256(Array(secret.utf8))] = ticket
     return secret

@@ -8,7 +8,7 @@ import RPC
 struct IDToken {
   let subject: String
   private let issuer: String
-  private let claims: JSONObject
+  private var claims: JSONObject
 
   private static let algorithms = ["RS256", "RS384", "RS512", "PS256", "ES256", "ES384"]
   private static let clockSkewSeconds = 60.0
@@ -50,39 +50,79 @@ struct IDToken {
     try require(!subject.isEmpty, "has no subject")
   }
 
+  /// Throws if the provider has used a login from before this time, such as the former person's.
+  func requireLogin(since milliseconds: UInt64) throws(RPCError) {
+    guard let time = claims["auth_time"],
+      Self.number(time) + Self.clockSkewSeconds < Double(milliseconds) / 1000
+    else { return }
+    throw RPCError(.unauthenticated, "the provider has not asked who the person is (auth_time)")
+  }
+
+  /// Whether the token lacks the roles or the name.
+  func needsUserInfo(for provider: IdentityProvider) -> Bool {
+    rolesClaim(of: provider) == nil || claims["preferred_username"] ?? claims["email"] == nil
+  }
+
+  /// Adds the claims that the token lacks (OpenID Connect Core 1.0, 5.3.2).
+  mutating func add(userInfo: JSONObject) throws(RPCError) {
+    guard userInfo.string("sub") == subject else {
+      throw RPCError(.unauthenticated, "UserInfo describes another subject")
+    }
+    for member in userInfo.members.prefix(1000) where claims[member.key] ?? .null == .null {
+      claims[member.key] = member.value
+    }
+  }
+
   /// The person's name for people.
   var title: String {
     (["name", "preferred_username", "email"].compactMap(claims.string).first ?? subject)
       .shortened(toBytes: 100)
   }
 
-  /// The person's name in the cluster, such as "anna-meier-3f9c2a1b7d". People may choose their
+  /// The person's name in the cluster, such as "anna-meier-3f9c2a1b7d04e6c5". People may choose their
   /// user names, so its end comes from the subject, which they cannot choose.
   var name: String {
     let given = ["preferred_username", "email"].compactMap(claims.string).first ?? "person"
     let words = given.prefix { $0 != "@" }.lowercased().prefix(40)
       .split { !$0.isASCII || !($0.isLetter || $0.isNumber) }.map(String.init)
     let digest = sha256(Array("\(issuer.utf8.count) \(issuer) \(subject)".utf8))
-    return (words + [Array(digest.prefix(5)).hex]).joined(separator: "-")
+    return (words + [Array(digest.prefix(8)).hex]).joined(separator: "-")
   }
 
-  func roles(by provider: IdentityProvider) -> Set<Role> {
+  func rolesClaim(of provider: IdentityProvider) -> JSONValue? {
     let nested = provider.rolesClaim.split(separator: ".").reduce(JSONValue?.some(.object(claims)))
     {
       if case .object(let object) = $0 { object[String($1)] } else { nil }
     }
-    let values = Set(Self.texts(claims[provider.rolesClaim] ?? nested))
-    let roles = [(Role.reader, provider.readers), (.uploader, provider.uploaders)]
+    return (claims[provider.rolesClaim] ?? nested).flatMap { $0 == .null ? nil : $0 }
+  }
+
+  func roles(by provider: IdentityProvider) -> Set<Role> {
+    let values = Set(Self.texts(rolesClaim(of: provider)))
+    let roles = [
+      (Role.reader, provider.readers), (.uploader, provider.uploaders),
+      (.researcher, provider.researchers),
+    ]
     return Set(roles.filter { !values.isDisjoint(with: $1) }.map(\.0))
   }
 
-  private static func object(_ part: Substring) -> JSONObject? {
+  /// Tells an administrator why the person has no role.
+  func reasonForNoRole(by provider: IdentityProvider) -> String {
+    let claim = "the claim '\(provider.rolesClaim)'"
+    if rolesClaim(of: provider) != nil { return "no value of \(claim) gives one" }
+    guard claims["_claim_names"] ?? claims["hasgroups"] != nil else {
+      return "neither ID token nor UserInfo has \(claim); check the scopes"
+    }
+    return "the provider has left out \(claim), because it is too long; let it send fewer groups"
+  }
+
+  static func object(_ part: Substring) -> JSONObject? {
     let standard = part.replacing("-", with: "+").replacing("_", with: "/")
     let padded = standard + String(repeating: "=", count: (4 - part.utf8.count % 4) % 4)
     return Data(base64Encoded: String(padded)).flatMap { JSONObject(parsing: Array($0)) }
   }
 
-  private static func texts(_ value: JSONValue?) -> [String] {
+  static func texts(_ value: JSONValue?) -> [String] {
     switch value {
     case .string(let text): [text]
     case .array(let values):

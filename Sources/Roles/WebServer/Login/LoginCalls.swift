@@ -8,7 +8,13 @@ struct LoginCalls {
 
   func register(on router: inout Router) {
     router.streaming(WebServerMethods.makeLink) { try await makeLink($0) }
-    router.unary(WebServerMethods.admitProvider) { try await admit($0, $1) }
+    router.unary(WebServerMethods.admit) { request, context in
+      switch request.subject {
+      case .provider(let provider): try await admit(provider, context)
+      case .account(let account): try await admit(account, context)
+      case nil: throw RPCError(.invalidArgument, "name a provider or an account")
+      }
+    }
     router.unary(WebServerMethods.endLogins) { try await end($0, $1) }
     router.unary(WebServerMethods.webStatus) { _, _ in status }
   }
@@ -35,18 +41,47 @@ struct LoginCalls {
   {
     let setting = SiteSetting(provider: provider)
     guard setting.value.count <= SiteSetting.maximumBytes, !provider.clientID.isEmpty,
-      !provider.rolesClaim.isEmpty, !(provider.readers + provider.uploaders).isEmpty
+      !provider.rolesClaim.isEmpty,
+      !(provider.readers + provider.uploaders + provider.researchers).isEmpty
     else {
       throw RPCError(.invalidArgument, "name the client, a claim, and a value that gives a role")
     }
     context.audit(
       detail: "\(provider.issuer), client \(provider.clientID), \(provider.rolesClaim): readers "
-        + "\(provider.readers), uploaders \(provider.uploaders)")
+        + "\(provider.readers), uploaders \(provider.uploaders), "
+        + "researchers \(provider.researchers)")
     try await web.provider.check(provider)
     try await SiteClient.retrying { try await web.siteLogins.sync() }
     let isOther = web.logins.provider?.withoutSecret != provider.withoutSecret
-    try await web.siteLogins.end(committing: [setting]) { isOther && $0.keyDigest.isEmpty }
+    try await web.siteLogins.end(committing: [setting]) { isOther && $0.isOfProvider }
     return status
+  }
+
+  private func admit(_ account: ServiceAccount, _ context: CallContext) async throws
+    -> WebStatusReply
+  {
+    let name = "service-\(account.name)"
+    let roles = Role.parse(account.roles.joined(separator: "+")) ?? []
+    guard roles.isSubset(of: Delegation.rolesStoodIn(by: .web)), (1...400).contains(account.days),
+      Identity.isName(name), Identity.person(named: name) == name,
+      let holder = Identity(
+        cluster: web.identity.cluster, roles: roles, node: web.identity.node(ofPerson: name))
+    else {
+      throw RPCError(
+        .invalidArgument,
+        "an account needs a name of small letters, digits and hyphens, 1 to 400 days,"
+          + " and roles among reader, researcher and uploader")
+    }
+    context.audit(detail: "\(name): \(holder.roleNames), \(account.days) days")
+    let (token, secret) = try await web.siteLogins.issue(
+      WebLogin(
+        kind: .token, person: holder.uri,
+        title: "service account, made by \(context.identity.name)", name: account.name,
+        endsAt: web.logins.now + UInt64(account.days) * 86_400_000, isService: true))
+    try await web.siteLogins.end {
+      $0.isService && $0.holder == token.holder && $0.digest != token.digest
+    }
+    return WebStatusReply(url: web.settings.url, token: secret)
   }
 
   private func end(_ request: EndLoginsRequest, _ context: CallContext) async throws
@@ -60,7 +95,7 @@ struct LoginCalls {
     case .provider:
       context.audit(detail: "the provider")
       count = try await web.siteLogins.end(
-        committing: [SiteSetting(provider: nil)], where: \.keyDigest.isEmpty)
+        committing: [SiteSetting(provider: nil)], where: \.isOfProvider)
     case nil: throw RPCError(.invalidArgument, "name a person or the provider")
     }
     return EndLoginsReply(logins: UInt32(count))
@@ -69,7 +104,7 @@ struct LoginCalls {
   private var status: WebStatusReply {
     let provider = web.logins.provider?.withoutSecret
     let logins = web.logins.all.filter { $0.kind != .link }
-    let byPerson = Dictionary(grouping: logins, by: \.node)
+    let byPerson = Dictionary(grouping: logins.sorted { $0.createdAt > $1.createdAt }, by: \.holder)
     let people = byPerson.values.map { own -> PersonLogins in
       let sessions: Int = own.count { $0.kind == .session }
       let tokens: Int = own.count { $0.kind == .token }

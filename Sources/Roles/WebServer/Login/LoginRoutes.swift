@@ -24,10 +24,17 @@ struct LoginRoutes {
         ? web.logins.find(.session, secret: sessionCookie(of: request) + bearer, prolongs: prolongs)
         : nil
     guard let login else {
+      // A page without a session asks for it at each start.
+      if !bearer.isEmpty, request.path != "/api/session" || bearer.hasPrefix(Logins.tokenPrefix) {
+        web.visitors.refuse(
+          request, of: web.logins.formerPerson(secret: bearer), "an unknown or ended login")
+      }
       throw Problem(
         401, "You are not logged in, or the login has ended.",
-        advice: "Log in again. Scripts need a valid token as 'Authorization: Bearer TOKEN'.")
+        advice: "Log in again. Scripts need a valid token as 'Authorization: Bearer TOKEN'."
+          + " A token ends 7 days after its person's last login.")
     }
+    do { try await web.visitors.admit(request, of: login) } catch { throw Problem(error) }
     return login
   }
 
@@ -54,15 +61,21 @@ struct LoginRoutes {
     // In one step, so that a revocation finds either the link or the session.
     let (link, secret) = try await web.logins.change { logins, now in
       guard let link = logins.find(.link, secret: given, at: now, prolongs: false) else {
+        web.visitors.refuse(request, "an unknown or used link")
         throw Problem(
           401, "This link has been used, or is older than five minutes.", advice: "Make a new one.")
+      }
+      if !link.isOfProvider {
+        logins.noteLogin(of: link.identity?.node ?? "", as: link.identity, at: now)
       }
       var session = link
       (session.kind, session.name) = (.session, "")
       return (link, try logins.add(session, at: now))
     }
     // If the audit fails, the client does not get the secret, so the session is unusable.
-    try await record("logged in", link, detail: link.keyDigest.isEmpty ? link.title : "by a link")
+    try await record(
+      "logged in", link,
+      detail: "\(link.isOfProvider ? link.title : "by a link"), from \(request.peer)")
     var response = HTTPResponse(json: [
       "token": .string(String(secret.suffix(Self.halfLength))), "view": .string(link.name),
     ])
@@ -80,6 +93,9 @@ struct LoginRoutes {
     }
     try? await record("logged out", context.login)
     var response = HTTPResponse(status: 204)
+    if context.login.isOfProvider {
+      response.fields["Location"] = web.logins.provider.flatMap(web.provider.logoutURL)
+    }
     response.fields["Set-Cookie"] = cookie("session", "", "Strict") + "; Max-Age=0"
     return response
   }
@@ -95,10 +111,11 @@ struct LoginRoutes {
 
   func goToProvider(_ request: HTTPRequest) async -> HTTPResponse {
     guard let provider = web.logins.provider else { return failure("provider") }
-    let attempt = Runtime.entropy.bytes(32).hex
+    let attempt = web.provider.newAttempt()
     do {
       var response = Self.redirect(try await web.provider.loginURL(at: provider, attempt: attempt))
-      response.fields["Set-Cookie"] = cookie("attempt", attempt, "Lax") + "; Max-Age=900"
+      response.fields["Set-Cookie"] =
+        cookie("attempt", attempt, "Lax") + "; Max-Age=\(ProviderClient.attemptSeconds)"
       return response
     } catch { return failure("provider", error) }
   }
@@ -107,18 +124,24 @@ struct LoginRoutes {
     let values = Dictionary(request.query.map { ($0.name, $0.value) }) { $1 }
     guard let provider = web.logins.provider, let attempt = request.cookie(cookieName("attempt")),
       web.provider.isState(values["state"] ?? "", of: attempt)
-    else { return failure("attempt") }
+    else {
+      web.visitors.refuse(request, "a login that has not begun here")
+      return failure("attempt")
+    }
     guard let code = values["code"] else { return failure("refused") }
     do {
-      let token = try await web.provider.token(for: code, at: provider, attempt: attempt)
-      let site = web.identity.site
-      let node = site == Identity.mainSite ? token.name : "\(site)/\(token.name)"
-      guard
-        let person = Identity(
-          cluster: web.identity.cluster, roles: token.roles(by: provider), node: node)
-      else {
+      let token = try await web.provider.inLine(of: request.peer) {
+        try await web.provider.token(for: code, at: provider, attempt: attempt)
+      }
+      let node = web.identity.node(ofPerson: token.name)
+      let person = Identity(
+        cluster: web.identity.cluster, roles: token.roles(by: provider), node: node)
+      // The roles count even if the browser never uses its link.
+      try await web.logins.change { $0.noteLogin(of: node, as: person, at: $1) }
+      guard let person else {
+        let detail = "\(node) has no role: \(token.reasonForNoRole(by: provider))"
         try? await web.audit.record(
-          AuditEvent(action: "login refused", detail: "\(node) has no role"))
+          AuditEvent(action: "login refused", detail: "\(detail); from \(request.peer)"))
         return failure("role")
       }
       // An officer may have removed the provider meanwhile.
@@ -129,7 +152,10 @@ struct LoginRoutes {
       var response = Self.redirect(try await url(of: link))
       response.fields["Set-Cookie"] = cookie("attempt", "", "Lax") + "; Max-Age=0"
       return response
-    } catch { return failure("provider", error) }
+    } catch {
+      web.visitors.refuse(request, RPCError(answering: error).message)
+      return failure("provider", error)
+    }
   }
 
   /// The audit reports its own failures. It throws only if it is required.

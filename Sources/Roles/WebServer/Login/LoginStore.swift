@@ -32,11 +32,17 @@ final class LoginStore: Sendable {
     logins.withLock { $0.find(kind, secret: secret, at: now, prolongs: prolongs) }
   }
 
-  /// Whether the login has not been ended. Its idle time does not count.
+  func formerPerson(secret: String) -> String {
+    logins.withLock { $0.formerPerson(secret: secret) }
+  }
+
+  /// Whether the login has neither ended nor lost a role. Its idle time does not count.
   func lasts(_ login: WebLogin) -> Bool {
     var login = login
     login.usedAt = now
-    return logins.withLock { $0.isValid(login, at: now) }
+    return logins.withLock {
+      $0.isValid(login, at: now) && $0.limited(login, at: now)?.person == login.person
+    }
   }
 
   /// Returns when the change is on stable storage.
@@ -53,8 +59,8 @@ final class LoginStore: Sendable {
     if logins.withLock({ $0.remove { keys.contains($0.keyDigest) } }) > 0 { changes.signal() }
   }
 
-  /// Returns the ids of the settings that have ended.
-  func adopt(_ settings: [SiteSetting]) -> [[UInt8]] {
+  /// Returns the changes that the settings need.
+  func adopt(_ settings: [SiteSetting]) -> [SiteSetting] {
     logins.withLock { logins in
       logins.adopt(settings, revokedKeys: revokedKeys.withLock { $0 }, at: now)
     }

@@ -11,6 +11,8 @@ struct Logins {
   /// A long working day.
   static let sessionMilliseconds: UInt64 = 12 * 3_600_000
   static let maximumTokenDays: UInt64 = 90
+  /// A person's token ends this long after that person's last login.
+  static let absenceMilliseconds: UInt64 = 7 * 86_400_000
   static let maximumOfPerson = 32
   private static let maximumLogins = 20_000
 
@@ -20,6 +22,8 @@ struct Logins {
   /// The revocations that this server has made or applied, by their digests. They keep a token
   /// invalid even if the site's settings return to an earlier state.
   private var revocations: [[UInt8]: WebLogin] = [:]
+  /// The last login of each person, also a refused one, by ``WebLogin/holder``.
+  private var lastLogins: [String: WebLogin] = [:]
 
   init(_ state: WebState = WebState(), idleMilliseconds: UInt64) {
     provider = state.provider
@@ -27,6 +31,8 @@ struct Logins {
     for login in state.logins {
       if login.kind == .revocation {
         revocations[login.digest] = login
+      } else if login.kind == .lastLogin {
+        lastLogins[login.name] = login
       } else {
         entries[login.digest] = login
       }
@@ -36,7 +42,8 @@ struct Logins {
   var state: WebState {
     WebState(
       provider: provider,
-      logins: (Array(entries.values) + revocations.values).sorted {
+      logins: (Array(entries.values) + Array(revocations.values) + Array(lastLogins.values)).sorted
+      {
         $0.digest.lexicographicallyPrecedes($1.digest)
       })
   }
@@ -44,42 +51,106 @@ struct Logins {
   /// Takes tokens and provider from the site's settings, and applies their new revocations.
   ///
   /// - Parameter revokedKeys: the keys of revoked certificates.
-  /// - Returns: the ids of the settings that have ended.
+  /// - Returns: the changes that the settings need.
   mutating func adopt(_ settings: [SiteSetting], revokedKeys: Set<[UInt8]>, at now: UInt64)
-    -> [[UInt8]]
+    -> [SiteSetting]
   {
     let cached = entries
     entries = entries.filter { $1.kind != .token }
     var admitted: IdentityProvider?
-    var ended: [[UInt8]] = []
-    for setting in settings {
-      guard let state = try? WebState(decoding: setting.value) else { continue }
+    var ended: [SiteSetting] = []
+    let states = settings.map { (try? WebState(decoding: $0.value)) ?? WebState() }
+    var published: [String: UInt64] = [:]
+    for last in states.flatMap(\.logins) where last.kind == .lastLogin {
+      published[last.name] = last.createdAt
+      if last.createdAt > lastLogins[last.name]?.createdAt ?? 0 { lastLogins[last.name] = last }
+    }
+    for (setting, state) in zip(settings, states) {
       if setting.id == SiteSetting.providerID { admitted = state.provider }
       guard var login = state.logins.first else { continue }
       let isRevoked = revocations[login.digest] != nil || revokedKeys.contains(login.keyDigest)
-      if login.endsAt <= now || login.kind == .token && isRevoked {
-        ended.append(setting.id)
+      if login.endsAt <= now
+        || login.kind == .token && (isRevoked || limited(login, at: now) == nil)
+      {
+        ended.append(SiteSetting(id: setting.id))
       } else if login.kind == .token {
         login.usedAt = cached[login.digest]?.usedAt ?? login.usedAt
         entries[login.digest] = login
       } else if login.kind == .revocation, !isRevoked {
         revocations[login.digest] = login
         // The revoking server deletes the tokens. Tokens that the person makes later must stay.
-        remove { $0.kind != .token && $0.identity?.name == login.name }
+        remove { $0.kind != .token && $0.isOf(name: login.name) }
       }
     }
     if admitted?.withoutSecret != provider?.withoutSecret {
       remove { $0.kind != .token && $0.keyDigest.isEmpty }
     }
     provider = admitted
-    return ended
+    // Only tokens work at other servers.
+    let news = Set(entries.values.filter { $0.kind == .token }.map(\.holder)).compactMap {
+      lastLogins[$0]
+    }
+    .filter { $0.createdAt > published[$0.name] ?? 0 && now < $0.endsAt }
+    return ended + news.map(SiteSetting.init(login:))
+  }
+
+  /// Limits all credentials of a person to the roles of this login, and ends those without any.
+  ///
+  /// - Parameter person: nil if the provider gives the person no role.
+  mutating func noteLogin(of node: String, as person: Identity?, at now: UInt64) {
+    let holder = Identity.person(named: node)
+    // A refused person may still have a session at another server.
+    guard
+      person != nil || lastLogins.count < Self.maximumLogins
+        || entries.values.contains(where: { $0.holder == holder })
+    else { return }
+    // A token that has ended must not return.
+    removeWithoutRights(of: holder, at: now)
+    // Another server's clock may be ahead.
+    let time = max(now, (lastLogins[holder]?.createdAt ?? 0).addingClamped(1))
+    lastLogins[holder] = WebLogin(
+      kind: .lastLogin, digest: sha256(Array(holder.utf8)), person: person?.uri ?? "", name: holder,
+      createdAt: time, endsAt: now + Self.absenceMilliseconds)
+    removeWithoutRights(of: holder, at: now)
+  }
+
+  private mutating func removeWithoutRights(of holder: String, at now: UInt64) {
+    let ended = entries.filter { $1.holder == holder && limited($1, at: now) == nil }
+    remove { ended[$0.digest] != nil }
+  }
+
+  /// The login with the roles that its person still has. Nil if there are none, or if the person
+  /// has been away for too long.
+  func limited(_ login: WebLogin, at now: UInt64) -> WebLogin? {
+    if login.isService || login.kind == .link { return login }
+    guard let own = login.identity else { return nil }
+    guard let last = lastLogins[Identity.person(named: own.node)] else {
+      // The record of the last login has expired, or has not arrived yet.
+      return now < login.createdAt.addingClamped(Self.sessionMilliseconds) ? login : nil
+    }
+    if last.person == login.person { return now < last.endsAt ? login : nil }
+    let roles = last.identity?.tokenRoles.intersection(own.roles) ?? []
+    guard now < last.endsAt,
+      let person = Identity(cluster: own.cluster, roles: roles, node: own.node)
+    else { return nil }
+    var limited = login
+    limited.person = person.uri
+    return limited
+  }
+
+  func lastLogin(of holder: String) -> WebLogin? { lastLogins[holder] }
+
+  /// The URI of the person whose secret this is or was, or an empty text.
+  func formerPerson(secret: String) -> String {
+    let digest = sha256(Array(secret.utf8))
+    return (entries[digest] ?? revocations[digest])?.person ?? ""
   }
 
   /// Adds a login with a new secret, and returns that. If the person has too many links or
   /// sessions, the one that was unused for the longest time ends.
   mutating func add(_ login: WebLogin, at now: UInt64) throws(Problem) -> String {
     removeEnded(at: now)
-    let own = entries.values.filter { $0.kind == login.kind && $0.node == login.node }
+    let own = entries.values.filter { $0.kind == login.kind && $0.holder == login.holder }
     if own.count >= Self.maximumOfPerson {
       guard login.kind != .token, let oldest = own.min(by: { $0.usedAt < $1.usedAt }) else {
         throw Problem(409, "You have \(Self.maximumOfPerson) tokens.", advice: "Revoke one first.")
@@ -108,10 +179,12 @@ struct Logins {
       return nil
     }
     if kind == .link { entries[digest] = nil } else if prolongs { entries[digest]?.usedAt = now }
-    return login
+    return limited(login, at: now)
   }
 
-  func all(at now: UInt64) -> [WebLogin] { entries.values.filter { isValid($0, at: now) } }
+  func all(at now: UInt64) -> [WebLogin] {
+    entries.values.filter { isValid($0, at: now) }.compactMap { limited($0, at: now) }
+  }
 
   /// Returns the number of logins that have ended.
   @discardableResult mutating func remove(where ends: (WebLogin) -> Bool) -> Int {
@@ -125,7 +198,7 @@ struct Logins {
         revocations[first.digest] = nil
       }
       revocations[login.digest] = WebLogin(
-        kind: .revocation, digest: login.digest, endsAt: login.endsAt)
+        kind: .revocation, digest: login.digest, person: login.person, endsAt: login.endsAt)
     }
     return ended.count
   }
@@ -133,10 +206,13 @@ struct Logins {
   mutating func removeEnded(at now: UInt64) {
     entries = entries.filter { isValid($0.value, at: now) }
     revocations = revocations.filter { now < $1.endsAt }
+    lastLogins = lastLogins.filter { now < $1.endsAt }
   }
 
   func isValid(_ login: WebLogin, at now: UInt64) -> Bool {
-    guard entries[login.digest] != nil, now < login.endsAt else { return false }
+    guard entries[login.digest] != nil, now < login.endsAt, limited(login, at: now) != nil else {
+      return false
+    }
     switch login.kind {
     case .link: return now < login.createdAt + Self.linkMilliseconds
     case .session: return now < login.usedAt + idleMilliseconds
@@ -154,10 +230,27 @@ extension IdentityProvider {
   }
 }
 
+extension Identity {
+  /// The roles that this person's tokens may have. A researcher sees less than a reader.
+  var tokenRoles: Set<Role> { Set(roles).union(opensFiles ? [.researcher] : []) }
+
+  /// The full name of a person at this daemon's site.
+  func node(ofPerson name: String) -> String {
+    site == Identity.mainSite ? name : "\(site)/\(name)"
+  }
+}
+
 extension WebLogin {
   var identity: Identity? { Identity(uri: person) }
-  /// The person, whatever the roles.
-  var node: String { identity?.node ?? "" }
+  /// The person, whatever the roles and the user name.
+  var holder: String { Identity.person(named: identity?.node ?? "") }
+
+  var isOfProvider: Bool { keyDigest.isEmpty && !isService }
+
+  /// - Parameter name: a present or former name, without the site.
+  func isOf(name: String) -> Bool {
+    Identity.person(named: identity?.name ?? "") == Identity.person(named: name)
+  }
   /// Names a token in the API. It is no secret.
   var id: String { Array(digest.prefix(8)).hex }
 }

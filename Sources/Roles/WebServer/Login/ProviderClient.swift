@@ -6,7 +6,7 @@ import RPC
 
 /// The client's side of OpenID Connect: the code flow with PKCE (RFC 7636).
 ///
-/// An attempt is a random text in a cookie. State, nonce and verifier are derived from it, so
+/// An attempt is a cookie with a time and a random text. State, nonce and verifier follow, so
 /// strangers who start logins take no memory.
 final class ProviderClient: Sendable {
   /// Returns the status and the body. It may block.
@@ -20,7 +20,11 @@ final class ProviderClient: Sendable {
     let authorization: String
     let token: String
     let keys: String
-    let expiry = Instant.now + .seconds(600)
+    let userInfo: String?
+    let endSession: String?
+    /// The provider wants the client's secret in the form, and not in a field.
+    let wantsSecretInForm: Bool
+    var expiry = Instant.now + .seconds(600)
   }
 
   let callbackURL: String
@@ -31,7 +35,11 @@ final class ProviderClient: Sendable {
   private let warnings = Locked(TokenBucket(capacity: 10, perSecond: 0.1, at: 0))
   /// Anyone can make this server call the provider.
   private let gate = AdmissionGate(
-    name: "calls to the provider", places: 4, bytes: 1, queueLimit: 32)
+    name: "calls to the provider", places: 16, bytes: 1, queueLimit: 512)
+  /// Each address waits in a line of its own, so that a flood delays only its sender.
+  private let lines = Locked<[String: (gate: AdmissionGate, callers: Int)]>([:])
+
+  static let attemptSeconds: UInt64 = 900
 
   init(callbackURL: String, clock: any Clock, fetch: @escaping Fetch) {
     (self.callbackURL, self.clock, self.fetch) = (callbackURL, clock, fetch)
@@ -57,11 +65,52 @@ final class ProviderClient: Sendable {
         ("scope", (["openid"] + provider.scopes).joined(separator: " ")),
         ("state", derived("state", attempt)), ("nonce", derived("nonce", attempt)),
         ("code_challenge", challenge), ("code_challenge_method", "S256"),
+        // People share computers, so a session at the provider proves nothing.
+        ("prompt", "login"), ("max_age", "0"),
       ])
+  }
+
+  /// The address that ends the session at the provider (RP-Initiated Logout 1.0), if it is known.
+  func logoutURL(at provider: IdentityProvider) -> String? {
+    guard let url = known.withLock({ $0?.issuer == provider.issuer ? $0?.endSession : nil }) else {
+      return nil
+    }
+    return url + (url.contains("?") ? "&" : "?") + formText([("client_id", provider.clientID)])
+  }
+
+  func newAttempt() -> String { "\(clock.wallMilliseconds())-\(Runtime.entropy.bytes(32).hex)" }
+
+  private func start(of attempt: String) -> UInt64 { UInt64(attempt.prefix { $0 != "-" }) ?? 0 }
+
+  /// Runs at most two exchanges of one address at a time.
+  func inLine<Value>(of peer: String, _ body: () async throws -> Value) async throws -> Value {
+    // One machine has a whole /64 of IPv6.
+    let network = peer.split(separator: ":", omittingEmptySubsequences: false).prefix(4).prefix {
+      !$0.isEmpty
+    }
+    let address = peer.contains(".") ? peer : network.joined(separator: ":")
+    let gate = lines.withLock { lines in
+      let line =
+        lines[address] ?? (
+          AdmissionGate(name: "logins of one address", places: 2, bytes: 1, queueLimit: 128), 0
+        )
+      lines[address] = (line.gate, line.callers + 1)
+      return line.gate
+    }
+    defer {
+      lines.withLock {
+        $0[address]?.callers -= 1
+        if $0[address]?.callers == 0 { $0[address] = nil }
+      }
+    }
+    let place = try await gate.enter()
+    defer { place.leave() }
+    return try await body()
   }
 
   func isState(_ state: String, of attempt: String) -> Bool {
     constantTimeEqual(Array(state.utf8), Array(derived("state", attempt).utf8))
+      && clock.wallMilliseconds() < start(of: attempt) + 1000 * Self.attemptSeconds
   }
 
   /// Exchanges the code that the browser has brought back.
@@ -69,19 +118,36 @@ final class ProviderClient: Sendable {
     -> IDToken
   {
     let endpoints = try await endpoints(of: provider)
-    let form = formText([
+    var form = [
       ("grant_type", "authorization_code"), ("code", code), ("client_id", provider.clientID),
       ("redirect_uri", callbackURL), ("code_verifier", derived("verifier", attempt)),
-    ])
+    ]
+    var authorization: String?
     // RFC 6749, 2.3.1.
-    let pair = [provider.clientID, String(decoding: provider.clientSecret, as: UTF8.self)]
-    let basic = Data(pair.map(\.percentEncoded).joined(separator: ":").utf8).base64EncodedString()
+    let secret = String(decoding: provider.clientSecret, as: UTF8.self)
+    if !secret.isEmpty, endpoints.wantsSecretInForm {
+      form.append(("client_secret", secret))
+    } else if !secret.isEmpty {
+      let pair = [provider.clientID, secret].map(\.percentEncoded).joined(separator: ":")
+      authorization = "Authorization: Basic " + Data(pair.utf8).base64EncodedString()
+    }
     let answer = try await object(
-      at: endpoints.token, form: form,
-      authorization: provider.clientSecret.isEmpty ? nil : "Authorization: Basic \(basic)")
-    return try IDToken(
+      at: endpoints.token, form: formText(form), authorization: authorization)
+    var token = try IDToken(
       answer.string("id_token") ?? "", keys: await object(at: endpoints.keys).objects("keys") ?? [],
       provider: provider, nonce: derived("nonce", attempt), at: clock.wallMilliseconds())
+    try token.requireLogin(since: start(of: attempt))
+    guard token.needsUserInfo(for: provider), let url = endpoints.userInfo,
+      let access = answer.string("access_token"),
+      access.utf8.allSatisfy({ (0x21...0x7E).contains($0) })
+    else { return token }
+    do {
+      try token.add(
+        userInfo: await object(at: url, authorization: "Authorization: Bearer \(access)"))
+    } catch  where token.rolesClaim(of: provider) != nil {
+      // Only the name is missing.
+    }
+    return token
   }
 
   private func derived(_ use: String, _ attempt: String) -> String {
@@ -89,9 +155,14 @@ final class ProviderClient: Sendable {
   }
 
   private func endpoints(of provider: IdentityProvider) async throws -> Endpoints {
-    if let known = known.withLock({ $0 }), known.issuer == provider.issuer, .now < known.expiry {
-      return known
+    let usable = known.withLock { known -> Endpoints? in
+      guard let last = known, last.issuer == provider.issuer else { return nil }
+      if .now < last.expiry { return last }
+      // One caller asks the provider, and the others go on meanwhile.
+      known?.expiry = .now + .seconds(30)
+      return nil
     }
+    if let usable { return usable }
     let base = provider.issuer.hasSuffix("/") ? provider.issuer : provider.issuer + "/"
     let found = try await object(at: base + ".well-known/openid-configuration")
     guard found.string("issuer") == provider.issuer else {
@@ -99,9 +170,13 @@ final class ProviderClient: Sendable {
       throw RPCError(.providerFailed, "the provider calls itself '\(other)'")
     }
     func url(_ key: String) throws -> String { try Self.checked(found.string(key) ?? key) }
+    let methods = IDToken.texts(found["token_endpoint_auth_methods_supported"])
     let endpoints = Endpoints(
       issuer: provider.issuer, authorization: try url("authorization_endpoint"),
-      token: try url("token_endpoint"), keys: try url("jwks_uri"))
+      token: try url("token_endpoint"), keys: try url("jwks_uri"),
+      userInfo: try? url("userinfo_endpoint"), endSession: try? url("end_session_endpoint"),
+      wantsSecretInForm: methods.contains("client_secret_post")
+        && !methods.contains("client_secret_basic"))
     known.withLock { $0 = endpoints }
     return endpoints
   }
@@ -113,7 +188,10 @@ final class ProviderClient: Sendable {
     let answer = try await gate.run(for: nil) {
       try await blocking { [fetch] in try fetch(url, form, authorization) }
     }
-    let object = JSONObject(parsing: answer.body)
+    // UserInfo may be a JWT. It has come directly from the provider, so TLS proves it.
+    let payload = String(decoding: answer.body, as: UTF8.self).split(separator: ".").dropFirst()
+      .first
+    let object = JSONObject(parsing: answer.body) ?? payload.flatMap(IDToken.object)
     guard answer.status == 200, let object else {
       let error = object?.string("error")?.shortened(toBytes: 64) ?? "no JSON object"
       throw RPCError(.providerFailed, "\(url) answers \(answer.status): \(error)")

@@ -51,7 +51,7 @@ final class SiteLogins: Sendable {
     let ended = try await exchange(changes)
     for start in stride(from: 0, to: ended.count, by: Self.changesPerCall) {
       _ = try await exchange(
-        ended[start...].prefix(Self.changesPerCall).map { SiteSetting(id: $0) })
+        Array(ended[start...].prefix(Self.changesPerCall)))
     }
   }
 
@@ -72,16 +72,41 @@ final class SiteLogins: Sendable {
     return known + further
   }
 
+  /// Returns the token with its secret when all servers can find it.
+  ///
+  /// - Parameter confirm: runs last. If it throws, the token ends.
+  func issue(_ wanted: WebLogin, confirm: () throws -> Void = {}) async throws -> (
+    token: WebLogin, secret: String
+  ) {
+    let (secret, last) = try await cache.change {
+      (try $0.add(wanted, at: $1), $0.lastLogin(of: wanted.holder))
+    }
+    var token = wanted
+    token.digest = sha256(Array(secret.utf8))
+    token.createdAt = cache.now
+    token.usedAt = token.createdAt
+    do {
+      try await SiteClient.retrying {
+        try await sync([last, token].compactMap { $0.map(SiteSetting.init(login:)) })
+      }
+      try confirm()
+    } catch {
+      _ = try await cache.change { logins, _ in logins.remove { $0.digest == token.digest } }
+      throw error
+    }
+    return (token, secret)
+  }
+
   /// Also tells the other servers to end the sessions of the person.
   func end(person name: String) async throws -> Int {
     let revocation = WebLogin(
       kind: .revocation, digest: Runtime.entropy.bytes(32), name: name.shortened(toBytes: 200),
       endsAt: cache.now + Logins.sessionMilliseconds)
-    return try await end(committing: [SiteSetting(login: revocation)]) { $0.identity?.name == name }
+    return try await end(committing: [SiteSetting(login: revocation)]) { $0.isOf(name: name) }
   }
 
-  /// Returns the ids of the settings that have ended.
-  private func exchange(_ changes: [SiteSetting]) async throws -> [[UInt8]] {
+  /// Returns the further changes that the settings need.
+  private func exchange(_ changes: [SiteSetting]) async throws -> [SiteSetting] {
     let start = clock.monotonicNanoseconds()
     let end = start + Self.maximumAgeSeconds * 1_000_000_000
     do {
@@ -102,7 +127,7 @@ extension SiteSetting {
   static let maximumBytes = 8 << 10
   static let providerID = Array("login provider 1".utf8)
 
-  /// - Parameter login: a token or a revocation.
+  /// - Parameter login: a token, a revocation or a last login.
   init(login: WebLogin) {
     self.init(id: Array(login.digest.prefix(16)), value: WebState(logins: [login]).encoded())
   }

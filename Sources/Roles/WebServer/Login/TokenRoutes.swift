@@ -9,7 +9,7 @@ struct TokenRoutes {
 
   private var logins: LoginStore { context.web.logins }
   private var own: [WebLogin] {
-    logins.all.filter { $0.kind == .token && $0.node == context.login.node }
+    logins.all.filter { $0.kind == .token && !$0.isService && $0.holder == context.login.holder }
   }
 
   func list() -> HTTPResponse {
@@ -28,32 +28,22 @@ struct TokenRoutes {
       try body.text("name", bytes: 1...100),
       try body.number("days", in: 1...Logins.maximumTokenDays)
     )
-    let roles = try body.texts("roles", count: 1...2).map(Role.init(rawValue:))
+    let roles = try body.texts("roles", count: 1...3).map(Role.init(rawValue:))
     guard
       let holder = Identity(
         cluster: person.cluster, roles: Set(roles.compactMap { $0 }), node: person.node),
-      roles.allSatisfy({ $0.map(person.roles.contains) == true })
+      roles.allSatisfy({ $0.map(person.tokenRoles.contains) == true })
     else { throw Problem(403, "A token can have only your roles: \(person.roleNames).") }
     var token = session
     (token.kind, token.person, token.name) = (.token, holder.uri, name)
     (token.endsAt, token.purpose) = (logins.now + days * 86_400_000, "token \(name)")
     try await LoginRoutes(web: context.web).record(
       "made a web token", token, detail: "\(name), \(days) days")
-    let secret = try await logins.change { logins, now in try logins.add(token, at: now) }
-    token.digest = sha256(Array(secret.utf8))
-    token.createdAt = logins.now
-    token.usedAt = token.createdAt
-    do {
-      try await SiteClient.retrying {
-        try await context.web.siteLogins.sync([SiteSetting(login: token)])
-      }
-      // An officer may have ended the session meanwhile, also at another server.
+    // An officer may end the session meanwhile, also at another server.
+    let (issued, secret) = try await context.web.siteLogins.issue(token) {
       try context.requireLogin()
-    } catch {
-      _ = try await logins.change { logins, _ in logins.remove { $0.digest == token.digest } }
-      throw error
     }
-    var json = Self.json(token)
+    var json = Self.json(issued)
     json["token"] = .string(secret)
     return HTTPResponse(status: 201, json: json)
   }

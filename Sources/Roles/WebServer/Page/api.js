@@ -13,7 +13,12 @@ export const session = {
   person: null,
   onEnd: () => {},
   has: (role) => session.person?.roles.includes(role),
+  opensFiles: () => session.has("reader") || session.has("researcher"),
+  isResearcher: () => session.has("researcher") && !session.has("reader"),
 };
+
+// The id of a command begins with a.
+export const newCommand = () => `a${crypto.randomUUID().replaceAll("-", "").slice(1)}`;
 
 // Half of the session's secret. The other half is in a cookie.
 export const keepToken = (token) => localStorage.setItem("token", token);
@@ -49,7 +54,7 @@ export async function request(method, path, { json, file, signal, token, read } 
     const body = json ? JSON.stringify(json) : file;
     response = await fetch(`/api/${path}`, { method, headers, body, signal });
     if (response.ok && /^(cases|search)/.test(path)) showOutage(response.headers.get("As-Of"));
-    if (response.status === 204) return null;
+    if (response.status === 204) return read?.(response) ?? null;
     // An upload with a failed file has the status 422, and the outcome of each file.
     if (response.ok || response.status === 422)
       return await (read ? read(response) : response.json());
@@ -79,7 +84,20 @@ export async function patiently(attempt, signal, seconds = 30) {
   }
 }
 
-export async function download(parameters) {
-  const { url } = await request("POST", `downloads?${new URLSearchParams(parameters)}`);
-  Object.assign(document.createElement("a"), { href: url, download: "" }).click();
+// Returns the number of files that have no pseudonymised form.
+export async function download(parameters, json) {
+  const ticket = await request("POST", `downloads?${new URLSearchParams(parameters)}`, { json });
+  Object.assign(document.createElement("a"), { href: ticket.url, download: "" }).click();
+  return ticket.left_out;
+}
+
+// Yields the matching cases page by page.
+export async function* pages(filters, limit, signal) {
+  const query = new URLSearchParams([...filters, ["limit", limit], ["counts", false]]);
+  for (;;) {
+    const page = await get(`cases?${query}`, signal);
+    yield page;
+    if (!page.next) return;
+    query.set("after", page.next);
+  }
 }

@@ -1,16 +1,40 @@
 // Logs in, and shows the view that the URL names.
 import { get, keepToken, keptToken, request, session } from "/api.js";
 import { search, single } from "/compare.js";
-import { $, failed, fill, h, link, loading, notify, place, sentences, state } from "/dom.js";
+import {
+  $,
+  closeNotice,
+  failed,
+  fill,
+  h,
+  link,
+  loading,
+  notify,
+  place,
+  sentences,
+  state,
+} from "/dom.js";
 import { followDrops } from "/drop.js";
-import { library } from "/library.js";
+import { health } from "/health.js";
+import { library, subject } from "/library.js";
 import { list, lists } from "/lists.js";
 import { forgetPictures } from "/stack.js";
 import { tokens } from "/tokens.js";
 
 // Each returns { title, element, ready }. `ready` is a promise for the end of its loading.
 const VIEWS = new Map(
-  Object.entries({ "": library, library, search, case: single, lists, list, tokens }),
+  Object.entries({
+    "": library,
+    library,
+    patient: subject,
+    study: subject,
+    search,
+    case: single,
+    lists,
+    list,
+    tokens,
+    health,
+  }),
 );
 const FAILURES = new Map(
   Object.entries({
@@ -30,19 +54,25 @@ let loginProblem = "";
 function setPerson(person) {
   session.person = person;
   for (const node of document.querySelectorAll(".logged-in")) node.hidden = !person;
-  $("#person").textContent = person?.title ?? "";
+  const onlyResearches = `${person?.roles}` === "researcher";
+  $("#to-health").hidden = onlyResearches;
+  $("#person").textContent = (person?.title ?? "") + (onlyResearches ? " (research)" : "");
   $("#person").title = person ? `${person.name} at the site ${person.site}` : "";
 }
 
 // A link of someone else, also in another tab, replaces the session.
 function followPerson(person) {
   if (session.person && session.person.name !== person.name) {
+    closeNotice();
+    forgetPictures();
     notify(`You are now logged in as ${person.title}, not as ${session.person.title}.`, true);
   }
   setPerson(person);
 }
 
-async function showLogin() {
+// `providerLogout` is the address that ends the session at the provider too.
+async function showLogin(providerLogout) {
+  closeNotice();
   shown.abort();
   setPerson(null);
   forgetPictures();
@@ -71,6 +101,7 @@ async function showLogin() {
           : "This command prints a link that logs you in:",
       ),
       h("pre", "sfmedir login --browser"),
+      providerLogout && h("a", { href: providerLogout }, "Also log out at the login service"),
     ),
   );
   $("main a")?.focus();
@@ -119,6 +150,7 @@ async function route() {
   document.title = `${title} · SFMedIR`;
   fill($("main"), element).scrollTop = 0;
   await ready;
+  if (signal.aborted) return;
   // A reader at the keyboard continues at the control that has changed the view.
   if (focus && document.activeElement === document.body) document.getElementById(focus)?.focus();
 }
@@ -138,9 +170,10 @@ session.onEnd = () => {
   if (session.person || !shown.signal.aborted) showLogin();
 };
 $("#logout").onclick = async () => {
-  await request("DELETE", "session");
+  const read = (response) => response.headers.get("Location");
+  const providerLogout = await request("DELETE", "session", { read });
   history.pushState(null, "", "#library");
-  await showLogin();
+  await showLogin(providerLogout);
 };
 addEventListener("unhandledrejection", (event) => {
   if (event.reason.name !== "AbortError" && event.reason.status !== 401)

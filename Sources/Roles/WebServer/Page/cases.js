@@ -36,7 +36,22 @@ export function ageAndSex({ age, sex }) {
   return [years, sex].filter(Boolean).join(" ");
 }
 
-export const sliceOf = (found) => ({ source: `files/${found.file_id}`, frame: found.frame ?? 0 });
+// "Family, Given" from a DICOM name (PS3.5 6.2.1).
+export function patientName({ patient_name: name = "" }) {
+  const group = name.split("=").find((one) => one.replaceAll("^", "")) ?? "";
+  const [family, ...rest] = group.split("^");
+  return [family, rest.join(" ").trim()].filter(Boolean).join(", ");
+}
+export const patient = (found) => patientName(found) || found.patient;
+export const studyDate = ({ date, pseudonymised }) =>
+  date && date + (pseudonymised ? " (shifted)" : "");
+
+// `window` is that of the query, if the case is a result.
+export const sliceOf = ({ file_id: id, frame = 0, window }) => ({
+  source: `files/${id}`,
+  frame,
+  window,
+});
 
 // The thumbnails that have come into view. Few load at a time, so that the viewer does not wait.
 const waiting = [];
@@ -83,25 +98,23 @@ export function thumbnail(found, slice = sliceOf(found)) {
 }
 
 // `title` replaces the diagnosis, and hides all that could reveal it.
-export function card(found, href, { title, badge } = {}) {
+export function card(found, href, { title, badge, isInStudy } = {}) {
   const lines = [
     title ??
       (found.matched_label?.replace("=", " ") ||
         diagnosis(found) ||
         otherLabels(found)[0]?.join(" ") ||
         description(found) ||
-        "No diagnosis"),
+        kind(found)),
     joined(kind(found), ageAndSex(found)),
-    joined(
-      !found.own && found.site,
-      found.date,
-      !title && !found.likeness && diagnosis(found) && description(found),
-    ),
+    isInStudy
+      ? (diagnosis(found) || otherLabels(found).length > 0) && description(found)
+      : joined(!found.own && found.site, !title && patient(found)),
   ];
   return h(
     "a.card",
     { href, title: lines.filter(Boolean).join("\n") },
-    thumbnail(found),
+    found.width > 0 ? thumbnail(found) : h("span.thumbnail", "No picture"),
     badge && h("i.badge", badge),
     found.slices > 1 && !badge && h("i.badge", counted(found.slices, "slice")),
     h("b", lines[0]),

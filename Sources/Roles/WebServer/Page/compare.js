@@ -17,7 +17,8 @@ import {
   state,
 } from "/dom.js";
 import { FILTERS, Filters, only } from "/filters.js";
-import { Stack } from "/stack.js";
+import { Linking } from "/linking.js";
+import { Stack, windowOfCT, windowText } from "/stack.js";
 import { KEYS, Viewer } from "/viewer.js";
 
 const OPTIONS = ["k", "frame", "region", "every_series", "any_kind", "robust", "head"];
@@ -37,7 +38,7 @@ const REMARKS = {
 const boxOf = ([x, y, width, height] = []) => (height ? { x, y, width, height } : null);
 
 // The parameters of a search from this slice. `kept` are those that stay.
-function searchFrom({ source, frame }, box, kept) {
+function searchFrom({ source, frame }, box, window, kept) {
   const [folder, id] = source.split("/");
   return link(
     "search",
@@ -45,6 +46,7 @@ function searchFrom({ source, frame }, box, kept) {
       [folder === "files" ? "id" : "query"]: id,
       frame: frame || null,
       region: box && [box.x, box.y, box.width, box.height].join(),
+      window: window && windowText(window),
     }),
   );
 }
@@ -75,7 +77,7 @@ class Reading {
     this.signal = signal;
     this.viewer = new Viewer(
       "Case",
-      (slice, box) => (location.hash = searchFrom(slice, box, kept)),
+      (...start) => (location.hash = searchFrom(...start, kept)),
     );
     this.aside = h("aside.details");
     this.strip = h("div.strip", { role: "group", "aria-label": "Cases" });
@@ -106,6 +108,16 @@ class Reading {
     fill(this.strip, groups.map(section), more);
   }
 
+  // Shows all CT cases in the query's window. Thumbnails follow when it has stopped changing.
+  setWindow(window) {
+    this.window = window;
+    clearTimeout(this.timer);
+    this.timer = setTimeout(() => {
+      for (const { found, card } of this.items.filter((item) => item.found.modality === "CT"))
+        card.firstChild.replaceWith(thumbnail(Object.assign(found, { window })));
+    }, 400);
+  }
+
   async select(item) {
     if (!item || this.signal.aborted) return;
     history.replaceState(null, "", item.href);
@@ -119,8 +131,10 @@ class Reading {
   async open(found) {
     const { item, viewer } = this;
     Object.assign(this, { shown: found, study: [], marks: [] });
-    const remark = found.likeness && "best match";
-    viewer.start({ ...sliceOf(found), remark }, boxOf(found.matched_box));
+    const remark = found.rank && "best match";
+    const window = found.modality === "CT" ? this.window : null;
+    viewer.start({ ...sliceOf(found), window, remark }, boxOf(found.matched_box));
+    this.onOpen?.();
     this.describe();
     const isCurrent = () => this.item === item && this.shown === found;
     try {
@@ -265,8 +279,12 @@ class Search {
     Object.assign(this.reading.viewer.banner, { textContent: "OTHER PATIENT, NOT FOR DIAGNOSIS" });
     this.query = new Viewer(
       "Query",
-      (slice, box) => (location.hash = searchFrom(slice, box, kept)),
+      (...start) => (location.hash = searchFrom(...start, kept)),
     );
+    this.linking = new Linking(this.query, this.reading.viewer, () => {
+      if (this.query.hounsfieldWindow) this.reading.setWindow(this.query.hounsfieldWindow);
+    });
+    this.reading.onOpen = () => this.linking.align();
     // Keeps both pictures at the same height.
     this.query.banner.hidden = false;
     fill(this.query.caption, h("b", "Query"));
@@ -325,6 +343,7 @@ class Search {
       option("any_kind", "Any modality"),
       option("same_patient", "Same patient too"),
       h("span.gap"),
+      this.linking.element,
       button("Copy link", () => copyLink()),
       button("Keys", showKeys),
     );
@@ -334,8 +353,10 @@ class Search {
     if (!/^\w+\/[0-9a-f]+$/.test(source)) return;
     const box = this.parameters.get("region")?.split(",").map(Number);
     const frame = Number(this.parameters.get("frame"));
-    this.query.start({ source, frame, remark: "query" }, boxOf(box));
-    if (!source.startsWith("files/")) return;
+    const [center, width] = this.parameters.get("window")?.split(",").map(Number) ?? [];
+    const window = width > 0 && isFinite(center + width) ? { center, width } : null;
+    this.query.start({ source, frame, window, remark: "query" }, boxOf(box));
+    if (!source.startsWith("files/")) return this.query.setStack(Stack.ofDropped(source), !!window);
     // The viewer reports the errors of its picture.
     const series = await get(source.replace("files", "cases"), this.signal).catch(() => null);
     if (series) this.query.setStack(Stack.ofCase(series), series.case.modality === "CT");
@@ -374,6 +395,16 @@ class Search {
     if (!this.query.slice) this.showQuery(`files/${query.file_id}`);
     this.query.isCT = query.modality === "CT";
     this.query.describe();
+    if (this.query.isCT && this.query.found) {
+      const ofFile = () => windowOfCT(this.query.found).catch(() => null);
+      reading.window = this.query.hounsfieldWindow ?? (await ofFile());
+    }
+    // A box or examples give another order than the terms for whole pictures.
+    const isSteered = ["region", ...Object.keys(EXAMPLES)].some((name) => parameters.has(name));
+    for (const found of results) {
+      if (found.modality === "CT") found.window = reading.window;
+      if (isSteered) found.likeness = "";
+    }
     fill(this.query.caption, h("b", "Query"), h("span", joined(kind(query), ageAndSex(query))));
     fill(
       this.notes,
@@ -382,7 +413,7 @@ class Search {
       results.length > 0 && "Similar in appearance; the disease may differ. ",
       parameters.has("region") &&
         !remarks.includes("region_ignored") &&
-        "Ordered by the box, saved boxes first; the similarity describes the whole pictures. ",
+        "Ordered by the box, saved boxes first. ",
       compared && `Compared only with ${compared}. `,
       head && `Grouped by ${head}; the number of cases in a group is no vote.`,
     );

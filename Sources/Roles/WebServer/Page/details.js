@@ -1,21 +1,38 @@
 // What is known about a case, and what a reader can do with it.
 import { get, request, session } from "/api.js";
-import { LITERAL, ageAndSex, diagnosis, kind, labelText, otherLabels, valuesOf } from "/cases.js";
-import { ask, button, field, fill, h, joined, notify } from "/dom.js";
+import {
+  LITERAL,
+  ageAndSex,
+  diagnosis,
+  kind,
+  labelText,
+  otherLabels,
+  patientName,
+  studyDate,
+  valuesOf,
+} from "/cases.js";
+import { askToRemove, offerUndo, showHistory, undoCommand } from "/changes.js";
+import { ask, button, field, h, joined, link } from "/dom.js";
 import { askToSave } from "/lists.js";
 
 // `found` has a `report` once its series has been fetched. `entry` is that of a list. `marks` are
 // the labels that have a frame or a box.
 export function details(found, { viewer, entry, marks, isHidden, onReveal, onChange, onSteer }) {
   const { labels } = found;
+  const linkTo = (level, text) => {
+    const id = found[`${level}_id`];
+    return !isHidden && id && text && h("a", { href: link(`${level}/${id}`) }, text);
+  };
+  const leave = () => (location.hash = link(`study/${found.study_id}`));
   const facts = [
     ["Similarity", found.likeness && `${found.likeness} (${found.similarity} of 100)`],
     ["Matched", found.matched_box && (found.matched_label.replace("=", " ") || "an unmarked part")],
-    ["Patient", joined(ageAndSex(found), found.own && found.patient)],
+    ["Patient", linkTo("patient", joined(patientName(found), found.patient))],
+    ["Age, sex", ageAndSex(found)],
     ["Picture", joined(kind(found), found.body_part, `${found.width} × ${found.height}`)],
-    ["Study", !isHidden && found.study_description],
+    ["Study", linkTo("study", found.study_description || (found.modality && "All series"))],
     ["File", !isHidden && !found.modality && found.file_name],
-    ["Date", found.date && found.date + (found.own ? "" : " (shifted)")],
+    ["Date", studyDate(found)],
     ["Accession", found.accession],
     ["Site", !found.own && found.site],
     ...(isHidden ? [] : otherLabels(found)),
@@ -27,7 +44,11 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
     labels.diagnosis_source,
     labels.diagnosis_date?.replace(/^(\d{4})(\d\d)(\d\d).*/, "$1-$2-$3"),
   );
-  const noReport = found.own ? "No report." : "The report stays at the site of the case.";
+  const noReport = session.isResearcher()
+    ? "Researchers get no reports."
+    : found.own
+      ? "No report."
+      : "The report stays at the site of the case.";
   return [
     h(
       "div.facts",
@@ -66,7 +87,12 @@ export function details(found, { viewer, entry, marks, isHidden, onReveal, onCha
       found.own &&
         !isHidden &&
         session.has("uploader") &&
-        button("Label", () => askLabels(found, onChange), { id: "label" }),
+        h(
+          "div.steering",
+          button("Label", () => askLabels(found, onChange), { id: "label" }),
+          button("History", () => showHistory(found), { id: "history" }),
+          !onSteer && button("Remove", () => askToRemove("this case", () => [found], leave)),
+        ),
       onSteer &&
         h(
           "div.steering",
@@ -114,11 +140,12 @@ export async function askBoxLabel(id, frame, box) {
     const json = { changes: [{ id, labels }] };
     const answer = await request("PATCH", "labels?verbatim=true", { json });
     if (answer.results[0].problem) throw new Error(answer.results[0].problem.detail);
-    notify(`The change is saved as the command ${answer.command_id.slice(0, 12)}.`);
+    const command = answer.command_id.slice(0, 12);
+    offerUndo(`The change is saved as the command ${command}.`, () => undoCommand(command));
   });
 }
 
-const keyOf = (input) => input.value.trim().toLowerCase().replace(/\s+/g, "_");
+export const keyOf = (input) => input.value.trim().toLowerCase().replace(/\s+/g, "_");
 
 function askLabels(found, onChange) {
   // A field for each value.
@@ -138,6 +165,7 @@ function askLabels(found, onChange) {
         "A new label with a known name adds a value.",
     ),
   ];
+  const sorted = (values) => `${[...new Set(valuesOf(values))].sort()}`;
   ask("Label the case", fields, "Save", async () => {
     const added = { name: keyOf(key), value: value.value };
     const all = [...inputs, added].filter(({ name }) => name);
@@ -147,15 +175,22 @@ function askLabels(found, onChange) {
       .filter((one, at) => one.value !== before[at])
       .map(({ name }) => [name, valuesNamed(name)]);
     if (!edits.length) return;
+    const seen = found.labels;
+    await onChange();
+    const [clash] = edits.find(([name]) => sorted(seen[name]) !== sorted(found.labels[name])) ?? [];
+    if (clash) {
+      const now = labelText(found.labels[clash]);
+      throw new Error(`Someone has changed ${clash} to “${now}”. Save again to replace that.`);
+    }
     const changes = [{ id: found.id, labels: Object.fromEntries(edits) }];
     const answer = await request("PATCH", "labels", { json: { changes } });
     const [{ problem, remark }] = answer.results;
     if (problem) throw new Error(problem.detail);
     await onChange();
-    const sorted = (values) => `${[...new Set(valuesOf(values))].sort()}`;
     const isOverridden = edits.some(([name, all]) => sorted(found.labels[name]) !== sorted(all));
     const note = remark || (isOverridden && "a label of the file, study or patient still applies");
     const command = answer.command_id.slice(0, 12);
-    notify(`The labels are saved as the command ${command}${note ? `; ${note}` : ""}.`, !!note);
+    const text = `The labels are saved as the command ${command}${note ? `; ${note}` : ""}.`;
+    offerUndo(text, () => undoCommand(command), !!note);
   });
 }

@@ -42,13 +42,37 @@ export function failed(title, error, retry) {
   return node;
 }
 
-let noticeTimer;
+export const moment = (time) =>
+  new Date(time).toLocaleString("sv", { dateStyle: "short", timeStyle: "short" });
 
-export function notify(text, isProblem = false) {
-  Object.assign($("#notice"), { hidden: false, textContent: text });
-  $("#notice").className = isProblem ? "problem" : "";
+export const table = (titles, rows) =>
+  h(
+    "table",
+    h("thead", h("tr", titles.map((title) => (title.tagName === "TH" ? title : h("th", title))))),
+    h("tbody", rows.map((cells) => h("tr", cells.map((cell) => h("td", cell))))),
+  );
+
+// Loads the shown view again.
+export const reload = () => dispatchEvent(new HashChangeEvent("hashchange"));
+
+let noticeTimer;
+// The notice with an action. It stays until it is closed, and returns after other notices.
+let lasting = null;
+
+function showNotice(notice) {
   clearTimeout(noticeTimer);
-  noticeTimer = setTimeout(() => ($("#notice").hidden = true), isProblem ? 12_000 : 4000);
+  const node = fill($("#notice"), notice?.content);
+  Object.assign(node, { hidden: !notice, className: notice?.isProblem ? "problem" : "" });
+}
+
+export const closeNotice = () => showNotice((lasting = null));
+
+export function notify(text, isProblem = false, action = null) {
+  const close = action && button("×", closeNotice, { "aria-label": "Close the notice" });
+  const notice = { content: [h("span", text), action, close], isProblem };
+  showNotice(notice);
+  if (action) lasting = notice;
+  else noticeTimer = setTimeout(() => showNotice(lasting), isProblem ? 12_000 : 4000);
 }
 
 export function dialog(title, ...content) {
@@ -64,17 +88,21 @@ export function dialog(title, ...content) {
 }
 
 // A form in a dialog. If `submit` fails, the dialog stays open with all that was typed.
+// `submit(signal, report)` stops if the dialog is closed, and may report its progress.
 export function ask(title, fields, verb, submit) {
   const problem = h("p.problem", { role: "alert", hidden: true });
   const confirm = h("button.primary", verb);
+  const progress = h("span.gap.muted", { role: "status" });
+  const stop = new AbortController();
   const onsubmit = async (event) => {
     event.preventDefault();
     confirm.disabled = true;
     try {
-      await submit();
+      await submit(stop.signal, (text) => (progress.textContent = text));
       node.close();
     } catch (error) {
       Object.assign(problem, { hidden: false, textContent: sentences(error) });
+      progress.textContent = "";
       confirm.disabled = false;
       confirm.focus();
     }
@@ -82,8 +110,9 @@ export function ask(title, fields, verb, submit) {
   const cancel = button("Cancel", () => node.close());
   const node = dialog(
     title,
-    h("form", { onsubmit }, fields, problem, h("div.row", cancel, confirm)),
+    h("form", { onsubmit }, fields, problem, h("div.row", progress, cancel, confirm)),
   );
+  node.addEventListener("close", () => stop.abort());
 }
 
 // The view and the parameters that the URL names: #view/id?name=value.

@@ -1,5 +1,5 @@
 // Files from the reader's machine: to search with them, or to store them.
-import { patiently, request, session } from "/api.js";
+import { newCommand, patiently, request, session } from "/api.js";
 import {
   $,
   button,
@@ -11,8 +11,10 @@ import {
   joined,
   link,
   loading,
+  reload,
   sentences,
 } from "/dom.js";
+import { rememberDropped } from "/stack.js";
 
 // Progress is shown, and work is repeated, request by request. A request ends with a folder once
 // it has this size, and inside a folder at ten times the size.
@@ -45,9 +47,6 @@ const isHidden = (path) => path.split("/").some((part) => part.startsWith("."));
 
 const nameOf = (file) => file.path.split("/").pop();
 const folderOf = ({ path }) => path.slice(0, path.lastIndexOf("/") + 1);
-
-// The id of a command begins with a.
-const newCommand = () => `a${crypto.randomUUID().replaceAll("-", "").slice(1)}`;
 
 export function followDrops() {
   const hasFiles = (event) => session.person && event.dataTransfer.types.includes("Files");
@@ -120,7 +119,7 @@ function offer(all) {
   const store = button("Store", () => new Upload(files, label.value.trim(), node, body).run(files));
   fill(
     body,
-    session.has("reader") &&
+    session.opensFiles() &&
       h(
         "section.choice",
         h(
@@ -128,7 +127,7 @@ function offer(all) {
           h("b", "Search"),
           h("br"),
           files.length > 1 && "The middle slice is the query. ",
-          "It does not enter the library. It is kept encrypted for 28 days, so that the link works.",
+          "Nothing enters the library. What you view is kept encrypted for 28 days, for links.",
         ),
         find,
       ),
@@ -143,9 +142,9 @@ function offer(all) {
   body.querySelector("button").focus();
 }
 
-// The files to try as the query, the best one first.
+// The files to try as the query, the best one first, and the series of that one.
 async function middleSlices(all, signal) {
-  if (all.length === 1) return all;
+  if (all.length === 1) return { tried: all, series: [] };
   const count = Math.min(all.length, HEADERS.files);
   const files = Array.from({ length: count }, (_, at) => all[Math.floor((at * all.length) / count)]);
   const parts = [];
@@ -157,7 +156,11 @@ async function middleSlices(all, signal) {
   }
   const options = { file: new Blob(parts), signal };
   const ranked = await patiently(() => request("POST", "middle", options), signal);
-  return ranked.files.slice(0, QUERY_ATTEMPTS).map((at) => files[at]);
+  const tried = ranked.files.slice(0, QUERY_ATTEMPTS).map((at) => files[at]);
+  if (count === all.length) return { tried, series: ranked.series.map((at) => files[at]) };
+  // A sample lacks slices, so the folder of its best file is read again.
+  const near = all.filter((file) => folderOf(file) === folderOf(tried[0] ?? file));
+  return near.length < all.length ? middleSlices(near, signal) : { tried, series: [] };
 }
 
 async function searchWith(files, node, body) {
@@ -165,14 +168,15 @@ async function searchWith(files, node, body) {
   node.addEventListener("close", () => stop.abort());
   fill(body, loading("Sending the query"));
   let problem;
-  const tried = await middleSlices(files, stop.signal).catch((error) => {
+  const { tried, series } = await middleSlices(files, stop.signal).catch((error) => {
     problem = error;
-    return [];
+    return { tried: [] };
   });
-  for (const { open } of tried) {
+  for (const file of tried) {
     try {
-      const options = { file: await open(), signal: stop.signal };
+      const options = { file: await file.open(), signal: stop.signal };
       const { id } = await patiently(() => request("POST", "queries", options), stop.signal);
+      rememberDropped(series, file, `queries/${id}`);
       node.close();
       location.hash = link("search", { query: id });
       return;
@@ -212,7 +216,7 @@ class Upload {
     node.oncancel = (event) => this.isRunning && event.preventDefault();
     node.addEventListener("close", () => {
       this.stop.abort();
-      dispatchEvent(new HashChangeEvent("hashchange"));
+      reload();
     });
   }
 

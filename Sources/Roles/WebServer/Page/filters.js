@@ -2,6 +2,7 @@
 import { ask, button, changed, field, fill, h } from "/dom.js";
 
 export const FILTERS = {
+  find: "Search",
   text: "Words",
   modality: "Modality",
   body_part: "Body part",
@@ -36,22 +37,25 @@ function words(name, value) {
 }
 
 export class Filters {
-  // `onChange(parameters)` navigates.
-  constructor(parameters, onChange) {
-    Object.assign(this, { parameters, onChange });
+  // `onChange(parameters)` navigates. `boxName` is the filter that the box sets.
+  constructor(parameters, onChange, boxName = "text") {
+    Object.assign(this, { parameters, onChange, boxName });
     const box = h("input", {
       type: "search",
       id: "words",
-      value: parameters.get("text") ?? "",
-      "aria-label": "Words",
-      placeholder: "left effusion, no pneumothorax",
+      value: parameters.get(boxName) ?? "",
+      "aria-label": FILTERS[boxName],
+      placeholder:
+        boxName === "find"
+          ? "Patient, accession number, or findings: left effusion, no pneumothorax"
+          : "left effusion, no pneumothorax",
       title: 'Finds what reports and labels affirm. "Quotation marks" find exactly these words.',
       // The cross in the box sends no form.
-      oninput: () => !box.value && parameters.has("text") && this.change({ text: null }),
+      oninput: () => !box.value && parameters.has(boxName) && this.change({ [boxName]: null }),
     });
     const onsubmit = (event) => {
       event.preventDefault();
-      this.change({ text: box.value.trim() });
+      this.change({ [boxName]: box.value.trim() });
     };
     this.form = h("form.words", { role: "search", onsubmit }, box, h("button", "Find"));
   }
@@ -80,7 +84,7 @@ export class Filters {
   // A chip for each filter that is set, except the words.
   chosen() {
     return [...this.parameters]
-      .filter(([name]) => name in FILTERS && name !== "text")
+      .filter(([name]) => name in FILTERS && name !== this.boxName)
       .map(([name, value]) => this.chip(name, value, words(name, value).join(": ")));
   }
 
@@ -89,7 +93,8 @@ export class Filters {
     const groups = new Map();
     const isCounted = (name, value) => counts.some((c) => c.filter === name && c.value === value);
     const rest = [...this.parameters]
-      .filter(([name, value]) => name in FILTERS && name !== "text" && !isCounted(name, value))
+      .filter(([name]) => name in FILTERS && name !== this.boxName)
+      .filter(([name, value]) => !isCounted(name, value))
       .map(([filter, value]) => ({ filter, value }));
     const order = Object.keys(FILTERS);
     const all = [...counts, ...rest].sort(

@@ -1,68 +1,194 @@
-// The cases of the archive, found by words and filters.
-import { download, get, session } from "/api.js";
-import { card } from "/cases.js";
-import { button, changed, counted, failed, fill, h, link, loading, state } from "/dom.js";
+// The studies of the archive, found by names, words and filters. One patient, or one study.
+import { get, pages, session } from "/api.js";
+import { patient, patientName } from "/cases.js";
+import { button, changed, counted, failed, fill, h, joined, link, loading, state } from "/dom.js";
 import { pickFiles } from "/drop.js";
 import { FILTERS, Filters, only } from "/filters.js";
+import { Selection } from "/selection.js";
+import { sorted, studiesOf, studyGrid, studyTable, timeline } from "/studies.js";
 
-const PAGE_CASES = 48;
+const PAGE_CASES = 60;
+// The server has only this order. The browser sorts at most so many cases in another one.
+const LATEST_FIRST = "-date";
+const SORTED_CASES = 5000;
 
 export function library({ parameters, signal }) {
-  const chosen = only(parameters, Object.keys(FILTERS));
-  const filters = new Filters(chosen, (next) => (location.hash = link("library", next)));
-  const [side, total, body] = [h("aside.filters", { "aria-label": "Filters" }), h("h1"), h("div")];
-  const [grid, end] = [h("div.grid"), h("div.more")];
-  const exporter = button("Export", () => download(chosen), { hidden: true });
+  const view = new Library(parameters, signal);
+  return { title: "Library", element: view.element, ready: view.start() };
+}
 
-  async function load(after) {
-    const query = changed(chosen, { searchable: true, limit: PAGE_CASES, after });
-    fill(after ? end : body, loading("Loading cases"));
-    try {
-      show(await get(`cases?${query}`, signal), after);
-    } catch (error) {
-      if (!after) fill(side, filters.groups([]));
-      fill(
-        after ? end : body,
-        failed("The cases cannot be listed", error, () => load(after)),
-      );
-    }
-  }
-
-  function show(page, after) {
-    const cards = page.cases.map((found) => card(found, link(`case/${found.id}`)));
-    grid.append(...cards);
-    fill(end, page.next && button("Show more", () => load(page.next)));
-    if (after) return cards[0]?.focus({ preventScroll: true });
-    total.textContent = (page.total_is_partial ? "More than " : "") + counted(page.total, "case");
-    exporter.hidden = !page.total || !session.has("reader");
-    fill(side, (page.total > 0 || chosen.size > 0) && filters.groups(page.counts));
-    fill(body, page.total ? [grid, end] : empty(chosen));
-  }
-
-  return {
-    title: "Library",
-    ready: load(),
-    element: h(
+class Library {
+  constructor(all, signal) {
+    const parameters = only(all, [...Object.keys(FILTERS), "table", "sort"]);
+    Object.assign(this, { parameters, signal, cases: [], next: null, shown: 0 });
+    this.order = parameters.get("sort") ?? LATEST_FIRST;
+    this.chosen = only(parameters, Object.keys(FILTERS));
+    this.query = changed(this.chosen, { searchable: true });
+    const go = (next) => (location.hash = link("library", next));
+    this.filters = new Filters(parameters, go, "find");
+    this.selection = new Selection(this.query);
+    this.side = h("aside.filters", { "aria-label": "Filters" }, h("p.muted", "Counting…"));
+    this.total = h("h1");
+    this.body = h("div");
+    this.end = h("div.more");
+    const form = (text, table) =>
+      button(text, () => this.filters.change({ table, sort: null }), {
+        id: `as-${text}`,
+        "aria-pressed": parameters.has("table") === !!table,
+      });
+    this.element = h(
       "div.library",
       h(
         "div.bar",
-        filters.form,
+        this.filters.form,
         button("Open files…", () => pickFiles(false)),
         button("Open a folder…", () => pickFiles(true)),
       ),
-      side,
-      h("section.results", h("div.heading", total, exporter), body),
-    ),
-  };
+      this.side,
+      h(
+        "section.results",
+        h("div.heading", this.total, h("div.group", form("Grid", null), form("Table", true))),
+        this.body,
+        this.end,
+      ),
+    );
+  }
+
+  async start() {
+    const digits = this.query.get("find") ?? "";
+    const isID = /^[c-f][0-9a-f]{11,31}$/.test(digits);
+    const found = isID && (await get(`ids/${digits}`, this.signal).catch(() => null));
+    if (found) {
+      this.query.delete("find");
+      this.query.set("within", found.id);
+    }
+    await this.load();
+  }
+
+  async load() {
+    const isFirst = !this.shown;
+    fill(this.end, loading("Loading cases"));
+    try {
+      await this.fetchMore();
+      this.show();
+    } catch (error) {
+      if (isFirst) fill(this.side, this.filters.groups([]));
+      return fill(this.end, failed("The cases cannot be listed", error, () => this.load()));
+    }
+    // Counting takes longer than a page, so it follows.
+    if (isFirst) await this.count();
+  }
+
+  async fetchMore() {
+    const isSorted = this.order !== LATEST_FIRST;
+    if (isSorted && this.shown) return;
+    const query = changed(this.query, { after: this.next });
+    for await (const page of pages(query, isSorted ? 500 : PAGE_CASES, this.signal)) {
+      this.cases.push(...page.cases);
+      this.next = page.next;
+      if (!isSorted || this.cases.length >= SORTED_CASES) return;
+    }
+  }
+
+  show() {
+    const { selection, order, cases } = this;
+    const isSorted = order !== LATEST_FIRST;
+    const all = isSorted ? sorted(studiesOf(cases), order) : studiesOf(cases);
+    // The last study may continue on the next page.
+    const whole = this.next && all.length > this.shown + 1 ? all.length - 1 : all.length;
+    const studies = all.slice(0, isSorted ? this.shown + PAGE_CASES : whole);
+    const hasMore = isSorted ? studies.length < all.length : this.next;
+    selection.boxes = [];
+    const content = this.parameters.has("table")
+      ? studyTable(studies, selection, order, (sort) => this.filters.change({ sort }))
+      : studyGrid(studies, selection);
+    selection.update();
+    const limit = `Only the latest ${counted(cases.length, "case")} are sorted. Add a filter.`;
+    const warning = isSorted && this.next && h("p.literal", limit);
+    fill(this.body, cases.length ? [selection.element, warning, content] : empty(this.chosen));
+    fill(this.end, hasMore && button("Show more", () => this.load()));
+    const firstNew = this.shown > 0 && content.querySelectorAll(".patient")[this.shown];
+    if (firstNew) firstNew.focus({ preventScroll: true });
+    this.shown = studies.length;
+  }
+
+  async count() {
+    const path = `cases?${changed(this.query, { limit: 1 })}`;
+    const page = await get(path, this.signal).catch(() => null);
+    const hasFilters = this.cases.length > 0 || this.chosen.size > 0;
+    fill(this.side, hasFilters && this.filters.groups(page?.counts ?? []));
+    if (!page) return;
+    const total = (page.total_is_partial ? "More than " : "") + counted(page.total, "case");
+    this.total.textContent = total;
+    this.selection.total = total.toLowerCase();
+    this.selection.update();
+  }
+}
+
+// #patient/ID and #study/ID. Also has the series that no search finds, such as reports.
+export function subject({ id, signal }) {
+  const element = h("div.sheet.broad");
+  const filters = new URLSearchParams({ within: id });
+  const isPatient = id.startsWith("c");
+
+  async function load() {
+    fill(element, loading("Loading"));
+    try {
+      const cases = [];
+      for await (const page of pages(filters, 500, signal)) {
+        if (cases.push(...page.cases) >= SORTED_CASES) return show(cases, page.next);
+      }
+      show(cases);
+    } catch (error) {
+      fill(element, failed("The studies cannot be listed", error, load));
+    }
+  }
+
+  function show(cases, hasMore) {
+    const back = h("a.back", { href: "#library" }, "← Library");
+    if (!cases.length) return fill(element, state("Nothing is here", "It may be removed.", back));
+    const [first] = cases;
+    const studies = studiesOf(cases);
+    const selection = new Selection(filters);
+    selection.total = (hasMore ? "more than " : "") + counted(cases.length, "case");
+    const facts = joined(
+      patientName(first) && first.patient,
+      first.birth_date && `born ${first.birth_date.replace(/^(\d{4})(\d\d)/, "$1-$2-")}`,
+      !first.own && first.site,
+      isPatient && (hasMore ? "the latest " : "") + counted(studies.length, "study", "studies"),
+    );
+    const href = link(`patient/${first.patient_id}`);
+    fill(
+      element,
+      back,
+      h(
+        "div.heading",
+        h("h1", patient(first) || "Unknown patient"),
+        h("span.muted.gap", facts),
+        !isPatient && first.patient_id && h("a.button", { href }, "All studies"),
+      ),
+      selection.element,
+      timeline(studies, selection),
+    );
+  }
+
+  // The browser's history keeps titles, so they have no name.
+  return { title: isPatient ? "Patient" : "Study", element, ready: load() };
 }
 
 function empty(chosen) {
   if (chosen.size) {
     return state(
       "No case matches",
-      "All filters must match, and a report must affirm the words in one clause. " +
-        "Put commas between findings, or try fewer of them.",
+      "Names and numbers are found by their beginning. A report must affirm the words in one " +
+        "clause, so put commas between findings. All filters must match.",
       h("a.button", { href: "#library" }, "Show all cases"),
+    );
+  }
+  if (session.isResearcher()) {
+    return state(
+      "No case is open for research",
+      "Researchers get only cases that can be pseudonymised, and whose pixels show no text or face.",
     );
   }
   return state(

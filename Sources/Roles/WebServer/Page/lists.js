@@ -1,9 +1,11 @@
 // Lists of saved cases.
-import { download, get, request } from "/api.js";
-import { ageAndSex, diagnosis, kind, thumbnail } from "/cases.js";
+import { download, get, request, session } from "/api.js";
+import { ageAndSex, diagnosis, kind, patient, studyDate, thumbnail } from "/cases.js";
+import { offerUndo } from "/changes.js";
 import {
   ask,
   button,
+  closeNotice,
   copyLink,
   counted,
   day,
@@ -15,8 +17,11 @@ import {
   link,
   loading,
   notify,
+  reload as reloadView,
   state,
 } from "/dom.js";
+
+const MAXIMUM_ENTRIES = 1000;
 
 const change = (id, json) => request("PATCH", `lists/${id}`, { json });
 const nameInput = (value = "") => h("input", { required: true, maxLength: 60, value });
@@ -74,6 +79,64 @@ export async function askToSave({ source, frame }, label) {
   });
 }
 
+// `resolve(signal, report)` returns the cases. Those that the list has keep their notes.
+export async function askToAdd(what, resolve) {
+  const { lists } = await get("lists");
+  const name = nameInput();
+  const nameField = field("Name of the new list", name);
+  const choice = h(
+    "select",
+    { onchange: () => (nameField.hidden = name.disabled = choice.value !== "") },
+    h("option", { value: "" }, "New list"),
+    lists.map((list) => h("option", { value: list.id }, list.name)),
+  );
+  let made;
+  const fields = [lists.length > 0 && field("List", choice), nameField];
+  ask(`Add ${what} to a list`, fields, "Add", async (signal, report) => {
+    const entries = choice.value ? (await get(`lists/${choice.value}`)).entries : [];
+    const known = new Set(entries.map((entry) => entry.case.id));
+    const ids = (await resolve(signal, report)).map(({ id }) => id).filter((id) => !known.has(id));
+    if (!ids.length) throw new Error("The list has all these cases already.");
+    if (entries.length + ids.length > MAXIMUM_ENTRIES)
+      throw new Error(`A list can have ${counted(MAXIMUM_ENTRIES, "case")}. Use a label instead.`);
+    if (!choice.value)
+      made ??= await request("POST", "lists", { json: { name: name.value.trim() } });
+    const list = await change(choice.value || made.id, { put: ids.map((id) => ({ id })) });
+    offerUndo(`Added ${counted(ids.length, "case")} to ${list.name}.`, async () => {
+      const rest = await change(list.id, { remove: ids });
+      if (list.id === made?.id && !rest.cases) await request("DELETE", `lists/${list.id}`);
+      closeNotice();
+      notify(`Undone: ${counted(ids.length, "change")}.`);
+      if (location.hash.startsWith("#list")) reloadView();
+    });
+  });
+}
+
+// The parameters name the cases, or else `resolve(signal, report)` returns them.
+export function askToExport(what, parameters, resolve) {
+  const option = (checked) => h("input", { type: "radio", name: "form", checked });
+  const nameless = option(true);
+  const choice = (input, title, text) =>
+    h("label.check", input, h("span", h("b", title), h("p.muted", text)));
+  const fields = [
+    choice(
+      nameless,
+      "Without names",
+      "Pseudonyms and shifted dates. Reports, labels other than coded diagnoses, and pictures " +
+        "that may show text or a face are left out.",
+    ),
+    session.has("reader") &&
+      choice(option(false), "With names", "The original files, with all labels and reports."),
+  ];
+  ask(`Export ${what}`, fields, "Download", async (signal, report) => {
+    const json = resolve && { cases: (await resolve(signal, report)).map(({ id }) => id) };
+    report("Preparing the file");
+    const leftOut = await download({ ...parameters, pseudonymised: nameless.checked }, json);
+    const rest = leftOut ? ` ${counted(leftOut, "file")} cannot be pseudonymised: left out.` : "";
+    notify(`The download has begun.${rest}`, leftOut > 0);
+  });
+}
+
 // A view that fetches `path` and draws it. `draw(answer, reload)` returns its content.
 export function sheet(title, path, signal, draw) {
   const element = h("div.sheet");
@@ -85,7 +148,7 @@ export function sheet(title, path, signal, draw) {
       fill(element, failed(`The ${title.toLowerCase()} cannot be shown`, error, load));
     }
   }
-  return { title, element, ready: load() };
+  return { title, element, load, ready: load() };
 }
 
 export function lists({ signal }) {
@@ -133,7 +196,7 @@ export function list({ id, parameters, signal }) {
       }),
       h("span.gap"),
       button("Copy link", () => copyLink()),
-      found.entries.length > 0 && button("Export", () => download({ list: id })),
+      found.entries.length > 0 && button("Export", () => askToExport("the list", { list: id })),
       found.own && [
         button("Rename", () => rename(found, reload)),
         button("Delete", () => remove(found)),
@@ -188,7 +251,8 @@ function row(owner, entry, at, isHidden, reload) {
             !isHidden && title !== diagnosis(found) && diagnosis(found),
             kind(found),
             ageAndSex(found),
-            found.date,
+            !isHidden && patient(found),
+            studyDate(found),
           ),
         ),
         !isHidden && h("p.report", entry.note),

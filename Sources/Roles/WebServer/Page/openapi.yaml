@@ -9,6 +9,7 @@ info:
     c, d, e and f. Every route takes each of them. If a route needs one series, it takes the largest one of
     the latest study; if it needs one file, the central one. Withheld patients never appear.
     Each call is in the audit under the name of the person whose token it has.
+    The role researcher gets only pseudonymised cases, through every route.
 
     Errors follow RFC 9457. An unknown parameter or field is an error. After 429 and 503 a request
     can be repeated; only `POST /api/lists` and `POST /api/tokens` may then make a second object.
@@ -22,6 +23,8 @@ x-shared:
     - &text {name: text, in: query, schema: {type: string, minLength: 1},
              description: "Findings that reports, labels or descriptions affirm, with commas between them.
                `no X` excludes, and quotation marks search literally."}
+    - &find {name: find, in: query, schema: {type: string, minLength: 1},
+             description: "As `text`, or the beginnings of names, Patient IDs, accession numbers and words; or a UID."}
     - &modality {name: modality, in: query, schema: &texts {type: array, items: {type: string, minLength: 1}},
                  description: "All filters must match, each with any one of its values."}
     - &plane {name: plane, in: query, schema: *texts, description: "axial, coronal, sagittal or oblique."}
@@ -41,8 +44,10 @@ x-shared:
     - &searchable {name: searchable, in: query, schema: {type: boolean},
                    description: "Omit series that no search finds, such as reports and localizers."}
   selection: &selection
-    [*text, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+    [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
      *patient, *uid, *within, *searchable,
+     {name: pseudonymised, in: query, schema: {type: boolean},
+      description: "The form for researchers. The field `Left-Out-Files` counts the files without it."},
      {name: list, in: query, schema: *id,
       description: The cases of this list. It excludes the filters.}]
   id: &path_id {name: id, in: path, required: true, schema: *id}
@@ -52,6 +57,7 @@ x-shared:
                  description: "The frame of the file, from 1. Default: the middle one."}
   size: &size {name: size, in: query, schema: {type: integer, minimum: 16, maximum: 4096},
                description: "The longest side in pixels. Default: 256 for previews, 4096 for values."}
+  window: &window {name: window, in: query, schema: {type: string}, description: "center,width. Default: that of the file."}
   file: &file {application/octet-stream: {schema: {type: string, format: binary}}}
   command: &command
     {name: command, in: query, schema: {type: string, pattern: "^a[0-9a-f]{31}$"},
@@ -76,10 +82,11 @@ x-shared:
         A JSON object. `width`, `height`, `channels` and `bits` describe the body. `display_width`
         and `display_height` are the full size with square pixels. `frame`, `frames` and
         `frame_milliseconds` describe the file. `right` and `down` are directions in the patient.
+        `width_millimetres` and `height_millimetres` are 0 if they are unknown; `magnified` marks a projection.
         Values also have `slope`, `intercept`, `unit`, `window_center`, `window_width` and `inverted`.
   preview: &preview
     <<: *problems
-    "200": {description: With the window of the file., headers: *frame_header,
+    "200": {description: The picture., headers: *frame_header,
             content: {image/jpeg: {schema: {type: string, format: binary}}}}
   values: &values
     <<: *problems
@@ -102,9 +109,11 @@ paths:
       operationId: listCases
       summary: List cases, the latest studies first
       parameters:
-        [*text, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+        [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
          *patient, *uid, *within, *searchable,
          {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50}},
+         {name: counts, in: query, schema: {type: boolean, default: true}, description: A page without counts is faster.},
+         {name: features, in: query, schema: {type: boolean}, description: "Add what searches compare. The limit is then 50."},
          {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
           description: The `next` of the previous page.}]
       responses:
@@ -158,6 +167,49 @@ paths:
                         frame_order: {type: array, items: {type: integer}, description: "The frames of an enhanced object in anatomical order, from 1."}
                         middle_frame: {type: integer}
                         labels: {<<: *label_list, description: The file's own labels.}
+  /api/cases/{id}/history:
+    get:
+      operationId: getHistory
+      summary: The last 1,000 changes of a case; it needs the role uploader
+      parameters: [*path_id]
+      responses:
+        <<: *problems
+        "200":
+          description: The oldest first, each with command_id, person, time, level and change.
+          content:
+            application/json:
+              schema: {type: object, required: [changes], properties: {changes: &objects {type: array, items: {type: object}}}}
+  /api/ids/{id}:
+    get:
+      operationId: completeID
+      summary: The whole id for its first digits
+      parameters: [{name: id, in: path, required: true, schema: &digits {type: string, pattern: "^[0-9a-f]{12,32}$"}}]
+      responses:
+        <<: *problems
+        "200": {description: The only such id., content: {application/json: {schema: {type: object, required: [id], properties: {id: *id}}}}}
+  /api/health:
+    get:
+      operationId: getHealth
+      summary: The answers of 'sfmedir status'; it needs the role reader or uploader
+      responses:
+        <<: *problems
+        "200":
+          description: A problem is empty if there is none.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  store_problem: {type: string}
+                  find_problem: {type: string}
+                  find_doubt: {type: string}
+                  slaves_may_fail: {type: integer}
+                  safe_until: {type: [string, "null"]}
+                  all_read_at: {type: [string, "null"]}
+                  slaves: {<<: *objects, description: "Each has node, state, well, stored_bytes, free_bytes and backlog_bytes."}
+                  backlogs: {type: object, additionalProperties: {type: integer}}
+                  daemons: {type: [array, "null"], description: "Each has node, role, reports, problem and alarms. Null if the KCE does not answer."}
+                  loss_alarms_at: *texts
   /api/search:
     post:
       operationId: search
@@ -166,7 +218,7 @@ paths:
         The body is one file, or JSON of at most 6 MiB. The parameters apply to all queries. One
         request can have 2,000 results. Each result is a series at its most similar slice.
       parameters:
-        [*text, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+        [*text, *find, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
          *patient, *uid, *within, *searchable, *frame,
          {name: k, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 10}},
          {name: region, in: query, schema: {type: string, pattern: "^[0-9]{1,4}(,[0-9]{1,4}){3}$"},
@@ -230,7 +282,7 @@ paths:
           content: {application/json: {schema: {type: object, required: [id], properties: {id: *short_id}}}}
   /api/queries/{id}/preview:
     get: {operationId: getQueryPreview, summary: A frame of a kept query as JPEG,
-          parameters: [*path_short_id, *frame, *size], responses: *preview}
+          parameters: [*path_short_id, *frame, *size, *window], responses: *preview}
   /api/queries/{id}/values:
     get: {operationId: getQueryValues, summary: The values of a frame of a kept query,
           parameters: [*path_short_id, *frame, *size], responses: *values}
@@ -288,10 +340,10 @@ paths:
     get:
       operationId: getFile
       summary: The original file; pseudonymised if it is of another site
-      parameters: [*path_id]
+      parameters: [*path_id, {name: uncompressed, in: query, schema: {type: boolean}, description: Decompress the pixels of DICOM.}]
       responses: {<<: *problems, "200": {description: The file., content: *file}}
   /api/files/{id}/preview:
-    get: {operationId: getPreview, summary: A frame as JPEG, parameters: [*path_id, *frame, *size], responses: *preview}
+    get: {operationId: getPreview, summary: A frame as JPEG, parameters: [*path_id, *frame, *size, *window], responses: *preview}
   /api/files/{id}/values:
     get: {operationId: getValues, summary: The values of a frame, parameters: [*path_id, *frame, *size], responses: *values}
   /api/digests:
@@ -327,10 +379,10 @@ paths:
       responses:
         <<: *problems
         "200":
-          description: The files to try as the query, counted from 0, the best one first.
+          description: The files to try as the query, counted from 0, the best one first. `series` has all slices around that one, in anatomical order.
           content:
             application/json:
-              schema: {type: object, required: [files], properties: {files: {type: array, items: {type: integer}}}}
+              schema: {type: object, required: [files, series], properties: {files: &indices {type: array, items: {type: integer}}, series: *indices}}
   /api/tables:
     post:
       operationId: readTable
@@ -380,7 +432,7 @@ paths:
                       labels: {oneOf: [*label_values, *label_list], description: They replace all values of their keys. An empty value removes its key.}
       responses:
         <<: *problems
-        "200":
+        "200": &changed
           description: A result for each change.
           content:
             application/json:
@@ -399,13 +451,43 @@ paths:
                         changed: {type: boolean}
                         remark: {type: string, description: "What has not become as requested, or empty."}
                         problem: *problem
+  /api/removals:
+    post:
+      operationId: remove
+      summary: Remove patients, studies, series or files
+      description: It needs the role uploader. The owner's `removals_per_day` limits each person.
+      parameters: [*command]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [cases], additionalProperties: false,
+                     properties: {cases: {type: array, minItems: 1, maxItems: 1000, items: *id}}}
+      responses: {<<: *problems, "200": *changed}
+  /api/undo:
+    post:
+      operationId: undo
+      summary: Take back one of your own commands
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [command], additionalProperties: false, properties: {command: *digits}}
+      responses:
+        <<: *problems
+        "200":
+          description: A change stays if someone has changed the same value since.
+          content:
+            application/json:
+              schema: {type: object, required: [command_id, undone, staying, obstacles],
+                       properties: {command_id: {type: string}, undone: {type: integer}, staying: {type: integer}, obstacles: *texts}}
   /api/export:
     post:
       operationId: export
       summary: The originals of cases as a ZIP file, at most 100,000
       description: The parameters select the cases, or else the body has ids. The id of a file means only that file.
       parameters: *selection
-      requestBody:
+      requestBody: &exported
         content:
           application/json:
             schema: {type: object, required: [cases], additionalProperties: false,
@@ -416,11 +498,12 @@ paths:
       operationId: makeDownload
       summary: Make a link to an export, which a browser can follow once within a minute
       parameters: *selection
+      requestBody: *exported
       responses:
         <<: *problems
         "201":
-          description: The path of the link.
-          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}}}}}
+          description: The path of the link, and the number of files without a pseudonymised form.
+          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}}}}}
   /api/downloads/{id}:
     get: {operationId: download, summary: Follow such a link, security: [],
           parameters: [{name: id, in: path, required: true, schema: *digest}], responses: *zip}
@@ -507,7 +590,7 @@ paths:
               additionalProperties: false
               properties:
                 name: {type: string, minLength: 1, maxLength: 100}
-                roles: &roles {type: array, minItems: 1, maxItems: 2, items: {enum: [reader, uploader]}}
+                roles: &roles {type: array, minItems: 1, maxItems: 3, items: {enum: [reader, researcher, uploader]}}
                 days: {type: integer, minimum: 1, maximum: 90}
       responses:
         <<: *problems
@@ -553,7 +636,7 @@ paths:
             application/json:
               schema: {type: object, required: [token, view],
                        properties: {token: {type: string}, view: {type: string}}}
-    delete: {operationId: logOut, summary: End the session, responses: *done}
+    delete: {operationId: logOut, summary: End the session; the field Location may have the logout of the provider, responses: *done}
 
 components:
   securitySchemes:
@@ -585,6 +668,10 @@ components:
         site: {type: string}
         own: {type: boolean, description: It is of this site.}
         patient: {type: string}
+        patient_name: {type: string, description: "As in DICOM. Only at the own site, and not for researchers."}
+        birth_date: {type: string}
+        pseudonymised: {type: boolean, description: "Ids are pseudonyms, and dates are shifted."}
+        features: {<<: *objects, description: "For each key slice file_id, frame, and descriptor and embedding as signed bytes in base64."}
         age: {type: string, description: "As in DICOM, such as 054Y."}
         sex: {type: string}
         date: {type: string, description: YYYY-MM-DD}

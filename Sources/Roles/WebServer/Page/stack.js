@@ -35,25 +35,55 @@ function admit(path, entry, picture) {
   }
 }
 
+// The slices of the series that was last dropped as a query.
+let dropped = [];
+
+// A slice gets its source from `keep()`, which sends its file when it is first needed.
+export function rememberDropped(files, query, source) {
+  dropped = files.map((file) => {
+    const slice = { source: file === query ? source : null, frame: 0 };
+    slice.keep = async () => {
+      if (slice.source) return;
+      const options = { file: await file.open() };
+      const { id } = await patiently(() => request("POST", "queries", options), null, 8);
+      slice.source = `queries/${id}`;
+    };
+    return slice;
+  });
+}
+
 export function forgetPictures() {
+  dropped = [];
   cache.clear();
   cachedBytes = 0;
 }
 
 const described = (response) => JSON.parse(response.headers.get("Frame"));
+export const windowText = ({ center, width }) =>
+  `${Math.round(center)},${Math.max(1, Math.round(width))}`;
 const framed = (frame) => (frame ? `frame=${frame}` : "");
 
 // A slice is { source, frame }. The source is "files/ID" or "queries/ID". Frame 0 is the middle one.
-export function preview({ source, frame }, size) {
-  const query = [`size=${size}`, framed(frame)].filter(Boolean).join("&");
+export function preview({ source, frame, window }, size) {
+  const windowed = window && `window=${windowText(window)}`;
+  const query = [`size=${size}`, framed(frame), windowed].filter(Boolean).join("&");
   return cached(`${source}/preview?${query}`, async (response) => ({
     ...described(response),
     bitmap: await createImageBitmap(await response.blob()),
   }));
 }
 
-export function values({ source, frame }) {
-  return cached(`${source}/values?${framed(frame)}`, async (response) => {
+// The file's window if its values are Hounsfield units, or else null.
+export async function windowOfCT({ source, frame }) {
+  const path = `${source}/values?${["size=16", framed(frame)].filter(Boolean).join("&")}`;
+  const picture = await cached(path, described);
+  const window = { center: picture.window_center, width: picture.window_width };
+  return picture.unit === "HU" ? window : null;
+}
+
+export async function values(slice) {
+  await slice.keep?.();
+  return cached(`${slice.source}/values?${framed(slice.frame)}`, async (response) => {
     const picture = described(response);
     const Samples = picture.bits === 8 ? Uint8Array : Uint16Array;
     return { ...picture, samples: new Samples(await response.arrayBuffer()) };
@@ -79,6 +109,12 @@ export class Stack {
       })),
     );
     return new Stack(all);
+  }
+
+  // The dropped series that has this query. It is empty if there is none.
+  static ofDropped(source) {
+    const isKnown = dropped.length > 1 && dropped.some((slice) => slice.source === source);
+    return new Stack(isKnown ? dropped : []);
   }
 
   // The place of a frame, or of the middle frame of its file.

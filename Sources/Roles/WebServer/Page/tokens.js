@@ -12,7 +12,8 @@ export function tokens({ signal }) {
     ),
     h(
       "p.muted",
-      "A token lets a script or a notebook act in your name. The API is described in ",
+      "A token lets a script or a notebook act in your name. It also ends if you do not log in ",
+      "for 7 days; an officer can make a service account instead. The API is described in ",
       h("a", { href: "/api/openapi.yaml" }, "openapi.yaml"),
       ".",
     ),
@@ -37,8 +38,13 @@ export function tokens({ signal }) {
 function make(reload) {
   const name = h("input", { required: true, maxLength: 30, placeholder: "for example notebook" });
   const days = h("input", { type: "number", min: 1, max: 90, value: 30, required: true });
-  const uses = { reader: "search and read", uploader: "store, label, and list this site's cases" };
-  const roles = session.person.roles.map((value, at) =>
+  const uses = {
+    reader: "search and read, with names",
+    researcher: "search and read, without names",
+    uploader: "store, label, remove, and list this site's cases",
+  };
+  const isAllowed = (role) => (role === "researcher" ? session.opensFiles() : session.has(role));
+  const roles = Object.keys(uses).filter(isAllowed).map((value, at) =>
     h("input", { type: "checkbox", value, checked: at === 0 }),
   );
   const fields = [

@@ -1,7 +1,8 @@
 // A viewport with a stack of slices and its tools. It shows a JPEG picture first, and fetches the
 // values when the reader turns to it.
 import { button, failed, fill, h, joined, loading } from "/dom.js";
-import { Stack, preview, values } from "/stack.js";
+import { Ruler } from "/ruler.js";
+import { Stack, preview, values, windowText } from "/stack.js";
 import { Viewport } from "/viewport.js";
 
 const PRESETS = {
@@ -10,7 +11,7 @@ const PRESETS = {
   Bone: { center: 400, width: 1800 },
   Brain: { center: 40, width: 80 },
 };
-const TOOLS = { window: "Window", scroll: "Scroll", pan: "Pan", box: "Box" };
+const TOOLS = { window: "Window", scroll: "Scroll", pan: "Pan", ruler: "Ruler", box: "Box" };
 const OPPOSITES = { L: "R", R: "L", A: "P", P: "A", H: "F", F: "H" };
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 const PAN_KEYS = { a: [1, 0], d: [-1, 0], w: [0, 1], s: [0, -1] };
@@ -26,6 +27,8 @@ export const KEYS = [
   ["I", "invert"],
   ["R, double click", "reset"],
   ["Enter", "search from this slice, or for the box"],
+  ["M", "ruler: arrows move its end, Shift arrows its start, Escape removes it"],
+  ["Ctrl Z", "undo the last change of labels, or removal"],
   ["B", "box: arrows move it, Shift arrows resize it, Escape removes it"],
 ];
 
@@ -34,7 +37,7 @@ const rounded = (value) =>
 const opposite = (letters) => [...letters].map((letter) => OPPOSITES[letter]).join("");
 
 export class Viewer {
-  // `onSearch(slice, box)` starts a search. The box may be null.
+  // `onSearch(slice, box, window)` starts a search. Box and window may be null.
   constructor(name, onSearch) {
     Object.assign(this, { onSearch, stack: new Stack([]), index: 0, tool: "window" });
     this.canvas = h("canvas", {
@@ -42,7 +45,8 @@ export class Viewer {
       role: "application",
       "aria-label": `${name} picture`,
     });
-    this.viewport = new Viewport(this.canvas, () => this.describe());
+    this.onChange = () => {};
+    this.viewport = new Viewport(this.canvas, () => this.describe(), (what) => this.onChange(what));
     this.caption = h("figcaption");
     this.banner = h("p.banner", { hidden: true });
     this.cover = h("div.cover");
@@ -79,7 +83,7 @@ export class Viewer {
         onchange: () => this.preset(this.presets.value),
       },
       h("option", { value: "" }, "File's window"),
-      h("option", { hidden: true }, "Own window"),
+      h("option", { hidden: true }, "Other window"),
       Object.keys(PRESETS).map((preset) => h("option", preset)),
     );
     this.player = button("Play", () => this.play(!this.timer), { hidden: true });
@@ -92,7 +96,7 @@ export class Viewer {
       h("div.group", zoom("−", "Zoom out", 0.8), zoom("+", "Zoom in", 1.25)),
       this.presets,
       this.player,
-      button("Reset", () => this.viewport.reset()),
+      button("Reset", () => this.reset()),
     );
   }
 
@@ -102,10 +106,10 @@ export class Viewer {
     this.stack.wanted = [];
     Object.assign(this, { found: slice, isAwake: false, pointer: null });
     this.viewport.box = box;
-    this.viewport.reset();
+    this.viewport.reset(slice?.window);
     this.viewport.show(null);
     this.useTool("window");
-    this.setStack(new Stack(slice ? [slice] : []));
+    this.setStack(new Stack(slice ? [slice] : []), !!slice?.window);
   }
 
   // `isCT` offers the presets before the values are here.
@@ -122,6 +126,22 @@ export class Viewer {
     return this.stack.slices[this.index];
   }
 
+  get isHounsfield() {
+    const { picture } = this.viewport;
+    return picture?.samples ? picture.unit === "HU" : this.isCT;
+  }
+
+  // The shown window of a CT; null for other pictures, or while it is not known.
+  get hounsfieldWindow() {
+    return this.isHounsfield ? this.viewport.window : null;
+  }
+
+  reset() {
+    this.viewport.reset(this.isHounsfield ? this.found?.window : null);
+    this.onChange("Zoom");
+    this.onChange("Window");
+  }
+
   wake() {
     if (this.isAwake || !this.slice) return;
     this.isAwake = true;
@@ -132,8 +152,9 @@ export class Viewer {
     const next = Math.min(Math.max(index, 0), this.stack.slices.length - 1);
     if (next === this.index || !this.slice) return;
     Object.assign(this, { index: next, isAwake: true });
-    this.viewport.box = null;
+    this.viewport.box = this.viewport.ruler = null;
     this.load();
+    this.onChange("Scroll");
   }
 
   // Goes to the slice of a label, and draws its box. A search from here then compares that box.
@@ -173,6 +194,9 @@ export class Viewer {
 
   display(picture, index) {
     this.shownIndex = index;
+    // A screen shot in a CT series has other units than the query.
+    if (picture.samples && picture.unit !== "HU" && this.viewport.chosen === this.found.window)
+      this.viewport.chosen = null;
     fill(this.cover);
     this.viewport.show(picture);
     if (this.stack.slices.length > 1 || picture.frames < 2) return;
@@ -212,13 +236,15 @@ export class Viewer {
     this.canvas.dataset.tool = tool;
   }
 
-  search() {
-    if (this.slice) this.onSearch(this.slice, this.viewport.box);
+  async search() {
+    const { slice } = this;
+    await slice?.keep?.();
+    if (slice) this.onSearch(slice, this.viewport.box, this.hounsfieldWindow);
   }
 
   // Writes what belongs to the drawn picture.
   describe() {
-    const { picture, window, chosen, box, scale } = this.viewport;
+    const { picture, window, chosen, box, ruler, scale } = this.viewport;
     const { right = "", down = "" } = picture ?? {};
     [opposite(down), right, down, opposite(right)].forEach((text, side) => {
       this.letters[side].textContent = text;
@@ -229,7 +255,7 @@ export class Viewer {
       picture && (this.pointer ?? centre) && this.viewport.valueAt(this.pointer ?? centre);
     const texts = {
       window: joined(
-        picture?.samples && `W ${rounded(window.width)} L ${rounded(window.center)}`,
+        picture && window && `W ${rounded(window.width)} L ${rounded(window.center)}`,
         scale !== 1 && `${Math.round(100 * scale)}%`,
       ),
       value: pixel
@@ -244,17 +270,17 @@ export class Viewer {
             )
           : "",
     };
+    if (picture && ruler) texts.value = ruler.text(picture);
     for (const [key, text] of Object.entries(texts)) this.outputs[key].textContent = text;
-    if (picture) this.presets.hidden = picture.samples ? picture.unit !== "HU" : !this.isCT;
-    this.presets.value = chosen
-      ? (Object.keys(PRESETS).find((name) => PRESETS[name] === chosen) ?? "Own window")
-      : "";
+    if (picture) this.presets.hidden = !this.isHounsfield;
+    const isChosen = (name) => windowText(PRESETS[name]) === windowText(chosen);
+    this.presets.value = chosen ? (Object.keys(PRESETS).find(isChosen) ?? "Other window") : "";
   }
 
   followPointer() {
     const { canvas, viewport } = this;
     canvas.oncontextmenu = (event) => event.preventDefault();
-    canvas.ondblclick = () => viewport.reset();
+    canvas.ondblclick = () => this.reset();
     // A finger hides the pixel that it touches, so its value stays.
     canvas.onpointerleave = (event) => event.pointerType === "touch" || this.point(null);
     canvas.onpointerdown = (event) => {
@@ -303,6 +329,7 @@ export class Viewer {
       scroll: () => this.go(drag.index + Math.round((event.clientY - drag.first.clientY) / 8)),
       pan: () => viewport.pan(right, down),
       zoom: () => viewport.zoom(Math.exp(-down / 200)),
+      ruler: () => this.measure(viewport.position(drag.first), viewport.position(event)),
       box: () => viewport.setBox(viewport.position(drag.first), viewport.position(event)),
     })[drag.tool]();
   }
@@ -321,6 +348,8 @@ export class Viewer {
     const [x, y] = ARROWS[key] ?? [];
     if (key in ARROWS && this.tool === "box" && viewport.box)
       return () => this.nudge(x, y, shiftKey);
+    if (key in ARROWS && this.tool === "ruler" && viewport.ruler)
+      return () => this.moveEnd(shiftKey ? "from" : "to", x, y);
     if (key in ARROWS && shiftKey) return () => viewport.changeWindow(x / 10, y / 20);
     if (y) return () => this.go(this.index + y);
     const pan = PAN_KEYS[key.toLowerCase()];
@@ -333,15 +362,38 @@ export class Viewer {
       "-": () => viewport.zoom(0.8),
       " ": () => this.play(!this.timer),
       i: () => viewport.invert(),
-      r: () => viewport.reset(),
+      r: () => this.reset(),
       b: () => this.startBox(),
+      m: () => this.startRuler(),
       enter: () => this.search(),
       escape: () => {
-        viewport.box = null;
+        viewport.box = viewport.ruler = null;
         viewport.draw();
         this.useTool("window");
       },
     }[key.toLowerCase()];
+  }
+
+  measure(from, to) {
+    this.viewport.ruler = new Ruler(from, to);
+    this.viewport.draw();
+  }
+
+  startRuler() {
+    if (!this.viewport.picture) return;
+    const { display_width: width, display_height: height } = this.viewport.picture;
+    this.useTool("ruler");
+    this.canvas.focus();
+    this.measure({ x: 0.4 * width, y: height / 2 }, { x: 0.6 * width, y: height / 2 });
+  }
+
+  // A step has three pixels of the page, so zooming makes it finer.
+  moveEnd(end, right, down) {
+    const { ruler, picture } = this.viewport;
+    if (!picture) return;
+    const step = 3 / this.viewport.layout.unit;
+    ruler[end] = { x: ruler[end].x + right * step, y: ruler[end].y + down * step };
+    this.viewport.draw();
   }
 
   startBox() {

@@ -4,9 +4,9 @@
 const clamp = (value, low, high) => Math.min(high, Math.max(low, value));
 
 export class Viewport {
-  // `onDraw` runs after each change.
-  constructor(canvas, onDraw = () => {}) {
-    Object.assign(this, { canvas, onDraw, picture: null, box: null });
+  // `onDraw` runs after each drawing, and `onChange(what)` after a new window, zoom or pan.
+  constructor(canvas, onDraw, onChange) {
+    Object.assign(this, { canvas, onDraw, onChange, picture: null, box: null });
     this.reset();
     new ResizeObserver(() => this.draw()).observe(canvas);
   }
@@ -18,8 +18,9 @@ export class Viewport {
     this.draw();
   }
 
-  reset() {
-    Object.assign(this, { chosen: null, scale: 1, x: 0, y: 0, isInverted: false, rendered: null });
+  reset(chosen = null) {
+    Object.assign(this, { chosen, scale: 1, x: 0, y: 0, isInverted: false, rendered: null });
+    this.ruler = null;
     this.draw();
   }
 
@@ -32,6 +33,7 @@ export class Viewport {
   setWindow(window) {
     this.chosen = window;
     this.show(this.picture);
+    this.onChange("Window");
   }
 
   // Both are fractions of the present width.
@@ -53,6 +55,7 @@ export class Viewport {
   zoom(factor) {
     this.scale = clamp(this.scale * factor, 0.5, 30);
     this.draw();
+    this.onChange("Zoom");
   }
 
   // In pixels of the page.
@@ -60,6 +63,7 @@ export class Viewport {
     this.x += right / this.scale;
     this.y += down / this.scale;
     this.draw();
+    this.onChange("Zoom");
   }
 
   // The picture's upper left corner on the canvas, and the size of its pixels there.
@@ -143,6 +147,7 @@ export class Viewport {
       unit * picture.display_width,
       unit * picture.display_height,
     );
+    this.ruler?.paint(context, picture, this.layout);
     if (!box) return;
     Object.assign(context, { strokeStyle: "#7fd1c7", lineWidth: 2 });
     context.strokeRect(

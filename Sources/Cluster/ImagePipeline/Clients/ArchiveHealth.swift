@@ -1,0 +1,117 @@
+import Base
+import Messages
+
+/// The answers that `sfmedir status` and the page give about the archive.
+package struct ArchiveHealth {
+  private let state: ClusterStatusReply?
+  private let daemons: [(role: Role, problem: String?)]
+  private let alarms: [String]
+
+  /// - Parameters:
+  ///   - state: nil if no leader answers.
+  ///   - daemons: those of the person's site.
+  ///   - alarms: the names of the open alarms.
+  package init(
+    state: ClusterStatusReply?, daemons: [(role: Role, problem: String?)], alarms: [String]
+  ) {
+    self.state = state
+    self.daemons = daemons
+    self.alarms = alarms
+  }
+
+  private static let noMaster = "no leading master answers"
+
+  /// Why the person's site cannot store files; nil if it can.
+  package var storeProblem: String? {
+    guard let state else { return Self.noMaster }
+    return state.storeProblem ?? problem(of: .imageOwner)
+  }
+
+  /// Why the person's site cannot find and open all files; nil if it can.
+  package var findProblem: String? {
+    guard let state else { return Self.noMaster }
+    if let lost = state.repair?.lostFiles, lost > 0 {
+      return "\(SubjectLevel.file.text(count: Int(clamping: lost))) cannot be restored now"
+    }
+    if !state.missingKeys.isEmpty { return "keys are missing" }
+    return problem(of: .imageUser)
+  }
+
+  /// Why some files may not open although no daemon knows of any.
+  package var findDoubt: String? {
+    if alarms.contains("files unreadable") {
+      return "some files did not open; see the alarms"
+    }
+    guard let state, absentSlaves > state.toleratedSlaves else { return nil }
+    return "some files may not open, because \(absentSlaves) slaves fail"
+  }
+
+  /// The daemons of a role stand in for each other, so one that works is enough.
+  private func problem(of role: Role) -> String? {
+    let problems = daemons.filter { $0.role == role }.map(\.problem)
+    return problems.contains(nil) ? nil : problems.first ?? nil
+  }
+
+  package var slavesInUse: [SlaveHealth] {
+    (state?.slaves ?? []).filter {
+      ![.draining, .lost].contains($0.condition) || $0.placedShadows > 0
+    }
+  }
+
+  private var absentSlaves: Int {
+    slavesInUse.count {
+      !$0.reachable || $0.condition == .lost || $0.bucket?.problem.isEmpty == false
+    }
+  }
+
+  /// How many further slaves may fail without a loss, at least.
+  package var margin: Int {
+    guard let state else { return 0 }
+    var margin = Int(state.toleratedSlaves) - absentSlaves
+    if let repair = state.repair {
+      if repair.pendingFiles > 0 { margin = min(margin, Int(repair.fewestLossesSurvived)) }
+      if repair.lostFiles > 0 { margin = 0 }
+      // Without a survey, each slave with bad shadows may lack one of the same object.
+      if repair.pendingFiles == 0 {
+        margin -= slavesInUse.count { $0.reachable && $0.badShadows > 0 }
+      }
+    }
+    return max(0, min(margin, Int(state.journal?.completeCopies ?? 0) - 1))
+  }
+
+  /// The start of the oldest among the slaves' last full scrubs; 0 if one has had none.
+  package var readMilliseconds: UInt64 { slavesInUse.map(\.lastFullScrubMilliseconds).min() ?? 0 }
+
+}
+
+extension ClusterStatusReply {
+  /// Why the masters cannot store a file; nil if they can.
+  package var storeProblem: String? {
+    [placementProblem, journal?.problem ?? ""].first { !$0.isEmpty }
+  }
+}
+
+extension SlaveHealth {
+  /// One or two words for people.
+  package var stateName: String {
+    if condition == .lost { return "lost" }
+    if !reachable { return givenUp ? "given up" : "unreachable" }
+    if condition == .draining { return placedShadows > 0 ? "draining" : "drained" }
+    if readOnly { return "read-only" }
+    if bucket?.problem.isEmpty == false { return "bucket fails" }
+    if distrusted { return "distrusted" }
+    if badShadows > 0 { return "bad shadows" }
+    return freeBytes <= reserveBytes ? "full" : "ok"
+  }
+
+  /// Whether the slave is healthy. That includes a drained slave, and a lost one whose shadows are
+  /// all rebuilt.
+  package var isWell: Bool {
+    switch stateName {
+    case "ok", "draining", "drained": true
+    case "lost": placedShadows == 0
+    default: false
+    }
+  }
+
+}

@@ -1,0 +1,37 @@
+/// Finds names, ids and words by their first letters (docs/search.md#names-and-beginnings).
+enum Beginnings {
+  private static let maximumWords = 8
+  /// A stem lacks at most this many letters of its word.
+  private static let endingLetters = 4
+
+  /// Returns nil if the text is too long for a name.
+  static func query(_ text: String, _ reader: WordReader) -> TermQuery? {
+    let words = Word.all(in: text).map(\.text)
+    guard (1...maximumWords).contains(words.count) else { return nil }
+    let names = words.map { prefix($0, of: .named) }
+    let described = TermQuery.all(zip(names, words).map { .any([$0, prefix($1, of: .described)]) })
+    if words.count == 1 { return .any([described] + unfinished(words[0])) }
+    // "meier nodule". Without a name, the words of a finding must share a clause.
+    let mixed = zip(names, words).map { TermQuery.any([$0] + WordQuery($1, reader).required) }
+    return .any([described, .all(mixed + [.any(names)])])
+  }
+
+  /// The beginning of a word that a report affirms. It may be longer than its stem.
+  private static func unfinished(_ word: String) -> [TermQuery] {
+    guard word.count >= 3 else { return [] }
+    let stems = (1...endingLetters).map { String(word.dropLast($0)) }.filter { $0.count >= 3 }
+      .flatMap {
+        [
+          TermQuery.clause([Terms.Source.affirmed.terms([$0])]),
+          .phrase(Terms.Source.described.terms([$0])),
+        ]
+      }
+    let longer: [TermQuery] =
+      stems.isEmpty ? [] : [.all([prefix(word, of: .literal), .any(stems)])]
+    return [prefix(word, of: .affirmed), prefix(word, of: .unlisted)] + longer
+  }
+
+  private static func prefix(_ word: String, of source: Terms.Source) -> TermQuery {
+    .prefix(source.rawValue + word)
+  }
+}

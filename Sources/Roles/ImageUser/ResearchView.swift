@@ -1,0 +1,53 @@
+import Base
+import Catalogue
+
+/// Keeps a second ``ImageUser`` whose keys open only pseudonymised files (docs/design/research.md).
+///
+/// Its index has no name and no true date, so no filter, count or order can reveal one. That index
+/// is filled when the first researcher calls.
+final class ResearchView: Sendable {
+  let path: String?
+  let database: IndexDatabase?
+  let sources: [IndexKeeper.Source]
+  private let made = Locked<ImageUser?>(nil)
+  private let hasResearchers = Locked(false)
+
+  init(besides indexPath: String?, database: IndexDatabase?, sources: [IndexKeeper.Source]) {
+    var own = database
+    own?.isPseudonymised = true
+    path = indexPath.map { $0 + "-research" }
+    self.database = own
+    self.sources = sources
+  }
+
+  func user(besides main: ImageUser) -> ImageUser {
+    made.withLock { made in
+      let user = made ?? ImageUser(self, of: main)
+      made = user
+      return user
+    }
+  }
+
+  func noteResearcher() { hasResearchers.withLock { $0 = true } }
+
+  /// Nil until a researcher has called. A reader's pseudonymised export needs no second index.
+  var active: ImageUser? { hasResearchers.withLock { $0 } ? made.withLock { $0 } : nil }
+
+  /// Starts an update of the index, without waiting for a long one.
+  func follow() async {
+    guard let user = active else { return }
+    user.openFrames.removeExpired()
+    _ = await user.heads(of: user.index.current(timeout: .milliseconds(200)))
+  }
+
+  /// Call it before the purge of the main index, which drops an unused schema and ends the log.
+  func purge(isErasure: Bool) async throws {
+    guard let user = active else {
+      if let path { try await blocking { try Runtime.disk.removeTree(path) } }
+      return
+    }
+    _ = try await user.index.purge(isErasure: isErasure)
+    _ = await user.heads(of: user.index.snapshot)
+    user.openFrames.removeAll()
+  }
+}

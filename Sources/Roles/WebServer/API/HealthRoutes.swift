@@ -1,0 +1,71 @@
+import Base
+import HTTP
+import ImagePipeline
+import Messages
+import RPC
+
+/// The answers of `sfmedir status`, as far as the site's daemons know them. Changes nothing.
+struct HealthRoutes {
+  let context: RequestContext
+
+  func describe() async throws -> HTTPResponse {
+    _ = try context.parameters([])
+    let reply = try await context.site.call(ImageUserMethods.siteHealth, Empty())
+    let nodes = reply.daemons?.nodes ?? []
+    let user = reply.user ?? NodeStatusReply()
+    let health = ArchiveHealth(
+      state: reply.cluster,
+      daemons: [
+        (.imageUser, user.problem.isEmpty ? nil : user.problem),
+        (.imageOwner, await ownerProblem(nodes)),
+      ],
+      alarms: nodes.flatMap { $0.verdict?.alarms ?? [] })
+    let state = reply.cluster ?? ClusterStatusReply()
+    func time(_ milliseconds: UInt64) -> JSONValue {
+      milliseconds == 0 ? .null : .time(milliseconds)
+    }
+    let backlogs: JSONObject = [
+      "shadows_to_repair": JSONValue(state.repair?.pendingShadows ?? 0),
+      "shadows_without_slave": JSONValue(state.repair?.waitingShadows ?? 0),
+      "files_to_embed": JSONValue(user.filesToEmbed),
+      "files_to_recode": JSONValue(user.filesToRecode),
+      "files_to_index": JSONValue(user.storedFiles - min(user.storedFiles, user.indexedFiles)),
+    ]
+    return HTTPResponse(json: [
+      "store_problem": .string(health.storeProblem ?? ""),
+      "find_problem": .string(health.findProblem ?? ""),
+      "find_doubt": .string(health.findDoubt ?? ""), "slaves_may_fail": JSONValue(health.margin),
+      "safe_until": time(state.journal?.safeUntilMilliseconds ?? 0),
+      "all_read_at": time(health.readMilliseconds),
+      "slaves": .list(state.slaves.map(Self.json)), "backlogs": .object(backlogs),
+      "daemons": reply.daemons == nil ? .null : .list(nodes.map(Self.json)),
+      "loss_alarms_at": JSONValue(reply.daemons?.holding ?? []),
+    ])
+  }
+
+  private func ownerProblem(_ nodes: [NodeProgress]) async -> String? {
+    let answer = try? await context.web.site.own.owner.unary(
+      HealthMethods.check, HealthCheckRequest(), CallOptions(timeout: .seconds(2)))
+    guard answer != nil else { return "no image owner answers" }
+    let problems = nodes.filter { $0.role == Role.imageOwner.rawValue && $0.reports }.map {
+      $0.verdict?.problem ?? ""
+    }
+    return problems.contains("") ? nil : problems.first
+  }
+
+  private static func json(_ slave: SlaveHealth) -> JSONObject {
+    [
+      "node": .string(slave.node), "state": .string(slave.stateName), "well": .bool(slave.isWell),
+      "stored_bytes": JSONValue(slave.storedBytes), "free_bytes": JSONValue(slave.freeBytes),
+      "backlog_bytes": JSONValue(slave.bucket?.backlogBytes ?? 0),
+    ]
+  }
+
+  private static func json(_ node: NodeProgress) -> JSONObject {
+    [
+      "node": .string(node.node), "role": .string(node.role), "reports": .bool(node.reports),
+      "problem": .string(node.verdict?.problem ?? ""),
+      "alarms": JSONValue(node.verdict?.alarms ?? []),
+    ]
+  }
+}

@@ -1,0 +1,119 @@
+// Whether the archive is safe: the answers of 'sfmedir status'. This view changes nothing.
+import { counted, h, moment, table } from "/dom.js";
+import { sheet } from "/lists.js";
+
+const REFRESH_MILLISECONDS = 5000;
+const BACKLOGS = {
+  shadows_to_repair: "Shadows to rebuild",
+  shadows_without_slave: "Shadows that wait for a slave",
+  files_to_index: "Files to index",
+  files_to_embed: "Files to embed",
+  files_to_recode: "Files to code with the new model",
+};
+// What to do, and the runbook, for a state of a slave or an alarm.
+const ADVICE = [
+  [/^(unreachable|given up|silent)$/, "Check its machine and network, and start it.", "daemon-down"],
+  [/^(full|read-only)$/, "Check its disk, make room, or add a slave.", "slow-or-full-disk"],
+  [/^bucket/, "Check the bucket and its credentials.", "bucket-backlog"],
+  [/^(lost|distrusted|bad shadows)$/, "Check its disk, and watch the repair.", "images-endangered"],
+  [/^mass change|removal/, "Ask who has changed so much. A mistake can be undone.", "wrong-change"],
+  [/unreadable|missing/, "Run 'sfmedir check' to learn which files are affected.", "audit-alarm"],
+  [/^(forbidden|emergency|officer|root)/, "Ask an officer whether this was meant.", "key-stolen"],
+  [/^(forged|false|rows)/, "A master may be in wrong hands. Call an operator now.", "voter-stolen"],
+  [/^wrong date/, "Check the clocks of the masters.", "audit-alarm"],
+  [/^(entries|audit)/, "The audit is incomplete. Check the daemon's disk.", "audit-fails"],
+  [/^/, "Tell an operator; 'sfmedir status' has the details.", "audit-alarm"],
+];
+
+function size(bytes) {
+  const power = Math.min(Math.floor(Math.log2(bytes || 1) / 10), 5);
+  const unit = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"][power];
+  return `${(bytes / 1024 ** power).toFixed(power ? 1 : 0)} ${unit}`;
+}
+
+export function health({ signal }) {
+  const view = sheet("Health", "health", signal, draw);
+  const refresh = () =>
+    setTimeout(() => signal.aborted || view.load().then(refresh), REFRESH_MILLISECONDS);
+  view.ready.then(refresh);
+  return view;
+}
+
+function draw(state) {
+  const todo = problems(state);
+  const waiting = Object.entries(BACKLOGS).filter(([key]) => state.backlogs[key] > 0);
+  const backlog = ([key, text]) =>
+    h("div.line", h("b", text), h("span", state.backlogs[key].toLocaleString("en")));
+  return h(
+    "div.health",
+    h("div.heading", h("h1", "Health"), h("span.muted", `As of ${moment(Date.now())}`)),
+    h("div.answers", answers(state)),
+    h("h2", "Alarms and faults"),
+    todo.length ? todo : h("p.muted", "None is known."),
+    state.slaves.length > 0 && [
+      h("h2", "Slaves"),
+      table(["Slave", "State", "Fill", "Stored", "Free"], state.slaves.map(slaveRow)),
+    ],
+    h("h2", "Backlogs"),
+    waiting.length ? waiting.map(backlog) : h("p.muted", "None is known."),
+  );
+}
+
+function answers(state) {
+  const { store_problem: store, find_problem: find, slaves_may_fail: margin } = state;
+  const answer = (title, mood, text, detail) =>
+    h(`div.answer.${mood}`, h("h3", title), h("b", text), h("p.muted", detail));
+  const hasLoss = state.loss_alarms_at.length > 0;
+  const safety = margin ? `${counted(margin, "slave")} may fail` : "No slave may fail";
+  return [
+    answer("Can store", store ? "bad" : "good", store ? "No" : "Yes", store),
+    find
+      ? answer("Can find", "bad", "No", find)
+      : answer("Can find", state.find_doubt ? "doubt" : "good", "Yes", state.find_doubt),
+    state.safe_until
+      ? answer("Safe", margin && !hasLoss ? "good" : "doubt", safety, [
+          `up to ${moment(state.safe_until)}`,
+          hasLoss && "; but an alarm about loss is open",
+        ])
+      : answer("Safe", "doubt", "Unknown"),
+    state.all_read_at
+      ? answer("All bytes read", "good", "Yes", `those stored before ${moment(state.all_read_at)}`)
+      : answer("All bytes read", "doubt", state.slaves.length ? "Not yet" : "Unknown"),
+  ];
+}
+
+function problems({ slaves, daemons, loss_alarms_at: holders }) {
+  const line = (node, text, cause, isAlarm) => {
+    const [, advice, runbook] = ADVICE.find(([pattern]) => pattern.test(cause));
+    const end = isAlarm ? " Then an administrator runs 'sfmedir admin acknowledge'." : "";
+    const steps = h("p.muted", `${advice}${end} Runbook: ${runbook}.md`);
+    return h("div.fault", h("b", `${node}: ${text}`), steps);
+  };
+  const ill = slaves.filter(({ well }) => !well);
+  const isListed = (list, name) => list?.some(({ node }) => node === name);
+  const ofDaemon = ({ node, reports, problem, alarms }) => [
+    !reports && !isListed(ill, node) && line(node, "it does not report", "silent"),
+    problem && line(node, problem, ""),
+    alarms.map((alarm) => line(node, `alarm “${alarm}”`, alarm, true)),
+  ];
+  return [
+    !slaves.length && line("Masters", "the slaves are unknown", ""),
+    ill.map(({ node, state }) => line(node, state, state)),
+    daemons?.map(ofDaemon) ?? line("Key control", "no answer, so alarms are unknown", "silent"),
+    holders.map((node) => !isListed(daemons, node) && line(node, "an alarm about loss", "", true)),
+  ]
+    .flat(Infinity)
+    .filter(Boolean);
+}
+
+function slaveRow({ node, state, well, stored_bytes: stored, free_bytes: free, backlog_bytes }) {
+  const name = [node, h(well ? "span" : "b.problem", state)];
+  if (!stored && !free) return [...name, "", "", ""];
+  const value = stored / (stored + free);
+  return [
+    ...name,
+    [h("progress", { value, "aria-label": `Fill of ${node}` }), ` ${Math.round(100 * value)}%`],
+    size(stored) + (backlog_bytes ? `; ${size(backlog_bytes)} not yet in the bucket` : ""),
+    size(free),
+  ];
+}

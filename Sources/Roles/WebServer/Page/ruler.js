@@ -1,0 +1,38 @@
+// A line between two positions of a picture, and its length.
+
+export class Ruler {
+  constructor(from, to) {
+    Object.assign(this, { from, to });
+  }
+
+  // In millimetres only if the file states its spacing.
+  text(picture) {
+    const across = this.to.x - this.from.x;
+    const down = this.to.y - this.from.y;
+    const { width_millimetres: width, height_millimetres: height } = picture;
+    if (!width || !height) return `${Math.round(Math.hypot(across, down))} pixels (no spacing)`;
+    const length = Math.hypot(
+      (across * width) / picture.display_width,
+      (down * height) / picture.display_height,
+    );
+    const digits = length < 1 ? length.toPrecision(2) : length.toFixed(1);
+    return `${digits} mm${picture.magnified ? " (projected)" : ""}`;
+  }
+
+  paint(context, picture, { unit, left, top }) {
+    const ends = [this.from, this.to].map(({ x, y }) => [left + unit * x, top + unit * y]);
+    const path = new Path2D(`M${ends.join("L")}`);
+    for (const [x, y] of ends) path.rect(x - 2, y - 2, 4, 4);
+    const [x, y] = ends[1];
+    const isRight = x > context.canvas.clientWidth / 2;
+    const label = [this.text(picture), x, Math.max(16, y + (y > ends[0][1] ? 20 : -10))];
+    Object.assign(context, { font: "bold 14px sans-serif", textAlign: isRight ? "right" : "left" });
+    // The black edge keeps line and text visible on bone.
+    Object.assign(context, { strokeStyle: "#000", lineWidth: 4, lineJoin: "round" });
+    context.stroke(path);
+    context.strokeText(...label);
+    Object.assign(context, { strokeStyle: "#7fd1c7", fillStyle: "#7fd1c7", lineWidth: 1.5 });
+    context.stroke(path);
+    context.fillText(...label);
+  }
+}

@@ -1,0 +1,29 @@
+import Dicom
+import ImagePipeline
+import Messages
+import TestScheduling
+import Testing
+
+@testable import Catalogue
+
+@Suite(.calls) struct FindingTests {
+  @Test func beginningsAndSynonymsFindACase() async throws {
+    let fixture = try UserFixture()
+    try await fixture.store(scan(1, patient: 1, [.patientName: "Meier^Anna", .bodyPart: "THORAX"]))
+    try await fixture.store(
+      scan(2, patient: 2, [.accession: "ZX4711", .bodyPart: "CHEST", .sex: "0000"]))
+    for (text, found) in ["mei": ["ID-1"], "zx4": ["ID-2"], "id-2": ["ID-2"], "eier": []] {
+      #expect(try await fixture.patients(SeriesFilter(find: text)) == found, "\(text)")
+    }
+    #expect(try await fixture.patients(SeriesFilter(bodyParts: ["thorax"])).count == 2)
+    #expect(try await fixture.patients(SeriesFilter(sexes: ["0000"])).isEmpty)
+    await fixture.stop()
+  }
+
+  @Test(arguments: [[], [7], [3, 3, 0, .max, 1, 2, 3], Array(1...200)] as [[UInt32]])
+  func runLengthsLoseNothing(numbers: [UInt32]) {
+    let summary = ObjectSummary(instanceNumbers: numbers, places: SlicePlaces(positions: numbers))
+    #expect(RunLengths.unpacked(RunLengths.packed(summary)) == summary)
+    #expect(RunLengths.packed(summary).instanceNumbers.count <= 14)
+  }
+}
