@@ -31,7 +31,7 @@ def pytest_addoption(parser):
     add("--data", type=existing, help="a folder with real files; docs/lab.md says which")
     add("--series", type=existing, help="dicom, page, viewing: a CT of over 60 slices")
     add("--out", type=absolute, default=ROOT / ".build-lab/out", help="for screenshots and results")
-    add("--vendors", type=existing, help="archive, dicom: a folder with whole exports of scanners")
+    add("--vendors", type=existing, help="archive, dicom, page: whole exports of scanners")
     add("--blood", type=existing, help="page: a data set with manifest.csv")
     add("--hostile", type=existing, action="append", default=[], help="reader: a hostile file")
     add("--pictures", type=int, default=1_000_000, help="postgresql: the size of the recall test")

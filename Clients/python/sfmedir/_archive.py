@@ -66,8 +66,8 @@ class Archive:
     `text="left effusion, no pneumothorax"` finds what reports affirm; `clauses` quotes them.
     `find="mei"` also takes the beginning of a name, a Patient ID, an accession number or a word.
 
-    Each method takes the id of a patient, a study, a series or a file, or its first 12 digits. If it
-    needs one picture, it takes the central one. `undo` takes the result of each change.
+    Each method takes the id of a patient, a study, a series or a file, or its first 12 digits. If
+    it needs one picture, it takes the central one. `undo` takes the result of each change.
     """
 
     def __init__(self, connection: Connection):
@@ -114,7 +114,7 @@ class Archive:
         batches = in_batches(named, count, BATCH_BYTES, _size)
         rows, problems, remarks = [], {}, {}
         with progress(len(named), "search", "queries") as bar:
-            for batch, answers in in_parallel(lambda batch: self._search(batch, params), batches, 2):
+            for batch, answers in in_parallel(lambda part: self._search(part, params), batches, 2):
                 for query, answer in zip(batch, answers):
                     rows += [{"query": str(query)} | result for result in answer["results"]]
                     if "problem" in answer:
@@ -203,7 +203,8 @@ class Archive:
         command = change if isinstance(change, str) else change.attrs["command_id"]
         answer = self._json("POST", "undo", json={"command": command}, timeout=3600)
         if answer["staying"]:
-            warnings.warn(f"{answer['staying']} changes stay: {answer['obstacles'][0]}", stacklevel=2)
+            warnings.warn(
+                f"{answer['staying']} changes stay: {answer['obstacles'][0]}", stacklevel=2)
         return pd.Series(answer)
 
     def export(self, cases: Named, folder: Place, pseudonymised: bool = False) -> pd.DataFrame:
@@ -212,7 +213,7 @@ class Archive:
         The id of a file means only that file. Returns the manifest.csv, which has the labels of
         each file. Each file is compared with its SHA-256.
 
-        `pseudonymised` writes the form for researchers. `attrs["left_out"]` counts files without it.
+        `pseudonymised` writes the form for researchers. `attrs["left_out"]` counts the others.
         """
         folder, ids = Path(folder), self._ids(cases)
         if not ids:
@@ -229,7 +230,8 @@ class Archive:
                 raise Error(f"{folder / path} differs from the stored file.", 502)
         _warn("files are missing", dict(manifest[manifest.problem != ""][["id", "problem"]].values))
         if left_out:
-            warnings.warn(f"{left_out} files cannot be pseudonymised, and are left out", stacklevel=2)
+            warnings.warn(
+                f"{left_out} files cannot be pseudonymised, and are left out", stacklevel=2)
         manifest.attrs["left_out"] = left_out
         return manifest
 
@@ -252,9 +254,9 @@ class Archive:
         return volume
 
     def embeddings(self, cases: Named | None = None, slices: bool = False) -> pd.DataFrame:
-        """The encoder's vectors of length 1: float32, [series][768], indexed by id, in the given order.
+        """The encoder's unit vectors: float32, [series][768], indexed by id, in the given order.
 
-        A series has the mean of its key slices. With `slices`, each of them has a row, indexed by id,
+        A series has the mean of its key slices. With `slices`, each has a row, indexed by id,
         file_id and frame. A row is NaN, with a warning, if there is no embedding yet.
         """
         table = self._features(cases)
@@ -340,8 +342,9 @@ class Archive:
         if missing := [id for id in ids if id[0] == "e" and id not in found]:
             raise Error(f"There is no case {missing[0]}.", 404)
         places = {id: at for at, id in enumerate(ids)}
-        return feature_table(sorted(found.values(), key=lambda case: min(
-            places.get(case[key], len(ids)) for key in ["id", "file_id", "study_id", "patient_id"])))
+        keys = ["id", "file_id", "study_id", "patient_id"]
+        return feature_table(sorted(
+            found.values(), key=lambda case: min(places.get(case[key], len(ids)) for key in keys)))
 
     def _examples(self, given: Any) -> list[str]:
         if isinstance(given, pd.Series) and "file_id" in given:

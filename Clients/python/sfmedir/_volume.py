@@ -22,7 +22,7 @@ class Volume:
     """`values` is float32, for CT in HU: [columns][rows][slices], as in NIfTI. Repeated positions,
     such as times or echoes, add a fourth axis in the order of the files' numbers.
 
-    `affine` is [4][4], and maps an index to millimetres in RAS. A gantry tilt shears it. If no affine
+    `affine` is [4][4], and maps an index to millimetres in RAS. A tilt shears it. If no affine
     is true for all slices, it is None, and `problem` says why. `positions` has the first voxel of
     each slice in RAS, [slices][3], so that you can resample a series with gaps.
     """
@@ -39,7 +39,7 @@ class Volume:
         return f"<Volume {self.values.shape}, voxels of {sizes} mm>"
 
     def to_nifti(self, path: str | os.PathLike | None = None) -> nibabel.Nifti1Image:
-        """Returns the image, and saves it if a path is given. Raises ValueError without an affine."""
+        """Returns the image, and saves it to `path`. Raises ValueError without an affine."""
         if self.affine is None:
             raise ValueError(f"NIfTI would state false millimetres: {self.problem}")
         image = nibabel.Nifti1Image(self.values, self.affine)

@@ -137,7 +137,7 @@ import Testing
     "query i -k 0", "query i -k 1001", "query i --region 1,2,3", "query i --region 1,2,3,0",
     "query i --region 1,2,x,4", "query i --region 70000,2,3,4",
     "query i --region 1,2,3,4 --by-code", "get -o f", "ls 0011",
-    "get 00112233445566778899aabbccddeeff", "rm", "undo", "undo e00112233445", "undo --since soon",
+    "export a --all --pseudonymised", "rm", "undo", "undo e00112233445", "undo --since soon",
     "history a b",
     "history --since 2199-01-01", "export d", "export d e00112233445 --all", "import",
     "label a k=v --box 1,2,3", "label a k=v --frame 0", "label a k=v --level ward",
@@ -183,7 +183,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 71)
+    #expect(all.count == 72)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

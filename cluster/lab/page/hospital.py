@@ -70,8 +70,9 @@ class Hospital:
                     write_ct(self.folder / f"ct{patient}/{number}.dcm", patient, number)
             (self.folder / "ct1").rename(series)
         others = [self.options.data] if self.options.data else self.folder.glob("ct[23]")
-        slices = sorted(series.iterdir())
+        slices = sorted(filter(pydicom.misc.is_dicom, series.iterdir()))
         scan = pydicom.dcmread(slices[len(slices) // 2])
+        self.series = series
         self.series_uid = scan.SeriesInstanceUID
         self.cluster.command("upload", series, *others, "--wait", check=False)
         self.cluster.command("label", self.series_uid, f"report={REPORT}")
@@ -170,3 +171,18 @@ def search_with(page, path):
     press(page, "Find similar cases")
     expect(page.locator(".strip .card").first).to_be_visible()
     settle(page)
+
+
+def type_at(page, selector, *keys):
+    """Reaches a control with the Tab key, and presses keys there."""
+    target = page.locator(selector).first
+    expect(target).to_be_visible()
+    is_after = "node => node.compareDocumentPosition(document.activeElement) & 2"
+    for _ in range(1000):
+        if target.evaluate("node => node === document.activeElement"):
+            break
+        page.keyboard.press("Tab" if target.evaluate(is_after) else "Shift+Tab")
+    else:
+        raise AssertionError(f"Tab does not reach {selector}")
+    for key in keys:
+        page.keyboard.press(key)

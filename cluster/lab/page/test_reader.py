@@ -1,6 +1,7 @@
 """What a radiologist does on the page."""
 
 import csv
+import functools
 import io
 import re
 import time
@@ -11,7 +12,7 @@ import pydicom
 import pytest
 from playwright.sync_api import expect
 
-from cluster.lab.page.hospital import drop, press, search_with, settle
+from cluster.lab.page.hospital import drop, press, search_with, settle, type_at
 
 
 @pytest.mark.short
@@ -102,8 +103,10 @@ def save_and_export(page):
     page.get_by_role("link", name="Lists").click()
     page.get_by_role("link", name="Teaching").click()
     expect(page.locator(".entry")).to_have_count(1)
+    press(page, "Export")
+    page.get_by_label("With names").check()
     with page.expect_download() as download:
-        press(page, "Export")
+        press(page, "Download")
     with zipfile.ZipFile(download.value.path()) as archive:
         rows = list(csv.DictReader(io.TextIOWrapper(archive.open("manifest.csv"))))
         assert archive.testzip() is None and len(archive.namelist()) == len(rows) + 1 > 1
@@ -114,21 +117,7 @@ def save_and_export(page):
 def test_the_keyboard_reaches_every_step_of_a_search(hospital):
     hospital.query
     page = hospital.page()
-
-    def reach(selector):
-        target = page.locator(selector).first
-        expect(target).to_be_visible()
-        for _ in range(200):
-            if target.evaluate("node => node === document.activeElement"):
-                return
-            page.keyboard.press("Tab")
-        raise AssertionError(f"Tab does not reach {selector}")
-
-    def keys(selector, *names):
-        reach(selector)
-        for name in names:
-            page.keyboard.press(name)
-
+    keys = functools.partial(type_at, page)
     keys("#words", *"calcified", "Enter")
     expect(page.locator("h1")).to_have_text("1 case")
     keys("#chip-modality-CT", "Space")

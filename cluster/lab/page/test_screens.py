@@ -70,15 +70,40 @@ class Tour:
         expect(page.locator("dialog")).to_be_visible()
         self.shoot("drop")
         page.keyboard.press("Escape")
+        self.studies()
         self.compare()
         self.lists()
         self.go("tokens", "h1")
         press(page, "New token")
-        page.get_by_label("Name").fill("notebook")
+        page.get_by_label("Name", exact=True).fill("notebook")
         self.shoot("token-form")
         press(page, "Make")
         press(page, "Done")
         self.shoot("tokens")
+
+    def studies(self):
+        page = self.page
+        self.go("library?table=true&sort=patient", "table")
+        for box in page.locator("tbody input").all()[:3]:
+            box.check()
+        self.shoot("library-table")
+        for name in ["Label", "Add to a list", "Export", "Remove"]:
+            press(page, name)
+            expect(page.locator("dialog")).to_be_visible()
+            self.shoot(f"selection-{name.split()[0].lower()}")
+            press(page, "Cancel")
+        cases = self.hospital.db.cases()
+        self.go(f"patient/{cases.groupby('patient_id').study_id.nunique().idxmax()}", ".visit")
+        self.shoot("patient")
+        study = cases[cases.series_uid == self.hospital.series_uid].study_id.item()
+        self.go(f"study/{study}", ".visit")
+        self.shoot("study")
+        page.locator(".card").first.click()
+        press(page, "History")
+        expect(page.locator("dialog")).to_be_visible()
+        self.shoot("history")
+        self.go("health", ".answer")
+        self.shoot("health")
 
     def compare(self):
         page = self.page

@@ -32,17 +32,24 @@ def test_the_notebook_of_the_python_package_gives_the_right_results(hospital, mo
     monkeypatch.setenv("SFMEDIR_URL", hospital.url)
     monkeypatch.setenv("SFMEDIR_TOKEN", hospital.token())
     with contextlib.chdir(folder), warnings.catch_warnings(action="error", category=UserWarning):
+        warnings.filterwarnings("ignore", ".* have no embedding")
         for cell in json.loads((PACKAGE / "tour.ipynb").read_text())["cells"]:
             if cell["cell_type"] == "code":
                 exec("".join(cell["source"]), seen)
     db, hits = seen["db"], seen["hits"]
-    assert set(seen["cohort"].diagnosis) == {"glioma"} and len(hits) > 4
+    assert set(seen["gliomas"].diagnosis) == {"glioma"} and len(hits) > 4
     assert "data:image/jpeg" in hits[hits["rank"] == 1]._repr_html_()
+    cohort = pd.read_csv(folder / "cohort/cohort.csv")
+    assert set(cohort.groupby("patient_id").split.nunique()) == {1} and cohort.split.nunique() == 2
+    assert len(list(folder.glob("cohort/*/*.nii.gz"))) == len(cohort)
+    assert list(seen["features"].index) == list(cohort.id)
+    assert db.undo(seen["saved"]).undone == len(cohort)
+    db.export(seen["gliomas"], folder / "gliomas")
     originals = {path.read_bytes() for path in (folder / "archive/S5-1002").iterdir()}
-    assert originals <= {path.read_bytes() for path in (folder / "cohort").glob("*/*/*/*")}
+    assert originals <= {path.read_bytes() for path in (folder / "gliomas").glob("*/*/*/*")}
     hospital.cluster.command("export", folder / "same", "--text", "ring enhancement")
-    assert filecmp.cmp(folder / "same/manifest.csv", folder / "cohort/manifest.csv", shallow=False)
-    hospital.cluster.command("lists", "notebook", "--add", seen["cohort"].id[0][:12])
+    assert filecmp.cmp(folder / "same/manifest.csv", folder / "gliomas/manifest.csv", shallow=False)
+    hospital.cluster.command("lists", "notebook", "--add", seen["gliomas"].id[0][:12])
     exported = hospital.cluster.command("export", folder / "listed", "--list", "notebook")
     assert exported[-1]["exported"] == 5
     again = db.upload(folder / "archive")

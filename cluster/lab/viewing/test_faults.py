@@ -113,7 +113,7 @@ def test_a_site_works_while_its_link_is_down(lab, chromium, options):
     assert (lab.root / "seen").read_bytes() == encoded(seen[0])
     seconds, (code, _, _) = timed(sites.run, "status")
     print(f"  status: exit code {code} after {seconds:.1f} s")
-    assert code == 1 and seconds < 20
+    assert code == 1 and seconds < 2
 
     open_series(client, seen)
     view(client, seen)

@@ -81,8 +81,8 @@ package struct ExportManifest {
 
   /// What an export without names says about the files that it lacks.
   package static func remark(leftOut count: Int) -> String {
-    "left out: \(SubjectLevel.file.text(count: count)) that cannot be pseudonymised, such as reports, or whose"
-      + " pixels may show text or a face"
+    "left out: \(SubjectLevel.file.text(count: count)) that cannot be pseudonymised, such as"
+      + " reports, or whose pixels may show text or a face"
   }
 
   /// A name that is harmless on every system. Texts that differ keep different names.

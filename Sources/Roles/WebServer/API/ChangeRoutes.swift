@@ -40,9 +40,14 @@ struct ChangeRoutes {
     // A stolen token must not take back the work of others.
     var request = UndoRequest(
       selection: ChangeSelection(commandDigits: digits, person: context.site.person.node))
-    request.plan = try await context.site.stream(
-      ImageOwnerMethods.undo, request, seconds: 3600, Self.collect
-    ).reply.plan
+    let planned = try await context.site.stream(
+      ImageOwnerMethods.undo, request, seconds: 3600, Self.collect)
+    guard planned.count > 0 else {
+      throw Problem(
+        404, "This command has nothing that you can undo.",
+        advice: "It may be undone already, too old, or that of another person.")
+    }
+    request.plan = planned.reply.plan
     let done = try await context.site.stream(
       ImageOwnerMethods.undo, request, seconds: 3600, Self.collect)
     return HTTPResponse(json: [

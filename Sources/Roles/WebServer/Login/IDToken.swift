@@ -79,8 +79,8 @@ struct IDToken {
       .shortened(toBytes: 100)
   }
 
-  /// The person's name in the cluster, such as "anna-meier-3f9c2a1b7d04e6c5". People may choose their
-  /// user names, so its end comes from the subject, which they cannot choose.
+  /// The person's name in the cluster, such as "anna-meier-3f9c2a1b7d04e6c5". People may choose
+  /// their user names, so its end comes from the subject, which they cannot choose.
   var name: String {
     let given = ["preferred_username", "email"].compactMap(claims.string).first ?? "person"
     let words = given.prefix { $0 != "@" }.lowercased().prefix(40)

@@ -36,8 +36,9 @@ export function ageAndSex({ age, sex }) {
   return [years, sex].filter(Boolean).join(" ");
 }
 
-// "Family, Given" from a DICOM name (PS3.5 6.2.1).
-export function patientName({ patient_name: name = "" }) {
+// "Family, Given" from a DICOM name (PS3.5 6.2.1). Empty if it only repeats the id.
+export function patientName({ patient_name: name = "", patient: id }) {
+  if (name === id) return "";
   const group = name.split("=").find((one) => one.replaceAll("^", "")) ?? "";
   const [family, ...rest] = group.split("^");
   return [family, rest.join(" ").trim()].filter(Boolean).join(", ");

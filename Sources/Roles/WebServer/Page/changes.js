@@ -91,7 +91,7 @@ export async function showHistory(found) {
     h("time", moment(time)),
     person.replace(/-[0-9a-f]{16}$/, ""),
     level,
-    change,
+    change.replaceAll(" -> ", " → "),
     person.split("/").pop() === session.person.name &&
       button("Undo…", () => askToUndo(id.slice(0, 12))),
   ]);

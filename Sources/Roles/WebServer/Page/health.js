@@ -55,7 +55,7 @@ function draw(state) {
       table(["Slave", "State", "Fill", "Stored", "Free"], state.slaves.map(slaveRow)),
     ],
     h("h2", "Backlogs"),
-    waiting.length ? waiting.map(backlog) : h("p.muted", "None is known."),
+    waiting.length ? waiting.map(backlog) : h("p.muted", "No work is known to wait."),
   );
 }
 
@@ -63,6 +63,7 @@ function answers(state) {
   const { store_problem: store, find_problem: find, slaves_may_fail: margin } = state;
   const answer = (title, mood, text, detail) =>
     h(`div.answer.${mood}`, h("h3", title), h("b", text), h("p.muted", detail));
+  const time = (words, value) => [words, h("time", moment(value))];
   const hasLoss = state.loss_alarms_at.length > 0;
   const safety = margin ? `${counted(margin, "slave")} may fail` : "No slave may fail";
   return [
@@ -72,12 +73,12 @@ function answers(state) {
       : answer("Can find", state.find_doubt ? "doubt" : "good", "Yes", state.find_doubt),
     state.safe_until
       ? answer("Safe", margin && !hasLoss ? "good" : "doubt", safety, [
-          `up to ${moment(state.safe_until)}`,
+          time("up to ", state.safe_until),
           hasLoss && "; but an alarm about loss is open",
         ])
       : answer("Safe", "doubt", "Unknown"),
     state.all_read_at
-      ? answer("All bytes read", "good", "Yes", `those stored before ${moment(state.all_read_at)}`)
+      ? answer("All bytes read", "good", "Yes", time("those stored before ", state.all_read_at))
       : answer("All bytes read", "doubt", state.slaves.length ? "Not yet" : "Unknown"),
   ];
 }

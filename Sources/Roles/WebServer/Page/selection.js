@@ -78,7 +78,7 @@ export class Selection {
     }
     const hasAny = this.isAll || this.marked.size > 0;
     this.all.indeterminate = this.marked.size > 0;
-    fill(this.count, hasAny && h("b", `Selected: ${this.text}`));
+    fill(this.count, hasAny && h("b", this.text));
     for (const node of this.actions.children) node.disabled = !hasAny;
   }
 

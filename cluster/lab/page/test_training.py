@@ -1,0 +1,138 @@
+"""Volumes, embeddings and duplicates in Python."""
+
+import collections
+import contextlib
+import itertools
+import warnings
+
+import nibabel
+import numpy as np
+import pandas as pd
+import pydicom
+import pytest
+from PIL import Image, ImageOps
+
+from cluster.lab.dicom.objects import decoded, exported_files
+from cluster.lab.harness import ROOT, run
+from cluster.lab.page.hospital import write_ct
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("patient, places, spacing, problem", [
+    (420, [(0, 0), (0, 2), (0, 4)], [2, 0.5], ""), (421, [(0, 0), (1, 2), (2, 4)], [2, 0.5], ""),
+    (422, [(0, 0), (0, 2), (0, 6)], [2, 0.5], "gaps"), (423, [(0, 0), (0, 2)], None, "spacing"),
+], ids=["even", "tilt", "gap", "no spacing"])
+def test_an_affine_is_true_or_absent(hospital, patient, places, spacing, problem):
+    paths = [write_ct(hospital.folder / f"volume/{at}.dcm", patient, 9 - at, side=32,
+                      ImagePositionPatient=[7, *place], PixelSpacing=spacing)
+             for at, place in enumerate(places)]
+    stored = hospital.db.upload(paths)
+    with pytest.warns(UserWarning, match=problem) if problem else contextlib.nullcontext():
+        volume = hospital.db.volume(stored.series_id[0][:12])
+    assert list(hospital.db.remove(stored.series_id).files) == [len(places)]
+    if problem:
+        with pytest.raises(ValueError, match=problem):
+            volume.to_nifti()
+        return
+    image = nibabel.Nifti1Image.from_bytes(volume.to_nifti().to_bytes())
+    assert np.array_equal(image.dataobj[..., 2], pydicom.dcmread(paths[2]).pixel_array.T - 1024.0)
+    assert np.allclose(image.affine @ [10, 20, 2, 1], [-12, -40 - places[2][0], 4, 1])
+    assert image.header["qform_code"] == (places[2][0] == 0)
+
+
+def difference(ours, theirs):
+    """The largest differences of values, relative to the largest value, and of places in mm."""
+    ours, theirs = (nibabel.as_closest_canonical(image) for image in (ours, theirs))
+    assert ours.shape[:3] == theirs.shape[:3]
+    corners = np.array([*itertools.product(*[(0, side - 1) for side in ours.shape[:3]], [1])])
+    own, other = (np.moveaxis(image.get_fdata().reshape(*ours.shape[:3], -1), 3, 0)
+                  for image in (ours, theirs))
+    # dcm2niix splits and sorts repetitions by private attributes.
+    values = max(min(abs(one - each).max() for one in own) for each in other) / abs(other).max()
+    return values, np.linalg.norm(corners @ (ours.affine - theirs.affine).T, axis=1).max()
+
+
+def misplacement(image, folder):
+    """The largest distance between the position of a file and the nearest corner of a slice."""
+    columns, rows, slices = image.shape
+    indices = [*itertools.product((0, columns - 1), (0, rows - 1), range(slices))]
+    corners = nibabel.affines.apply_affine(image.affine, indices) * [-1, -1, 1]
+    stated = [np.float64(pydicom.dcmread(path).ImagePositionPatient)
+              for path in folder.glob("*.dcm")]
+    return max(np.linalg.norm(corners - position, axis=1).min() for position in stated)
+
+
+@pytest.mark.timeout(3600)
+def test_volumes_equal_those_of_dcm2niix(lab, options, new_hospital):
+    source = options.vendors or pytest.skip("needs whole series: set ARGUMENTS=--vendors=FOLDER")
+    run(ROOT / "cluster/install-dependencies.sh", "dcm2niix", seconds=600)
+    db = new_hospital().db
+    folders = collections.defaultdict(lab.folder)
+    for number, file in enumerate(exported_files(source)):
+        if "PixelData" in (scan := decoded(file)):
+            maker = scan.Manufacturer.upper().split()[0]
+            (folders[maker, scan.SeriesInstanceUID] / f"{number}.dcm").write_bytes(file)
+    rows = []
+    for (maker, _), folder in sorted(folders.items()):
+        case = db.cases(within=db.upload(folder).series_id[0]).iloc[0]
+        name = f"{maker} {case.modality} {case.series_description}"
+        try:
+            with warnings.catch_warnings(action="ignore"):
+                ours = db.volume(case.id).to_nifti()
+        except ValueError as error:
+            print(f"  {name}: {error}")
+            continue
+        # -p n applies the standard's rescaling also to files of Philips.
+        run("dcm2niix", "-p", "n", "-b", "n", "-f", "peer", folder)
+        peers = [path for path in folder.glob("*.nii") if "Tilt" not in path.name]
+        found = np.max([difference(ours, nibabel.load(path)) for path in peers], axis=0)
+        if ours.header["qform_code"] == 0:
+            # dcm2niix leaves a gantry tilt out of this affine, so the files decide.
+            own, other = (misplacement(one, folder) for one in (ours, nibabel.load(peers[0])))
+            print(f"  {name} is tilted: {own:.4f} mm from its files; dcm2niix {other:.1f} mm")
+            assert found[0] == 0 and own <= 0.1
+            continue
+        rows.append([maker, name, ours.shape, *found])
+    table = pd.DataFrame(rows, columns=["maker", "series", "shape", "value", "mm"])
+    print(table.drop(columns="maker").to_string())
+    assert len(table) >= 10 and table.maker.nunique() >= 3
+    assert table.value.max() < 1e-6 and table.mm.max() <= 0.1
+
+
+COPIES = {
+    "compressed.jpg": lambda picture: picture,
+    "smaller.png": lambda picture: ImageOps.scale(picture, 0.6),
+    "brighter.png": lambda picture: picture.point(lambda grey: 255 * (grey / 255) ** 0.7),
+    "mirrored.png": ImageOps.mirror,
+    "cut.png": lambda picture: ImageOps.crop(picture, picture.width // 18),
+}
+
+
+@pytest.mark.timeout(3600)
+def test_planted_copies_are_found(lab, options, encoder, new_hospital):
+    """Takes 60 pictures of each data set beside that of --blood, and copies a third of them."""
+    data = options.blood or pytest.skip("needs data sets: set ARGUMENTS=--blood=FOLDER")
+    hospital = new_hospital("--encoder", encoder)
+    folder = lab.folder()
+    kinds = itertools.cycle(COPIES)
+    planted = set()
+    for manifest in sorted(data.parent.glob("*/manifest.csv")):
+        rows = pd.read_csv(manifest).sample(frac=1, random_state=1).drop_duplicates("group")
+        for number, path in enumerate(rows.path[:60]):
+            name = f"{manifest.parent.name}{number}"
+            picture = Image.open(manifest.parent / path)
+            picture.save(folder / f"{name}.png")
+            if number % 3 == 0:
+                kind = next(kinds)
+                COPIES[kind](picture).save(folder / f"{name}-{kind}", quality=60)
+                planted.add((f"{name}-{kind}", f"{name}.png"))
+    hospital.cluster.command("upload", folder, "--wait", seconds=3000)
+    names = hospital.db.cases().set_index("id").file_name
+    vectors = hospital.db.embeddings(names.index[::-1])
+    assert list(vectors.index) == list(names.index[::-1])
+    assert np.allclose(np.linalg.norm(vectors, axis=1), 1, atol=1e-4)
+    pairs = hospital.db.duplicates()
+    found = {tuple(sorted(names[[row.id, row.other_id]])) for row in pairs.itertuples()}
+    print(f"  {len(found & planted)} of {len(planted)} copies among {len(names)} pictures; missed: "
+          f"{sorted(planted - found)}; false pairs: {sorted(found - planted)}")
+    assert len(found & planted) >= 0.95 * len(planted) and len(found - planted) < len(planted) / 10
