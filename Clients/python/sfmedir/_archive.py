@@ -200,6 +200,8 @@ class Archive:
         Returns the numbers `undone` and `staying`, and the `command_id` that undoes this again. A
         change stays, with a warning, if someone has changed the same value since.
         """
+        if not isinstance(change, str) and "command_id" not in change.attrs:
+            raise ValueError("undo takes the result of one upload, label or remove")
         command = change if isinstance(change, str) else change.attrs["command_id"]
         answer = self._json("POST", "undo", json={"command": command}, timeout=3600)
         if answer["staying"]:
@@ -238,6 +240,7 @@ class Archive:
     def volume(self, id: str) -> _volume.Volume:
         """A series of DICOM or NIfTI with its affine. Warns if it has no true affine.
 
+        A patient or a study stands for the largest series of the latest study.
         Raises ValueError for other formats, for colour, and for frames of several sizes.
         """
         about = self._json("GET", f"cases/{self._id(id)}")
@@ -266,16 +269,18 @@ class Archive:
         if not slices:
             means = vectors.groupby("id", sort=False).mean()
             vectors = pd.DataFrame(_duplicates.unit(means.to_numpy()), means.index)
+        cause = "it waits for the encoder, the archive has none, or no search finds this series"
         missing = vectors.index[vectors[0].isna()]
-        _warn("rows have no embedding", dict.fromkeys(missing, "it waits, or no search finds it"))
+        _warn("rows have no embedding", dict.fromkeys(missing, cause))
         return vectors
 
-    def duplicates(self, cases: Named | None = None, correlation: float = 0.8) -> pd.DataFrame:
+    def duplicates(self, cases: Named | None = None, correlation: float = 0.7) -> pd.DataFrame:
         """Pairs of series that have the same picture, among these cases or all.
 
         A copy may be compressed, scaled, brighter, mirrored or evenly cut. A row has id, other_id,
-        same_patient, the two slices, and the `correlation` of their details. Look at the weakest
-        pairs. Of more than five equal copies, not every pair is listed.
+        same_patient, the two slices, and the `correlation` of their details. Neighbouring slices
+        and reconstructions of one scan can match too, so look at a pair before you remove anything.
+        Of more than five equal copies, not every pair is listed.
         """
         slices = self._features(cases)
         pairs = _duplicates.candidates(slices)
@@ -309,8 +314,10 @@ class Archive:
         return self._http.request("GET", path, params=_query(params)).content
 
     def _id(self, digits: str) -> str:
-        if not isinstance(digits, str) or not re.fullmatch("[0-9a-f]{12,32}", digits):
-            raise ValueError(f"an id has 12 to 32 hexadecimal digits, unlike {str(digits)[:40]!r}")
+        if not isinstance(digits, str):
+            raise TypeError("give one id as a text, such as cases.id[0]")
+        if not re.fullmatch("[0-9a-f]{12,32}", digits):
+            raise ValueError(f"an id has 12 to 32 hexadecimal digits, unlike {digits[:40]!r}")
         return digits if len(digits) == 32 else self._json("GET", f"ids/{digits}")["id"]
 
     def _ids(self, cases: Named) -> list[str]:

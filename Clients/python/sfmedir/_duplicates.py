@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 import numpy as np
 import pandas as pd
-from PIL import Image, ImageFilter
+from PIL import Image
 
 COLUMNS = ["id", "other_id", "correlation", "same_patient", "patient_id", "other_patient_id",
            "file_id", "frame", "other_file_id", "other_frame"]
@@ -18,6 +18,10 @@ NEIGHBOURS = 4
 PREVIEW_SIDE, SIDE = 128, 64
 # The shares of a picture's sides that a copy may lack at each edge.
 MARGINS = [0, 0.01, 0.02, 0.03, 0.04, 0.05, 0.06, 0.07, 0.08, 0.09, 0.1]
+# A Gaussian filter of two pixels, as a matrix.
+BLUR = np.exp(-np.subtract.outer(range(SIDE), range(SIDE)) ** 2 / 8)
+BLUR /= BLUR.sum(axis=1, keepdims=True)
+TAPER = np.sqrt(np.outer(np.hanning(SIDE), np.hanning(SIDE)))
 
 
 def candidates(slices: pd.DataFrame) -> list[tuple[int, int]]:
@@ -70,9 +74,9 @@ def _views(jpeg: bytes) -> np.ndarray:
     for margin in MARGINS:
         box = np.outer([margin, 1 - margin], picture.size).ravel()
         small = picture.resize((SIDE, SIDE), Image.Resampling.BICUBIC, tuple(box))
-        details = np.float32(small) - np.float32(small.filter(ImageFilter.GaussianBlur(2)))
-        # The root keeps strong edges, such as a scanner's frame, from deciding alone.
-        details = np.sign(details) * np.sqrt(abs(details))
+        details = np.float32(small) - BLUR @ np.float32(small) @ BLUR.T
+        # Strong edges and the rim, such as the circle of a camera, must not decide.
+        details *= TAPER / np.sqrt(BLUR @ details ** 2 @ BLUR.T + 1)
         views += [details.ravel(), details[:, ::-1].ravel()]
     return unit(np.array(views))
 

@@ -83,7 +83,7 @@ def of_dicom(files: Iterable[bytes]) -> Volume:
         raise ValueError("the frames of this series differ in size; read each with pixels()")
     first = planes[0]
     if any(plane.position is None or plane.steps is None for plane in planes):
-        return _unplaced(planes, "the files lack spacing, position or orientation")
+        return _unplaced(planes, "not each frame has its own position, orientation and spacing")
     if any(_drift(plane, first) > TOLERANCE for plane in planes):
         return _unplaced(planes, "the slices differ in orientation or spacing")
     normal = np.cross(*first.steps)

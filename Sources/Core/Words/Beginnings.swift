@@ -4,6 +4,15 @@ enum Beginnings {
   /// A stem lacks at most this many letters of its word.
   private static let endingLetters = 4
 
+  /// People also type "obrien" for O'Brien, and "mueller" for Müller.
+  static func spellings(of names: String) -> [String] {
+    guard names.utf8.contains(where: { $0 > 127 || $0 == UInt8(ascii: "'") }) else {
+      return [names]
+    }
+    let letters: [Character: String] = ["ä": "ae", "ö": "oe", "ü": "ue", "'": "", "’": ""]
+    return [names, names.lowercased().map { letters[$0] ?? String($0) }.joined()]
+  }
+
   /// Returns nil if the text is too long for a name.
   static func query(_ text: String, _ reader: WordReader) -> TermQuery? {
     let words = Word.all(in: text).map(\.text)

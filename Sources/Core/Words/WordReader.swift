@@ -52,7 +52,11 @@ public final class WordReader {
     descriptions: [String], reports: [String], hasReport: Bool = false, names: String = ""
   ) -> Terms {
     var terms = Terms()
-    if !names.isEmpty { terms.runs = [Terms.Source.named.line(Word.all(in: names).map(\.text))] }
+    if !names.isEmpty {
+      terms.runs = Beginnings.spellings(of: names).map {
+        Terms.Source.named.line(Word.all(in: $0).map(\.text))
+      }
+    }
     if recentReports.count + recentDescriptions.count > Self.maximumRecent { forgetTexts() }
     for text in reports {
       let own =

@@ -48,7 +48,8 @@ import Testing
   }
 
   @Test(arguments: [
-    ("mül", true), ("MULLER, an", true), ("anna müller", true), ("ller", false), ("P-47", true),
+    ("mül", true), ("muell", true), ("MULLER, an", true), ("anna müller", true), ("ller", false),
+    ("P-47", true),
     ("A20", true), ("müller berta", false), ("effus", true), ("pneumoth", false), ("thor", true),
     ("müller effusion", true), ("müller pneumothorax", false), ("no pneumothorax", true),
   ])

@@ -122,6 +122,16 @@ def test_no_guess_is_confirmed(sites, rita):
 
 
 @pytest.mark.short
+def test_a_service_account_has_one_token_until_it_is_revoked(sites):
+    made = [sites.cluster.command("admin", "web", "account", "job", "--role", "reader")[0]
+            for _ in range(2)]
+    clients = [web.http(one["url"], one["token"]) for one in made]
+    assert [client.get("api/cases").status_code for client in clients] == [401, 200]
+    sites.cluster.command("admin", "web", "revoke", "service-job")
+    assert clients[1].get("api/cases").status_code == 401
+
+
+@pytest.mark.short
 def test_exported_names_are_harmless_on_windows(sites, lab):
     names = ["CON.dcm", "nul", "run.bat", "a:b.dcm", "dot.", "..\\up.dcm", "x.lnk"]
     ids = sites.upload({name: scan(PatientID="AUX") for name in names})

@@ -117,7 +117,7 @@ def test_planted_copies_are_found(lab, options, encoder, new_hospital):
     kinds = itertools.cycle(COPIES)
     planted = set()
     for manifest in sorted(data.parent.glob("*/manifest.csv")):
-        rows = pd.read_csv(manifest).sample(frac=1, random_state=1).drop_duplicates("group")
+        rows = pd.read_csv(manifest).sample(frac=1, random_state=2).drop_duplicates("group")
         for number, path in enumerate(rows.path[:60]):
             name = f"{manifest.parent.name}{number}"
             picture = Image.open(manifest.parent / path)
@@ -127,7 +127,8 @@ def test_planted_copies_are_found(lab, options, encoder, new_hospital):
                 COPIES[kind](picture).save(folder / f"{name}-{kind}", quality=60)
                 planted.add((f"{name}-{kind}", f"{name}.png"))
     hospital.cluster.command("upload", folder, "--wait", seconds=3000)
-    names = hospital.db.cases().set_index("id").file_name
+    # Blank slices have no embedding. Their copies count as missed.
+    names = hospital.db.cases(searchable=True).set_index("id").file_name
     vectors = hospital.db.embeddings(names.index[::-1])
     assert list(vectors.index) == list(names.index[::-1])
     assert np.allclose(np.linalg.norm(vectors, axis=1), 1, atol=1e-4)

@@ -19,13 +19,16 @@ enum ClusterSurvey {
     }
     async let doors = doors(cluster, timeout)
     let start = Instant.now
+    // The calls read files, and a new task does not inherit the executor of the command.
     let clouds = Task {
-      async let keyControl = isOperator ? keyControl(cluster, timeout) : nil
-      async let masters = isOperator ? masters(cluster, timeout) : []
-      async let state = state(cluster, timeout)
-      async let register = try? cluster.keyControl().unary(
-        TrustMethods.progress, Empty(), CallOptions(timeout: timeout))
-      return await (keyControl: keyControl, masters: masters, state: state, register: register)
+      await BlockingQueue().host {
+        async let keyControl = isOperator ? keyControl(cluster, timeout) : nil
+        async let masters = isOperator ? masters(cluster, timeout) : []
+        async let state = state(cluster, timeout)
+        async let register = try? cluster.keyControl().unary(
+          TrustMethods.progress, Empty(), CallOptions(timeout: timeout))
+        return await (keyControl: keyControl, masters: masters, state: state, register: register)
+      }
     }
     // If no daemon of the site reaches a master, its link is probably down.
     let reached = await (owners + users).compactMap(\.status?.master)

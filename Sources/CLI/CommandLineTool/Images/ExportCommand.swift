@@ -59,7 +59,9 @@ struct ExportCommand: ClusterCommand {
     guard [all, list != nil, !filters.isEmpty, !ids.isEmpty].count(where: { $0 }) == 1 else {
       throw ValidationError("give either ids, filters, --list or --all")
     }
-    if all, pseudonymised { throw ValidationError("--all and --pseudonymised exclude each other") }
+    if all, pseudonymised {
+      throw ValidationError("--all has names; with --pseudonymised use --site NAME instead")
+    }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {

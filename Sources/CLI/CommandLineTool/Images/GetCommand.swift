@@ -13,7 +13,8 @@ struct GetCommand: ClusterCommand {
     discussion: """
       One file, or a series that has only one, is written to the path after -o. All else goes into \
       a folder, where the files are named after their ids. A path that ends with / is always a \
-      folder. After an interruption, run the command again.
+      folder. Without -o the folder is named after the first id. After an interruption, run the \
+      command again.
 
       A file appears under its name only when it is complete and its SHA-256 has been verified. \
       DICOM files of other sites are pseudonymised.
@@ -42,7 +43,9 @@ struct GetCommand: ClusterCommand {
   @Option(
     name: [.customShort("o"), .customLong("out"), .customLong("output")],
     help: ArgumentHelp("The file or folder to write, or - for standard output.", valueName: "path"))
-  var path = "./"
+  var out: String?
+
+  var path: String { out ?? ExportManifest.safe(targets.texts.first ?? "", or: "files") + "/" }
 
   @Flag(help: "Replace existing files.") var force = false
 

@@ -161,6 +161,8 @@ struct WebAccountCommand: ClusterCommand {
     ])
     output.print(printable("export SFMEDIR_URL=\(reply.url)"))
     output.print(printable("export SFMEDIR_TOKEN=\(reply.token)"))
+    output.remark("any former token of this account has ended")
+    output.remark("to end this one: sfmedir admin web revoke service-\(name)")
     return .success
   }
 }

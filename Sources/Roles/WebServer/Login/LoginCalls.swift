@@ -73,11 +73,13 @@ struct LoginCalls {
           + " and roles among reader, researcher and uploader")
     }
     context.audit(detail: "\(name): \(holder.roleNames), \(account.days) days")
+    let end = web.logins.now + UInt64(account.days) * 86_400_000
     let (token, secret) = try await web.siteLogins.issue(
       WebLogin(
         kind: .token, person: holder.uri,
-        title: "service account, made by \(context.identity.name)", name: account.name,
-        endsAt: web.logins.now + UInt64(account.days) * 86_400_000, isService: true))
+        title: "\(holder.roleNames) until \(timeText(milliseconds: end).prefix(10))",
+        name: account.name,
+        endsAt: end, isService: true))
     try await web.siteLogins.end {
       $0.isService && $0.holder == token.holder && $0.digest != token.digest
     }

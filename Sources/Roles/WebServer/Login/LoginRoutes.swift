@@ -128,7 +128,10 @@ struct LoginRoutes {
       web.visitors.refuse(request, "a login that has not begun here")
       return failure("attempt")
     }
-    guard let code = values["code"] else { return failure("refused") }
+    guard let code = values["code"] else {
+      web.visitors.refuse(request, "the provider has answered \(values["error"] ?? "no code")")
+      return failure("refused")
+    }
     do {
       let token = try await web.provider.inLine(of: request.peer) {
         try await web.provider.token(for: code, at: provider, attempt: attempt)

@@ -66,7 +66,8 @@ final class ProviderClient: Sendable {
         ("state", derived("state", attempt)), ("nonce", derived("nonce", attempt)),
         ("code_challenge", challenge), ("code_challenge_method", "S256"),
         // People share computers, so a session at the provider proves nothing.
-        ("prompt", "login"), ("max_age", "0"),
+        // max_age makes it state the time of the login. Some providers refuse 0.
+        ("prompt", "login"), ("max_age", "60"),
       ])
   }
 

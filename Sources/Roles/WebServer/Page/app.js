@@ -138,6 +138,9 @@ async function route() {
     return route();
   }
   if (!session.person && !(await findSession(signal))) return;
+  const whole = /^[c-f][0-9a-f]{11,30}$/.test(id) && (await get(`ids/${id}`).catch(() => null));
+  if (signal.aborted) return;
+  if (whole) return location.replace(link(`${view}/${whole.id}`, parameters));
   loginProblem = "";
   for (const node of document.querySelectorAll("nav a")) {
     node.ariaCurrent = node.hash === `#${{ "": "library", list: "lists" }[view] ?? view}`;

@@ -104,12 +104,14 @@ export function card(found, href, { title, badge, isInStudy } = {}) {
     title ??
       (found.matched_label?.replace("=", " ") ||
         diagnosis(found) ||
+        (isInStudy && found.modality && description(found)) ||
         otherLabels(found)[0]?.join(" ") ||
         description(found) ||
         kind(found)),
     joined(kind(found), ageAndSex(found)),
     isInStudy
-      ? (diagnosis(found) || otherLabels(found).length > 0) && description(found)
+      ? (found.modality && otherLabels(found)[0]?.join(" ")) ||
+        (diagnosis(found) && description(found))
       : joined(!found.own && found.site, !title && patient(found)),
   ];
   return h(

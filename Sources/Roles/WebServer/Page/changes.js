@@ -73,7 +73,9 @@ export async function changeAll(cases, verb, send, signal, report) {
 export function askToRemove(what, resolve, onDone) {
   const send = (cases, command) =>
     request("POST", `removals?command=${command}`, { json: { cases } });
-  const text = "Whole series leave the library and all searches. You can undo this.";
+  const text =
+    "Whole series leave the library and all searches. You can undo this. Reports and other " +
+    "series without pictures stay, unless you select them in the view of their patient.";
   ask(`Remove ${what}?`, h("p", text), "Remove", async (signal, report) => {
     await changeAll(await resolve(signal, report), "Removed", send, signal, report);
     onDone();

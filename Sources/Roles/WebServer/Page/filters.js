@@ -1,4 +1,5 @@
 // The search box, and chips for filters. The parameters of the URL are the only state.
+import { session } from "/api.js";
 import { ask, button, changed, field, fill, h } from "/dom.js";
 
 export const FILTERS = {
@@ -45,8 +46,9 @@ export class Filters {
       id: "words",
       value: parameters.get(boxName) ?? "",
       "aria-label": FILTERS[boxName],
-      placeholder:
-        boxName === "find"
+      placeholder: session.isResearcher()
+        ? "Description, or code of a diagnosis"
+        : boxName === "find"
           ? "Patient, accession number, or findings: left effusion, no pneumothorax"
           : "left effusion, no pneumothorax",
       title: 'Finds what reports and labels affirm. "Quotation marks" find exactly these words.',

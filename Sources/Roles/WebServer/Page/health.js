@@ -22,6 +22,7 @@ const ADVICE = [
   [/^(forged|false|rows)/, "A master may be in wrong hands. Call an operator now.", "voter-stolen"],
   [/^wrong date/, "Check the clocks of the masters.", "audit-alarm"],
   [/^(entries|audit)/, "The audit is incomplete. Check the daemon's disk.", "audit-fails"],
+  [/^fault$/, "Tell an operator; 'sfmedir status' has the details.", "failures"],
   [/^/, "Tell an operator; 'sfmedir status' has the details.", "audit-alarm"],
 ];
 
@@ -94,11 +95,11 @@ function problems({ slaves, daemons, loss_alarms_at: holders }) {
   const isListed = (list, name) => list?.some(({ node }) => node === name);
   const ofDaemon = ({ node, reports, problem, alarms }) => [
     !reports && !isListed(ill, node) && line(node, "it does not report", "silent"),
-    problem && line(node, problem, ""),
+    problem && line(node, problem, "fault"),
     alarms.map((alarm) => line(node, `alarm “${alarm}”`, alarm, true)),
   ];
   return [
-    !slaves.length && line("Masters", "the slaves are unknown", ""),
+    !slaves.length && line("Masters", "the slaves are unknown", "fault"),
     ill.map(({ node, state }) => line(node, state, state)),
     daemons?.map(ofDaemon) ?? line("Key control", "no answer, so alarms are unknown", "silent"),
     holders.map((node) => !isListed(daemons, node) && line(node, "an alarm about loss", "", true)),

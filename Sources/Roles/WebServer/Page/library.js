@@ -180,8 +180,10 @@ function empty(chosen) {
   if (chosen.size) {
     return state(
       "No case matches",
-      "Names and numbers are found by their beginning. A report must affirm the words in one " +
-        "clause, so put commas between findings. All filters must match.",
+      session.isResearcher()
+        ? "Researchers cannot search names, true ids or reports. All filters must match."
+        : "Names and numbers are found by their beginning. A report must affirm the words in one " +
+            "clause, so put commas between findings. All filters must match.",
       h("a.button", { href: "#library" }, "Show all cases"),
     );
   }

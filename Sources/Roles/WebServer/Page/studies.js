@@ -60,7 +60,9 @@ function cards(study, selection) {
   const tile = (found) => {
     const box = selection.box([found], description(found) || kind(found));
     box.className = "of-series";
-    return h("div.tile", card(found, link(`case/${found.id}`), { isInStudy: true }), box);
+    // The study shows the text of a report.
+    const view = found.width > 0 ? `case/${found.id}` : `study/${found.study_id || found.id}`;
+    return h("div.tile", card(found, link(view), { isInStudy: true }), box);
   };
   return h("div.tiles", study.map(tile));
 }
