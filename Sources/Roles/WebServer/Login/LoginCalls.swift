@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Messages
 import RPC
 
