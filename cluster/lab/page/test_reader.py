@@ -61,6 +61,9 @@ def test_the_work_of_a_day_outlasts_a_restart_and_is_in_the_audit(hospital):
     print(f"  in the audit under Anna's name: {sorted(actions)}")
     assert actions >= {
         "logged in", "listed", "searched", "viewed", "labelled", "changed a list", "opened"}
+    press(page, "Log out")
+    page.get_by_role("link", name="Log in with your account").click()
+    expect(page.locator("#password")).to_be_visible()
 
 
 def read_hounsfield_units(page, query):

@@ -52,7 +52,8 @@ struct IDToken {
 
   /// Throws if the provider has used a login from before this time, such as the former person's.
   func requireLogin(since milliseconds: UInt64) throws(RPCError) {
-    guard let time = claims["auth_time"],
+    // Glewlwyd states the time 0, which says as little as none.
+    guard let time = claims["auth_time"], Self.number(time) > 0,
       Self.number(time) + Self.clockSkewSeconds < Double(milliseconds) / 1000
     else { return }
     throw RPCError(.unauthenticated, "the provider has not asked who the person is (auth_time)")
