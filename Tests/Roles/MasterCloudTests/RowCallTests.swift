@@ -35,7 +35,7 @@ import Testing
     ])
     let own = try await fetch(object.fileID, on: harness.user).record
     #expect(own.rows.count == 6 && own.rows.allSatisfy { $0.shared == [] && $0.sealed != [] })
-    #expect(own.sharedSummary == [] && own.files[0].instanceToken == [] && own.partBytes == [])
+    #expect(own.sharedSummary != [] && own.files[0].instanceToken == [] && own.partBytes == [])
     #expect(own.files[0].sealed == SampleObject.description(0))
     let foreign = try await fetch(object.fileID, on: north).record
     #expect(foreign.rows.map(\.id) == [object.id, object.series, object.study, object.fileID])

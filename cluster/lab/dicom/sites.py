@@ -154,7 +154,7 @@ class Archive:
         return 0
 
     def _report(self, event):
-        self._reports.append(event.event_information)
+        self._reports.append((event.event_information, event.assoc))
         return 0, None
 
     def associate(self, contexts, title="SFMEDIR"):
@@ -180,5 +180,8 @@ class Archive:
         association.send_n_action(request, 1, COMMITMENT, COMMITMENT + ".1")
         association.release()
         wait_for("the commitment", lambda: self._reports)
-        failed = self._reports.pop().get("FailedSOPSequence")
+        report, reporter = self._reports.pop()
+        # pynetdicom's reactor fails if it is shut down before it has sent its response.
+        wait_for("the end of the report", lambda: not reporter.is_established)
+        failed = report.get("FailedSOPSequence")
         return failed[0].FailureReason if failed else 0
