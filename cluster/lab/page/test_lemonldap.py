@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 from pathlib import Path
 
 from cryptography.hazmat.primitives import serialization
@@ -48,7 +49,7 @@ def settings(url, page_url, folder):
 
 
 def start_provider(lab, page_url):
-    run(ROOT / "cluster/install-dependencies.sh", "liblemonldap-ng-portal-perl", "libplack-perl",
+    run(ROOT / "cluster/install-dependencies.sh", "liblemonldap-ng-portal-perl", "starman",
         "libgd-securityimage-perl", "libimage-magick-perl", "libstring-random-perl",
         "libcrypt-openssl-bignum-perl", "libio-string-perl", seconds=600)
     folder, port = lab.folder(), free_port()
@@ -59,10 +60,12 @@ def start_provider(lab, page_url):
         "[all]\nlogLevel = warn\nlogger = Lemonldap::NG::Common::Logger::Std\n"
         f"[configuration]\ntype = File\ndirName = {folder}\n"
         f"[portal]\nstaticPrefix = /static\ntemplateDir = {PORTAL}/templates\nlanguages = en\n")
-    # This server takes one connection at a time, and browsers open unused ones.
-    lab.start("plackup", "--listen", f"127.0.0.1:{port}", "--timeout", 1, "-E", "deployment",
-              folder / "portal.psgi", ready=lambda: listens(port),
-              environment={"LLNG_DEFAULTCONFFILE": str(folder / "portal.ini")})
+    # Each connection takes a worker, and browsers open six.
+    server = lab.start(
+        "starman", "--listen", f"127.0.0.1:{port}", "--workers", 10, "--preload-app",
+        folder / "portal.psgi", ready=lambda: listens(port), start_new_session=True,
+        environment={"LLNG_DEFAULTCONFFILE": str(folder / "portal.ini")})
+    lab.callback(os.killpg, server.pid, signal.SIGKILL)
     return url
 
 
