@@ -35,7 +35,7 @@ struct DicomFile: FrameSource {
   }
 
   /// Decodes all frames once, and returns their digest: the SHA-256 of their GMAC, which is much
-  /// faster than SHA-256 alone. Without the key nobody can make two pictures collide.
+  /// faster than SHA-256 alone. An attacker needs the key to make two pictures collide.
   func read(_ wanted: Set<Int>, key: [UInt8] = [], each: (Int, Frame) -> Void) throws(ImageError)
     -> [UInt8]
   {

@@ -77,7 +77,7 @@ public struct PictureFile: Sendable {
 
   /// Calls `each` for the wanted frames in ascending order, and decodes no frame twice.
   ///
-  /// - Returns: for DICOM, the SHA-256 of the size and the stored samples of all frames. It is the
+  /// - Returns: for DICOM, a keyed digest of the size and the samples of all frames. It is the
   ///   same in all lossless transfer syntaxes. Nil for other formats.
   public func read(frames wanted: [Int], digestKey: [UInt8] = [], each: (Int, Frame) -> Void)
     throws(ImageError) -> [UInt8]?

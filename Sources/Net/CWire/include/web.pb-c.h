@@ -110,7 +110,7 @@ struct  Sfmedir__V1__IdentityProvider
 
 
 /*
- * An account for a script. Its token depends on nobody's login.
+ * An account for a script. Its token does not depend on a login.
  */
 struct  Sfmedir__V1__ServiceAccount
 {

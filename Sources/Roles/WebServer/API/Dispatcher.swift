@@ -170,7 +170,7 @@ struct Dispatcher {
     switch route.handler {
     case .open(let handler): return try await handler(web, request)
     case .loggedIn(let handler):
-      // The page repeats these requests while nobody uses it.
+      // The page polls these routes, so they must not prolong an idle session.
       let login = try await LoginRoutes(web: web).login(
         of: request, prolongs: !["GET /api/session", "GET /api/health"].contains(route.name))
       return try await Self.run(
