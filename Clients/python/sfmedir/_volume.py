@@ -144,6 +144,7 @@ def _planes(scan: pydicom.Dataset) -> Iterator[Plane]:
     frames = scan.pixel_array.reshape(-1, scan.Rows, scan.Columns)
     own_groups = list(scan.get("PerFrameFunctionalGroupsSequence") or [])
     shared_groups = list(scan.get("SharedFunctionalGroupsSequence") or [])
+    offsets = _numbers([scan], "GridFrameOffsetVector", len(frames))
     for number, frame in enumerate(frames):
         # The frame's own attributes come first. Private groups repeat some with other meanings.
         sets = [
@@ -151,8 +152,16 @@ def _planes(scan: pydicom.Dataset) -> Iterator[Plane]:
             for element in group if element.VR == "SQ" and element.value and not element.is_private
         ] + [scan]
         plane = _plane(frame, sets)
-        # Without functional groups, the position is that of the first frame only.
-        yield plane if own_groups or len(frames) == 1 else Plane(plane.values)
+        if own_groups or len(frames) == 1:
+            yield plane
+        elif offsets is not None and plane.position is not None:
+            # PS3.3 C.8.8.3.2: the offsets of a dose grid are relative, or absolute for axial ones.
+            normal = np.cross(*plane.steps)
+            shift = normal / np.linalg.norm(normal) * (offsets[number] - offsets[0])
+            yield plane._replace(position=plane.position + shift)
+        else:
+            # The position is that of the first frame only.
+            yield Plane(plane.values)
 
 
 def _plane(frame: np.ndarray, sets: list[pydicom.Dataset]) -> Plane:

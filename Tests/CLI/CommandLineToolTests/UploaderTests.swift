@@ -160,6 +160,16 @@ private final class FakeOwner: UploadTarget {
     #expect(report.summary == "10 files: 2 stored, 1 failed, 7 not tried; 4 B in 2.0 s (2 B/s)")
   }
 
+  @Test func filesThatFailAlikeGetOneLine() async throws {
+    let items = try items(["a": "1", "b": "2", "c": "3"])
+    let failures = ["a": "first", "b": "second", "c": "first"].mapValues {
+      [RPCError(.unusableLabels, $0)]
+    }
+    let outcomes = await uploader(FakeOwner(failures: failures)).run(items)
+    let causes = UploadReport(outcomes: outcomes, unreadable: [], seconds: 1).causes
+    #expect(causes.map { $0.message.contains("and 1 more file") } == [true, false])
+  }
+
   /// The first name may be refused, but the second may be valid.
   @Test func copiesOfRefusedFilesAreSent() async throws {
     let items = try items(["a": "1", "b": "1", "c": "1", "d": "2"])

@@ -5,6 +5,7 @@ import TestScheduling
 import Testing
 
 @testable import Catalogue
+@testable import ImageUser
 
 @Suite(.calls) struct FindingTests {
   @Test func beginningsAndSynonymsFindACase() async throws {
@@ -18,6 +19,17 @@ import Testing
     #expect(try await fixture.patients(SeriesFilter(bodyParts: ["thorax"])).count == 2)
     #expect(try await fixture.patients(SeriesFilter(sexes: ["0000"])).isEmpty)
     await fixture.stop()
+  }
+
+  @Test func termsFollowTheOrderWithinEachGroup() {
+    let file = CatalogueFile(
+      object: ObjectID(marking: Array(1...16)), number: 0, entry: FileEntry(), isPartial: false)
+    let terms: [(group: String, term: Messages.Likeness)] = [
+      ("a", .alike), ("a", .hardlyAlike), ("b", .alike), ("a", .alike),
+    ]
+    var ranking = Ranking(candidates: terms.map { .init(file: file, likeness: $1, group: $0) })
+    ranking.alignTermsWithOrder()
+    #expect(ranking.candidates.map(\.likeness) == [.alike, .hardlyAlike, .alike, .hardlyAlike])
   }
 
   @Test(arguments: [[], [7], [3, 3, 0, .max, 1, 2, 3], Array(1...200)] as [[UInt32]])

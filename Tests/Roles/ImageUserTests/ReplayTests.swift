@@ -102,6 +102,9 @@ extension UserFixture {
       let items = try await fixture.items(.init(filter: consented, withFiles: true, ids: ids)).items
       #expect(items.compactMap { ($0.file ?? $0.series?.central)?.metadata } == [])
     }
+    let export = try await fixture.client.open(ImageUserMethods.getFile, fixture.options)
+    try await export.sendLast(GetFileRequest(fileID: file.bytes, pseudonymised: true))
+    #expect(await refusalOf { _ = try await export.receiveMessage() }?.reason == .notStored)
     #expect(try await fixture.get(file.bytes).file == scan(1, patient: 1))
     #expect(try await fixture.alarms().contains("rows replayed"))
   }

@@ -101,6 +101,29 @@ import Testing
     await site.stop()
   }
 
+  @Test func aFloodFromOneNetworkLeavesRoomForALogin() async throws {
+    let provider = site.web.provider
+    let end = Broadcast()
+    let seen = end.count
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      defer { end.signal() }
+      for number in 0..<600 {
+        group.addTask {
+          try await provider.inLine(of: "2001:db8:1:1::\(number)") {
+            _ = await end.wait(after: seen, atMost: .seconds(60))
+          }
+        }
+      }
+      // Only a refusal can end before the flood does.
+      guard case .failure? = await group.nextResult() else {
+        throw RPCError(.internal, "no refusal")
+      }
+      let answer = try await come()
+      #expect(answer.contains("#login/"))
+    }
+    await site.stop()
+  }
+
   @Test func theAuditHasAddressesAndCountsRefusals() async throws {
     let session = try await site.logIn(by: come())
     let token = await site.token(session)

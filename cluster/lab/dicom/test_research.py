@@ -2,6 +2,7 @@
 
 import json
 import warnings
+from pathlib import Path
 
 import pytest
 import sfmedir
@@ -9,6 +10,8 @@ import sfmedir
 from cluster.lab.dicom import web
 from cluster.lab.dicom.objects import encoded, scan
 from cluster.lab.dicom.planted import PEOPLE, dicom_files, picture_files, written_forms
+from cluster.lab.dicom.sites import Sites
+from cluster.lab.harness import PROGRAMS, run
 
 
 class Researcher:
@@ -119,6 +122,35 @@ def test_no_guess_is_confirmed(sites, rita):
     assert rita.ask(f"api/files/{file}").status_code == 404 and rita.db.cases(within=file).empty
     # Files that are left out must not make the second index look incomplete.
     assert "does not match" not in (sites.cluster.folder / "logs/mu-1.log").read_text()
+
+
+def check_erasure(lab, server=None):
+    """Also for the index in PostgreSQL."""
+    sites = Sites(lab, mu=server.settings if server else "")
+    rita = Researcher(sites)
+    gone, kept = sites.upload([scan(PatientName="Quendel^Ida"), scan()])
+    pseudonym = rita.db.cases(within=gone).patient[0].encode()
+    assert rita.db.cases(find="quen").empty and len(sites.python.cases(find="quen")) == 1
+    saved = set(sites.cluster.folder.glob("state/mu-1/index-research/*.changes"))
+    if server:
+        server.sql("CHECKPOINT")
+    assert server.files_with([pseudonym]) if server else saved, "the test is blind"
+    sites.cluster.command("rm", "--erase", "--wait", gone)
+    assert not (server.files_with([pseudonym]) if server else any(map(Path.exists, saved)))
+    assert list(rita.db.cases().file_id) == [kept]
+    assert rita.ask(f"api/files/{gone}").status_code == 404
+
+
+def test_an_erasure_reaches_the_index_of_researchers(lab):
+    check_erasure(lab)
+
+
+@pytest.mark.short
+def test_get_names_its_folder_after_the_id(sites, lab):
+    [file] = sites.upload([one := scan()])
+    folder = lab.folder()
+    run(PROGRAMS / "sfmedir", "get", file[:12], "--config", sites.cluster.config, cwd=folder)
+    assert [path.read_bytes() for path in (folder / file[:12]).iterdir()] == [encoded(one)]
 
 
 @pytest.mark.short

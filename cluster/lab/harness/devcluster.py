@@ -85,6 +85,18 @@ class DevCluster:
         return run(self.programs / program, *words, "--json", check=check, seconds=seconds,
                    environment=defaults | (environment or {}))
 
+    def session(self, link=None, **options):
+        """An HTTP client that is logged in like a browser."""
+        # Most users of the harness need no package.
+        import httpx
+
+        url, secret = (link or self.command("login", "--browser")[0]["link"]).split("/#login/")
+        client = httpx.Client(
+            base_url=f"{url}/api/", trust_env=False, timeout=COMMAND_SECONDS, **options)
+        answer = client.post("session", headers={"Authorization": f"Bearer {secret}"})
+        client.headers["Authorization"] = f"Bearer {answer.raise_for_status().json()['token']}"
+        return client
+
     def pid(self, node):
         return json.loads((self.folder / f"run/{node}.json").read_text())["pid"]
 

@@ -2,7 +2,6 @@
 
 import functools
 
-import httpx
 import numpy as np
 import pydicom
 import sfmedir
@@ -54,6 +53,7 @@ class Hospital:
         self.options = options
         self.folder = lab.folder()
         self.cluster = lab.cluster("--slaves", 4, *cluster_options)
+        self.session = self.cluster.session
         self.url = self.link().split("/#")[0]
         self._script_errors = []
         self._contexts = []
@@ -124,14 +124,6 @@ class Hospital:
         errors = self._script_errors
         self._script_errors = []
         return errors
-
-    def session(self, link=None, **options):
-        """An HTTP client that is logged in like a browser."""
-        url, secret = (link or self.link()).split("/#login/")
-        client = httpx.Client(base_url=f"{url}/api/", trust_env=False, timeout=600, **options)
-        answer = client.post("session", headers={"Authorization": f"Bearer {secret}"})
-        client.headers["Authorization"] = f"Bearer {answer.raise_for_status().json()['token']}"
-        return client
 
     def token(self, roles=("reader", "uploader")):
         answer = self.session().post("tokens", json={"name": "check", "roles": roles, "days": 1})

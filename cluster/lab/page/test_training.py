@@ -40,6 +40,15 @@ def test_an_affine_is_true_or_absent(hospital, patient, places, spacing, problem
     assert image.header["qform_code"] == (places[2][0] == 0)
 
 
+@pytest.mark.short
+def test_a_dose_grid_gets_its_affine_from_its_offsets(hospital):
+    stored = hospital.db.upload(write_ct(
+        hospital.folder / "dose.dcm", 424, 5, side=64, Rows=32, Columns=32, NumberOfFrames=4,
+        GridFrameOffsetVector=[0, 2.5, 5, 7.5]))
+    assert np.allclose(hospital.db.volume(stored.series_id[0]).affine[2], [0, 0, 2.5, 5])
+    hospital.db.undo(stored)
+
+
 def difference(ours, theirs):
     """The largest differences of values, relative to the largest value, and of places in mm."""
     ours, theirs = (nibabel.as_closest_canonical(image) for image in (ours, theirs))

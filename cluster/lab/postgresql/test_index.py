@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from cluster.lab.dicom.test_research import check_erasure
 from cluster.lab.harness import PROGRAMS, ROOT, DevCluster, certificate, noise_png, run, wait_for
 from cluster.lab.postgresql.server import Server
 
@@ -77,6 +78,10 @@ def test_an_erasure_leaves_no_byte_in_the_files_of_a_server(lab, shards):
     assert not (left := server.files_with(pieces)), f"{left} has erased bytes after {receipt}"
     assert server.sql(f"{others}'\\x{object_id}'") == before, "the index was fetched again"
     assert_index(cluster, stored)
+
+
+def test_an_erasure_reaches_the_schema_of_researchers(lab):
+    check_erasure(lab, Server(lab))
 
 
 def assert_outage(cluster, stored, text):

@@ -1,5 +1,6 @@
 """The cache and a site without its masters: `make check WHAT=viewing`."""
 
+import os
 import shutil
 
 import pytest
@@ -52,6 +53,31 @@ def test_the_cache_has_nothing_plain_and_follows_each_change(lab):
     sites.cluster.dev("restart", "mu-1")
     assert frame(client, slices[0]).status_code == 404
     wait_for("the removal of the old copy", lambda: not cached(sites))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to mount a small disk")
+def test_full_disks_under_cache_and_index_cost_only_time(lab):
+    sites = Sites(lab)
+    folders = [sites.cluster.folder / "state/mu-1" / name for name in ("cache", "index")]
+    for folder in folders:
+        folder.mkdir(exist_ok=True)
+        run("mount", "-t", "tmpfs", "-o", "size=1g,mode=700", "none", folder)
+        lab.callback(run, "umount", "--lazy", folder)
+    sites.cluster.dev("restart", "mu-1")
+    client = http(*sites.home)
+    early, late = series(), series()
+    ids = sites.upload(early)
+    view(client, early)
+    assert cached(sites)
+    for folder in folders:
+        run("mount", "-o", f"remount,size={max(4096, shutil.disk_usage(folder).used)}", folder)
+    ids += sites.upload(late)
+    view(client, early + late)
+    sites.cluster.command("rm", "--erase", "--wait", ids[0])
+    sites.cluster.dev("restart", "mu-1", "--wait", 10, check=False)
+    assert frame(client, early[0]).status_code == 404
+    view(client, early[1:] + late)
+    assert len(sites.python.cases()) == 2 and sites.run("query", ids[-1])[0] == 0
 
 
 def test_another_site_is_audited_and_loses_its_cache_with_the_grant(lab):

@@ -48,7 +48,7 @@ struct Problem: Error, Equatable {
       self.init(404, text, advice: "Drop the file on the page again.")
     case .notFound where error.reason == .notStored:
       self.init(
-        404, "This case is not available.", advice: "It was removed, or your site may not open it.")
+        404, "This case is not available.", advice: "It was removed, or you may not open it.")
     case .notFound: self.init(404, text)
     case .invalidArgument, .outOfRange: self.init(400, text)
     case .permissionDenied:

@@ -27,7 +27,7 @@ struct Library: Sendable {
 
   static let absent = Problem(
     404, "There is no such study, series or instance.",
-    advice: "It was removed, or your site may not open it.")
+    advice: "It was removed, or you may not open it.")
   private static let maximumSeries: UInt32 = 10_000
 
   /// The series of studies, by the UID of their study.
@@ -93,8 +93,8 @@ struct Library: Sendable {
     var all: [Instance] = []
     for series in try await series() {
       all += try await instances(of: series)
-      guard all.count <= Export.maximumFiles else {
-        throw Problem(413, "This study has more than \(Export.maximumFiles) instances.")
+      guard all.count <= ExportPlan.maximumFiles else {
+        throw Problem(413, "This study has more than \(ExportPlan.maximumFiles) instances.")
       }
     }
     guard !all.isEmpty else { throw Self.absent }

@@ -5,28 +5,29 @@ import Messages
 struct ExportRoutes {
   let context: RequestContext
 
-  func export() async throws -> HTTPResponse { try await Export(context, named: named()).response }
+  func export() async throws -> HTTPResponse {
+    Export(context: context, plan: try await ExportPlan(context, named: named())).response
+  }
 
   /// The ids in the body, if there is one.
   private func named() async throws -> [[UInt8]]? {
     guard context.request.body.sizeBytes != 0 else { return nil }
     return try await context.body(keys: ["cases"], maximumBytes: 4 << 20).ids(
-      "cases", count: 1...Int(Export.maximumFiles))
+      "cases", count: 1...Int(ExportPlan.maximumFiles))
   }
 
   /// A browser can save a stream only from a link, and a link has no field Authorization.
   func makeTicket() async throws -> HTTPResponse {
     // The page can show a problem now, but not during the download.
-    let named = try await named()
-    let export = try await Export(context, named: named)
+    let plan = try await ExportPlan(context, named: named())
     let ticket = DownloadTickets.Ticket(
       login: context.login,
       cookie: LoginRoutes(web: context.web).sessionCookie(of: context.request),
-      query: context.request.query, named: named)
+      plan: plan)
     let secret = context.web.downloads.withLock { $0.add(ticket) }
     return HTTPResponse(
       status: 201,
-      json: ["url": .string("/api/downloads/\(secret)"), "left_out": JSONValue(export.leftOut)])
+      json: ["url": .string("/api/downloads/\(secret)"), "left_out": JSONValue(plan.leftOut)])
   }
 
   static func download(_ request: HTTPRequest, at web: WebContext) async throws -> HTTPResponse {
@@ -35,12 +36,10 @@ struct ExportRoutes {
       constantTimeEqual(Array(ticket.cookie.utf8), Array(cookie.utf8)),
       web.logins.lasts(ticket.login)
     else { throw Problem(404, "This link has been used, or is too old.", advice: "Export again.") }
-    var request = request
-    request.query = ticket.query
     return try await Dispatcher.run(
       RequestContext(web: web, login: ticket.login, request: request, names: [])
     ) {
-      try await Export($0, named: ticket.named).response
+      Export(context: $0, plan: ticket.plan).response
     }
   }
 }
@@ -50,8 +49,7 @@ struct DownloadTickets {
   struct Ticket {
     let login: WebLogin
     let cookie: String
-    let query: [(name: String, value: String)]
-    let named: [[UInt8]]?
+    let plan: ExportPlan
     fileprivate let expiry = Instant.now + .seconds(60)
   }
 

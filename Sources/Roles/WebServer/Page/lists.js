@@ -41,10 +41,40 @@ function noteFields(label, note) {
   };
 }
 
-export async function askToSave({ source, frame }, label) {
-  const [file, { lists }] = [source.split("/")[1], await get("lists")];
+// Chooses one of the lists, or names a new one.
+function listPicker(lists, startsNew, onChange = () => {}) {
   const name = nameInput();
   const nameField = field("Name of the new list", name);
+  const update = () => (nameField.hidden = name.disabled = choice.value !== "");
+  const onchange = () => {
+    update();
+    return onChange();
+  };
+  const choice = h(
+    "select",
+    { onchange },
+    lists.map((list) => h("option", { value: list.id }, list.name)),
+    h("option", { value: "" }, "New list"),
+  );
+  if (startsNew) choice.value = "";
+  update();
+  let made;
+  return {
+    fields: [lists.length > 0 && field("List", choice), nameField],
+    chosen: () => choice.value,
+    entries: async () => (choice.value ? (await get(`lists/${choice.value}`)).entries : []),
+    async put(put) {
+      // A second attempt must not make a second list.
+      if (!choice.value)
+        made ??= await request("POST", "lists", { json: { name: name.value.trim() } });
+      return change(choice.value || made.id, { put });
+    },
+  };
+}
+
+export async function askToSave({ source, frame }, label) {
+  const [file, { lists }] = [source.split("/")[1], await get("lists")];
+  const picker = listPicker(lists, false, update);
   const { fields, read, write } = noteFields(label.slice(0, 60), "");
   const warning = h(
     "p.muted",
@@ -53,58 +83,32 @@ export async function askToSave({ source, frame }, label) {
   );
   // A list has each file once, so the reader must see the note that is replaced.
   async function update() {
-    const id = choice.value;
-    nameField.hidden = name.disabled = id !== "";
-    const entries = id ? (await get(`lists/${id}`)).entries : [];
-    const entry = entries.find((entry) => entry.case.file_id === file);
-    if (id !== choice.value) return;
+    const id = picker.chosen();
+    const entry = (await picker.entries()).find((entry) => entry.case.file_id === file);
+    if (id !== picker.chosen()) return;
     warning.hidden = !entry;
     if (entry) write(entry);
   }
-  const choice = h(
-    "select",
-    { onchange: update },
-    lists.map((list) => h("option", { value: list.id }, list.name)),
-    h("option", { value: "" }, "New list"),
-  );
   await update();
-  let made;
-  const parts = [lists.length > 0 && field("List", choice), nameField, warning, fields];
-  ask("Save to a list", parts, "Save", async () => {
-    // A second attempt must not make a second list.
-    if (!choice.value)
-      made ??= await request("POST", "lists", { json: { name: name.value.trim() } });
-    const put = [{ id: file, frame, ...read() }];
-    notify(`Saved to ${(await change(choice.value || made.id, { put })).name}.`);
+  ask("Save to a list", [...picker.fields, warning, fields], "Save", async () => {
+    notify(`Saved to ${(await picker.put([{ id: file, frame, ...read() }])).name}.`);
   });
 }
 
 // `resolve(signal, report)` returns the cases. Those that the list has keep their notes.
 export async function askToAdd(what, resolve) {
-  const { lists } = await get("lists");
-  const name = nameInput();
-  const nameField = field("Name of the new list", name);
-  const choice = h(
-    "select",
-    { onchange: () => (nameField.hidden = name.disabled = choice.value !== "") },
-    h("option", { value: "" }, "New list"),
-    lists.map((list) => h("option", { value: list.id }, list.name)),
-  );
-  let made;
-  const fields = [lists.length > 0 && field("List", choice), nameField];
-  ask(`Add ${what} to a list`, fields, "Add", async (signal, report) => {
-    const entries = choice.value ? (await get(`lists/${choice.value}`)).entries : [];
+  const picker = listPicker((await get("lists")).lists, true);
+  ask(`Add ${what} to a list`, picker.fields, "Add", async (signal, report) => {
+    const entries = await picker.entries();
     const known = new Set(entries.map((entry) => entry.case.id));
     const ids = (await resolve(signal, report)).map(({ id }) => id).filter((id) => !known.has(id));
     if (!ids.length) throw new Error("The list has all these cases already.");
     if (entries.length + ids.length > MAXIMUM_ENTRIES)
       throw new Error(`A list can have ${counted(MAXIMUM_ENTRIES, "case")}. Use a label instead.`);
-    if (!choice.value)
-      made ??= await request("POST", "lists", { json: { name: name.value.trim() } });
-    const list = await change(choice.value || made.id, { put: ids.map((id) => ({ id })) });
+    const list = await picker.put(ids.map((id) => ({ id })));
     offerUndo(`Added ${counted(ids.length, "case")} to ${list.name}.`, async () => {
       const rest = await change(list.id, { remove: ids });
-      if (list.id === made?.id && !rest.cases) await request("DELETE", `lists/${list.id}`);
+      if (!picker.chosen() && !rest.cases) await request("DELETE", `lists/${list.id}`);
       closeNotice();
       notify(`Undone: ${counted(ids.length, "change")}.`);
       if (location.hash.startsWith("#list")) reloadView();

@@ -19,7 +19,7 @@ STEPS = {
     for step in (
         storage.minio, queries.queries, storage.sizes, storage.singly, storage.rebuild,
         storage.earlier, storage.repair, large.large, precision.precision, hospital.hospital,
-        hospital.journal, kills.kills, storage.master, storage.idle)
+        hospital.library, hospital.journal, kills.kills, storage.master, storage.idle)
 }
 
 

@@ -4,15 +4,16 @@ import contextlib
 import shutil
 import sqlite3
 import statistics
-import time
 
 from cluster.lab.bench import machine
 from cluster.lab.bench.series import slices
 from cluster.lab.bench.series.storage import ask, rebuild_master, state_bytes
 from cluster.lab.eval.paper.calls import connect
-from cluster.lab.harness import wait_for
+from cluster.lab.harness import Failure, timed, wait_for
 
 SLICES = 250
+# A list reads one file of each series. Short series are filled much sooner.
+LISTED_SLICES = 3
 QUERIES = 9
 # The hospital has stored its series in ten years.
 DAYS = 3650
@@ -20,33 +21,27 @@ DAYS = 3650
 LONG_SECONDS = 7200
 
 
-def _seconds(work):
-    began = time.monotonic()
-    work()
-    return time.monotonic() - began
-
-
 def _ranking_ms(connection, picture, **options):
     """Stops at the summary, because slaves do not have the results."""
     call = connection.open("sfmedir.v1.ImageUser/QueryImages", 120)
     call.send(call.method.request(count=10, file_bytes=len(picture), **options))
     call.send_bulk(picture, end=True)
-    milliseconds = 1000 * _seconds(lambda: connection.receive_message(call))
+    milliseconds = 1000 * timed(connection.receive_message, call)[0]
     while connection.receive(call):
         pass
     return milliseconds
 
 
-def _start(run, cluster, key, text):
+def _start(run, cluster, key, text, files=SLICES):
     def is_complete():
         counts = [line.get("indexed_images") for line in cluster.command("status", check=False)]
-        return SLICES * run.options.hospital in counts
+        return files * run.options.hospital in counts
 
     def start():
         cluster.up()
         wait_for("a complete index", is_complete, pause=5, seconds=LONG_SECONDS)
 
-    run.report(key, f"seconds until the user has all series, {text}", _seconds(start))
+    run.report(key, f"seconds until the user has all series, {text}", timed(start)[0])
 
 
 def _written_since(cluster, sequence):
@@ -89,12 +84,12 @@ def _day(run, cluster, sources):
 
 
 @contextlib.contextmanager
-def _filled(run):
+def _filled(run, files=SLICES, web=False):
     """Yields a stopped cluster with all series, and the files of the real one."""
     sources = slices.real(run.options.series)
     # A nearly empty slice at the end would go into a second object.
-    paths = slices.write(sources[len(sources) // 2 :][:1], run.scratch / "series", SLICES)
-    with run.cluster("--masters", 1, "--slaves", 3, "--no-repair") as cluster:
+    paths = slices.write(sources[len(sources) // 2 :][:1], run.scratch / "series", files)
+    with run.cluster("--masters", 1, "--slaves", 3, "--no-repair", web=web) as cluster:
         cluster.command("upload", *paths)
         cluster.sfmedir(
             "bench", "fill", "--dir", cluster.folder, "--series", run.options.hospital,
@@ -128,6 +123,40 @@ def hospital(run):
         for node, name in (("mcs-1", "master"), ("mu-1", "user")):
             mib = machine.resident_kib(cluster.pid(node)) / 1024
             run.report(f"{name}_mib", f"MiB of the {name}", mib)
+
+
+def _library_page(client, **query):
+    """Returns the milliseconds and the cases of a request like that of the page."""
+    query = {"searchable": True, "limit": 60, "counts": False} | query
+    seconds, answer = timed(client.get, "cases", params=query)
+    if not answer.is_success or not answer.json()["cases"]:
+        raise Failure(f"the library has no case for {query}: {answer.text}")
+    return 1000 * seconds, answer.json()["cases"]
+
+
+def _time_library(run, cluster):
+    with contextlib.closing(cluster.session()) as client:
+        first_ms, _ = _library_page(client)
+        run.report("cold_page_ms", "ms for the first request after the start", first_ms)
+        cases = _library_page(client, limit=500)[1][100::16]
+        names = [case["patient_name"].replace("^", " ") for case in cases]
+        for key, text, goal, queries in [
+            ("page", "the library's first page", 100, [{} for _ in names]),
+            ("name", "a whole name", 100, [{"find": name} for name in names]),
+            ("beginning", "five letters of a name", 100, [{"find": name[:5]} for name in names]),
+            ("initials", "two letters", 100, [{"find": name[:2]} for name in names]),
+            ("counts", "the counts of the filters", None, [{"counts": True, "limit": 1}] * 5),
+        ]:
+            times = [_library_page(client, **query)[0] for query in queries]
+            run.report(f"{key}_ms", f"ms for {text}", statistics.median(times), goal,
+                       f"{min(times):.0f} to {max(times):.0f}")
+
+
+def library(run):
+    with _filled(run, LISTED_SLICES, web=True) as (cluster, _):
+        shutil.rmtree(cluster.folder / "state/mu-1/index", ignore_errors=True)
+        _start(run, cluster, "library_listing_seconds", "from the master", LISTED_SLICES)
+        _time_library(run, cluster)
 
 
 def journal(run):
