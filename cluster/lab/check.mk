@@ -58,7 +58,7 @@ pool: ## run all tests and their daemons with one thread in Swift's pool
 harness: python ## test the waits, deadlines and exit codes of the suite itself
 	@$(PYTEST) cluster/lab/harness
 
-DICOM_PACKAGES = dcmtk orthanc orthanc-dicomweb
+DICOM_PACKAGES = dcmtk nginx orthanc orthanc-dicomweb
 pacs: python ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS=short
 	@cluster/install-dependencies.sh $(DICOM_PACKAGES)
 	@$(PROGRAMS)
@@ -99,7 +99,7 @@ postgresql: python ## test the index in real PostgreSQL servers; STEPS=short ARG
 	$(if $(STEPS),,swift build --build-tests $(BUILD_OPTIONS))
 	@PATH="$(CURDIR)/.build-servers/postgresql/bin:$$PATH" $(PYTEST) cluster/lab/postgresql
 
-PAGE_PACKAGES = chromium dcmtk glewlwyd fonts-liberation
+PAGE_PACKAGES = chromium dcmtk glewlwyd fonts-liberation nginx
 page: python ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENTS=--help
 	@cluster/install-dependencies.sh $(PAGE_PACKAGES)
 	@$(PROGRAMS)

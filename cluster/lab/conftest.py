@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster.chaos import isolation
-from cluster.lab.harness import COMMAND_SECONDS, ROOT, Lab
+from cluster.lab.harness import COMMAND_SECONDS, ROOT, Lab, certificate
 
 # In these folders a fetch must prove that the slaves have the file.
 WITHOUT_CACHE = ("alerts", "archive", "buckets", "restore")
@@ -40,6 +40,7 @@ def pytest_addoption(parser):
     add("--calls", type=int, default=150, help="restore: the steps of each workload")
     add("--packages", type=existing, help="machines, ec2: the folder with the Debian packages")
     add("--six-machines", action="store_true", help="machines: several nodes share a machine")
+    add("--nginx", action="store_true", help="dicom, page: put nginx with TLS in front")
     add("--keep", action="store_true", help="keep the folders of tests that pass, too")
 
 
@@ -81,7 +82,8 @@ def open_lab(request):
     root.chmod(0o711)
     failures = request.session.testsfailed
     first_test = request.session.items[0] if request.scope == "session" else request.node
-    with Lab(root, caches=first_test.path.parent.name not in WITHOUT_CACHE) as opened:
+    tls = request.config.option.nginx and request.getfixturevalue("trusted_tls")
+    with Lab(root, first_test.path.parent.name not in WITHOUT_CACHE, tls) as opened:
         yield opened
         has_failed = request.session.testsfailed > failures
         if has_failed:
@@ -102,6 +104,20 @@ def options(pytestconfig):
     """The options of `pytest_addoption`."""
     pytestconfig.option.out.mkdir(parents=True, exist_ok=True)
     return pytestconfig.option
+
+
+@pytest.fixture(scope="session")
+def trusted_tls(tmp_path_factory):
+    """A key and its certificate, which all clients in Python trust besides the usual ones."""
+    key, public = certificate(tmp_path_factory.mktemp("tls"))
+    bundle = public.with_name("bundle.crt")
+    bundle.write_text(Path("/etc/ssl/certs/ca-certificates.crt").read_text() + public.read_text())
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("certifi.where", lambda: str(bundle))
+        patch.setattr("requests.adapters.DEFAULT_CA_BUNDLE_PATH", str(bundle))
+        for name in ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"):
+            patch.setenv(name, str(bundle))
+        yield key, public
 
 
 @pytest.fixture(scope="session")
@@ -143,4 +159,5 @@ def chromium():
 
     with sync_playwright() as playwright:
         yield lambda *arguments: playwright.chromium.launch(
-            executable_path=shutil.which("chromium"), args=["--no-proxy-server", *arguments])
+            executable_path=shutil.which("chromium"),
+            args=["--no-proxy-server", "--ignore-certificate-errors", *arguments])

@@ -326,6 +326,22 @@ tests:
           - exp_labels: { node: scs-1, severity: warning, runbook: bucket-backlog }
             exp_annotations: { summary: "scs-1 does not keep up with the uploads to its bucket." }
 
+  - name: objects wait at one gateway, a commitment at another, and a third is only busy
+    interval: 1m
+    input_series:
+      - { series: 'sfmedir_gateway_backlog_seconds{node="gateway-1"}', values: "1+60x20" }
+      - { series: 'sfmedir_gateway_commitment_seconds{node="gateway-2"}', values: "1+60x20" }
+      - { series: 'sfmedir_gateway_backlog_seconds{node="gateway-3"}', values: "30x20" }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: SfmedirGatewayBacklog }
+      - eval_time: 16m
+        alertname: SfmedirGatewayBacklog
+        exp_alerts:
+          - exp_labels: { node: gateway-1, severity: warning, runbook: gateway-backlog }
+            exp_annotations: { summary: "Objects or requests for commitment wait at gateway-1." }
+          - exp_labels: { node: gateway-2, severity: warning, runbook: gateway-backlog }
+            exp_annotations: { summary: "Objects or requests for commitment wait at gateway-2." }
+
   - name: a job keeps failing, and another one recovers
     interval: 1m
     input_series:

@@ -174,6 +174,12 @@ groups:
         labels: { severity: warning, runbook: bucket-backlog }
         annotations:
           summary: "{{ $labels.node }} does not keep up with the uploads to its bucket."
+      - alert: SfmedirGatewayBacklog
+        expr: sfmedir_gateway_backlog_seconds > 600 or sfmedir_gateway_commitment_seconds > 600
+        for: 5m
+        labels: { severity: warning, runbook: gateway-backlog }
+        annotations:
+          summary: "Objects or requests for commitment wait at {{ $labels.node }}."
       - alert: SfmedirCertificateExpires
         # Nodes renew a certificate of 7 days when 2.3 to 2.1 days are left.
         expr: sfmedir_certificate_expires_timestamp_seconds - time() < 2 * 86400

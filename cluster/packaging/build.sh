@@ -101,6 +101,7 @@ install_files() {
   install_program sfmedir 1
   install -D -m 644 "$repository/cluster/config/cli.toml" "$documents/examples/cli.toml"
   install -D -m 644 "$repository/cluster/config/rsyslog.conf" "$documents/examples/rsyslog.conf"
+  install -m 644 "$repository/cluster/config/nginx.conf" "$documents/examples/nginx.conf"
   install -D -m 644 "$repository/docs/command-line.md" "$documents/command-line.md"
   install -D -m 644 "$repository/docs/officers.md" "$documents/officers.md"
   cp -r "$repository/cluster/runbooks" "$documents/runbooks"

@@ -10,6 +10,8 @@ from typing import Any, TypeVar
 import httpx
 
 PATIENCE_SECONDS = 60
+# docs/design/web.md#trying-again
+BUSY = (408, 429, 500, 502, 503, 504)
 _Value = TypeVar("_Value")
 
 
@@ -19,10 +21,8 @@ class Error(Exception):
     def __init__(self, detail: str, status: int = 0, advice: str = "", reason: str = "", **_: Any):
         super().__init__(f"{detail} {advice}".strip())
         self.status, self.reason = status, reason
-
-    @property
-    def is_temporary(self) -> bool:
-        return self.status in (0, 429, 503) and self.reason != "MastersUnreachable"
+        self.is_temporary = status == 0
+        self.retry_after = 0
 
 
 class Connection:
@@ -57,9 +57,9 @@ class Connection:
             except Error as problem:
                 error = problem
             deadline = deadline or time.monotonic() + seconds
-            if not error.is_temporary or time.monotonic() >= deadline:
+            if not error.is_temporary or time.monotonic() + error.retry_after >= deadline:
                 raise error
-            time.sleep(pause)
+            time.sleep(max(pause, error.retry_after))
             pause = min(2 * pause, 4)
 
 
@@ -70,6 +70,9 @@ def checked(response: httpx.Response) -> httpx.Response:
                           f"cases, as they were at {as_of}.", RuntimeWarning, stacklevel=2)
         return response
     response.read()
-    if response.headers.get("Content-Type") == "application/problem+json":
-        raise Error(**response.json())
-    raise Error(f"The server answers {response.status_code}.", response.status_code)
+    status, pause = response.status_code, response.headers.get("Retry-After", "")
+    is_ours = response.headers.get("Content-Type") == "application/problem+json"
+    error = Error(**response.json()) if is_ours else Error(f"The server answers {status}.", status)
+    error.is_temporary = status in BUSY and bool(pause or not is_ours)
+    error.retry_after = int(pause) if pause.isdecimal() else 0
+    raise error

@@ -8,8 +8,7 @@ struct HubFile: Sendable {
   private(set) var bytes: [UInt8] = []
   /// The SHA-256 that the hub states for a large file, in its redirect to the file's server.
   private(set) var statedDigest: String?
-
-  private static let attempts = 3
+  private var retryAfter: String?
 
   /// Downloads a file, and continues a transfer that breaks off.
   static func download(_ url: String, maximumBytes: Int, progress: ProgressReporter?) async throws
@@ -20,15 +19,17 @@ struct HubFile: Sendable {
     return try await withTaskCancellationHandler {
       try await blocking {
         var file = HubFile()
-        for attempt in 1...attempts {
+        var attempts = client.attempts(patience: .seconds(120))
+        while true {
           do throws(HTTPClient.Failure) {
             try file.receiveRest(of: url, with: client, maximumBytes, progress)
-            break
+            guard attempts.goOn(after: file.status, retryAfter: file.retryAfter) else {
+              return file
+            }
           } catch {
-            guard error.isTransient, attempt < attempts else { throw error }
+            guard attempts.goOn(after: error) else { throw error }
           }
         }
-        return file
       }
     } onCancel: {
       client.interrupt()
@@ -51,7 +52,7 @@ struct HubFile: Sendable {
     request.fields = ["User-Agent: sfmedir/\(Build.version)"]
     if isFound { request.fields.append("Range: bytes=\(bytes.count)-") }
     var isFirstPiece = true
-    status = try client.send(request) { response, piece in
+    (status, retryAfter) = try client.send(request) { response, piece in
       if exchange(&isFirstPiece, with: false) {
         status = response.status
         // A server that ignores the range sends the whole file.
@@ -69,7 +70,7 @@ struct HubFile: Sendable {
       }
       return bytes.count <= maximumBytes
     } finish: {
-      $0.status
+      ($0.status, $0["Retry-After"])
     }
   }
 }

@@ -97,6 +97,7 @@ enum AuditPolicy {
     WebServerMethods.webStatus.name: ("listed logins", .security),
     // Events of the gateway.
     "received objects": ("received objects", .received),
+    "sent objects": ("sent objects", .sent),
     "sent similar cases": ("sent similar cases", .sent),
     "reported commitment": ("reported commitment", .query),
     SlaveCloudMethods.deleteShadows.name: ("deleted shadows", .security),

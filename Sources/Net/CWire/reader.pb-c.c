@@ -43,7 +43,7 @@ void   sfmedir__v1__unpack_event__init
   static const Sfmedir__V1__UnpackEvent init_value = SFMEDIR__V1__UNPACK_EVENT__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[12] =
 {
   {
     "choice",
@@ -177,6 +177,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "keeps_ybr",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, keeps_ybr),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
@@ -186,6 +198,7 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   8,   /* field[8] = encodes_as_shown */
   1,   /* field[1] = frames */
   7,   /* field[7] = is_excerpt */
+  11,   /* field[11] = keeps_ybr */
   3,   /* field[3] = preview_side */
   9,   /* field[9] = unpack */
   2,   /* field[2] = with_model */
@@ -194,7 +207,7 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -204,7 +217,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  11,
+  12,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
   1,  sfmedir__v1__reader_request__number_ranges,

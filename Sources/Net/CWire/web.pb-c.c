@@ -406,7 +406,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__admit_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__admit_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[12] =
 {
   {
     "kind",
@@ -540,6 +540,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "parent",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WebLogin, parent),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
   5,   /* field[5] = created_at */
@@ -549,6 +561,7 @@ static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
   8,   /* field[8] = key_digest */
   0,   /* field[0] = kind */
   4,   /* field[4] = name */
+  11,   /* field[11] = parent */
   2,   /* field[2] = person */
   9,   /* field[9] = purpose */
   3,   /* field[3] = title */
@@ -557,7 +570,7 @@ static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__web_login__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
 {
@@ -567,7 +580,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
   "Sfmedir__V1__WebLogin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WebLogin),
-  11,
+  12,
   sfmedir__v1__web_login__field_descriptors,
   sfmedir__v1__web_login__field_indices_by_name,
   1,  sfmedir__v1__web_login__number_ranges,

@@ -62,8 +62,8 @@ final class HTTPEngine: @unchecked Sendable {
           table.closes(socket)
         }
       },
-      { context, connection, path, method, _, piece, pieceBytes, slot in
-        guard let path, let method, let pieceBytes, let slot else { return .NO }
+      { context, connection, path, method, version, piece, pieceBytes, slot in
+        guard let path, let method, let version, let pieceBytes, let slot else { return .NO }
         guard slot.pointee != nil else {
           let requestLine = HTTPRequest(
             method: String(cString: method), path: String(cString: path))
@@ -71,7 +71,13 @@ final class HTTPEngine: @unchecked Sendable {
         }
         let exchange: HTTPExchange = object(at: slot.pointee)
         guard pieceBytes.pointee > 0 else {
-          return queue(exchange.response(), exchange, connection)
+          let response = exchange.response()
+          if case .stream(nil, _) = response?.body, String(cString: version) == "HTTP/1.0",
+            String(cString: method) != "HEAD"
+          {
+            exchange.setResetsIfBroken(true)
+          }
+          return queue(response, exchange, connection)
         }
         defer { pieceBytes.pointee = 0 }
         return exchange.receive(.init(start: piece, count: pieceBytes.pointee)) ? .YES : .NO

@@ -14,6 +14,8 @@ final class HTTPExchange: Sendable {
     var writer: CheckedContinuation<Void, any Error>?
     var isResponseComplete = false
     var isBroken = false
+    /// Invariant: the socket is open while this is set.
+    var resetsIfBroken = false
     var task: Task<Void, Never>?
   }
 
@@ -75,6 +77,11 @@ final class HTTPExchange: Sendable {
   func end() {
     let task = state.withLockSignalling { state in
       (state.isBroken, state.unsent) = (true, [])
+      if exchange(&state.resetsIfBroken, with: false) {
+        // This address resets the connection at once. libmicrohttpd would end it in order.
+        var none = sockaddr()
+        _ = connect(socket, &none, socklen_t(MemoryLayout<sockaddr>.size))
+      }
       state.reader.take()?.resume(throwing: HTTPError.brokenOff)
       state.writer.take()?.resume(throwing: HTTPError.brokenOff)
       return state.task.take()
@@ -109,16 +116,27 @@ final class HTTPExchange: Sendable {
     return wait { $0.response }
   }
 
+  /// HTTP/1.0 ends a stream of unknown length by closing. A broken one must therefore end with a
+  /// reset, also if this process is killed.
+  func setResetsIfBroken(_ resets: Bool) {
+    guard state.withLock({ exchange(&$0.resetsIfBroken, with: resets) }) != resets else { return }
+    var option = linger(l_onoff: resets ? 1 : 0, l_linger: 0)
+    setsockopt(socket, SOL_SOCKET, SO_LINGER, &option, socklen_t(MemoryLayout<linger>.size))
+  }
+
   /// Waits for the next bytes of a streamed answer.
   func send(into buffer: UnsafeMutableRawBufferPointer) -> Output {
-    wait { state -> Output? in
+    let output = wait { state -> Output? in
       if state.unsent.isEmpty { return state.isResponseComplete ? .end : nil }
       let piece = state.unsent.prefix(buffer.count)
       piece.withUnsafeBytes { buffer.copyMemory(from: $0) }
       state.unsent = state.unsent.dropFirst(piece.count)
       if state.unsent.isEmpty { state.writer.take()?.resume() }
       return .bytes(count: piece.count)
-    } ?? .broken
+    }
+    if output == nil { end() }
+    if case .end = output { setResetsIfBroken(false) }
+    return output ?? .broken
   }
 
   /// Nil if the exchange is broken, or if the client is gone.

@@ -54,7 +54,7 @@ public final class HTTPClient: Sendable {
   public struct Failure: Error, CustomStringConvertible {
     public let description: String
     /// Whether a connection broke, so that another attempt may succeed at once.
-    public let isTransient: Bool
+    let isTransient: Bool
   }
 
   private final class Handle: @unchecked Sendable {
@@ -72,19 +72,32 @@ public final class HTTPClient: Sendable {
   /// Makes the requests fail that are running now, within a second.
   public func interrupt() { interruptions.withLock { $0 += 1 } }
 
-  /// Returns a response whose body has at most this size.
+  /// Returns a response whose body has at most this size. Tries again as ``Attempts`` says.
   public func fetch(_ request: Request, maximumBytes: Int) throws(Failure) -> (
     status: Int, body: [UInt8]
   ) {
-    var body: [UInt8] = []
-    let status = try send(request) { _, piece in
-      guard body.count + piece.count <= maximumBytes else { return false }
-      body += piece
-      return true
-    } finish: {
-      $0.status
+    var attempts = attempts(patience: .seconds(request.timeoutSeconds) / 2)
+    while true {
+      do throws(Failure) {
+        var body: [UInt8] = []
+        let (status, retryAfter) = try send(request) { _, piece in
+          guard body.count + piece.count <= maximumBytes else { return false }
+          body += piece
+          return true
+        } finish: {
+          ($0.status, $0["Retry-After"])
+        }
+        guard attempts.goOn(after: status, retryAfter: retryAfter) else { return (status, body) }
+      } catch {
+        guard attempts.goOn(after: error) else { throw error }
+      }
     }
-    return (status, body)
+  }
+
+  /// For a caller of ``send(_:receive:finish:)``, which sends only once.
+  public func attempts(patience: Duration) -> Attempts {
+    let before = interruptions.withLock { $0 }
+    return Attempts(patience: patience) { self.interruptions.withLock { $0 } != before }
   }
 
   /// - Parameters:

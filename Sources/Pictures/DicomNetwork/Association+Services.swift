@@ -43,7 +43,7 @@ extension Association {
     try await submit(.sendData(bytes, isLast: isLast))
   }
 
-  private static let disorder = AssociationError.violation("an unexpected message")
+  package static let disorder = AssociationError.violation("an unexpected message")
 }
 
 // MARK: the accepting side
@@ -54,9 +54,15 @@ extension Association {
     return request
   }
 
-  /// - Parameter select: returns one of the transfer syntaxes of a class, or nil to refuse it.
-  package func accept(_ select: @escaping @Sendable (String, [String]) -> String?) async throws {
-    try await submit(.accept(select))
+  /// - Parameters:
+  ///   - providers: the classes for which the requester may act as the provider.
+  ///   - options: the answers to its extended negotiation.
+  ///   - select: returns one of the transfer syntaxes of a class, or nil to refuse it.
+  package func accept(
+    providers: [String] = [], options: [String: [UInt8]] = [:],
+    _ select: @escaping @Sendable (String, [String]) -> String?
+  ) async throws {
+    try await submit(.accept(select, providers: providers, options: options))
   }
 
   package func reject(_ reason: Rejection) async { try? await submit(.reject(reason)) }

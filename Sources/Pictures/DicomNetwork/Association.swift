@@ -69,6 +69,17 @@ package final class Association: TransportOwner, @unchecked Sendable {
     }
   }
 
+  /// Whether a message has begun to arrive, or the association has ended.
+  package var hasInput: Bool {
+    get async {
+      await withCheckedContinuation { continuation in
+        loop.execute { [self] in
+          continuation.resume(returning: link != .open || !machine.isBetweenMessages)
+        }
+      }
+    }
+  }
+
   func next(within limit: Duration? = nil, releasesIfIdle: Bool = false) async throws
     -> UpperLayer.Indication?
   {

@@ -4,6 +4,7 @@ import Dicom
 package struct Command: Sendable, Equatable {
   package enum Operation: Int, Sendable {
     case store = 0x01
+    case get = 0x10
     case find = 0x20
     case move = 0x21
     case echo = 0x30
@@ -25,20 +26,30 @@ package struct Command: Sendable, Equatable {
   package var hasData: Bool { fields.integer(.dataSetType) ?? Self.noData != Self.noData }
 
   /// Nil unless this is a response to the request.
-  func status(answering request: Command) -> Status? {
+  package func status(answering request: Command) -> Status? {
     guard fields.integer(.commandField) == request.responseField,
       fields.integer(.answeredID) == request.fields.integer(.messageID)
     else { return nil }
     return fields.integer(.status).map(Status.init)
   }
 
+  package var id: Int { fields.integer(.messageID) ?? 0 }
+
+  package func cancels(_ request: Command) -> Bool {
+    operation == .cancel && fields.integer(.answeredID) == request.id
+  }
+
   private var responseField: Int { (fields.integer(.commandField) ?? 0) | Self.responseBit }
 
-  package func response(_ status: Status) -> Command {
+  package func response(_ status: Status, hasData: Bool = false, comment: String = "") -> Command {
     var answer = DataSet([.affectedClass: syntax.classUID])
     answer.set(.commandField, responseField)
-    answer.set(.answeredID, fields.integer(.messageID) ?? 0)
-    answer.set(.dataSetType, Self.noData)
+    answer.set(.answeredID, id)
+    answer.set(.dataSetType, hasData ? 0 : Self.noData)
+    if !comment.isEmpty {
+      let plain = comment.utf8.filter { (0x20..<0x7F).contains($0) && $0 != 0x5C }
+      answer.set(.errorComment, String(decoding: plain.prefix(64), as: UTF8.self))
+    }
     answer.set(.status, status.code)
     if let instance = fields.string(.affectedInstance) ?? fields.string(.requestedInstance) {
       answer.set(.affectedInstance, instance)
@@ -72,16 +83,21 @@ package struct Status: Sendable, Equatable, CustomStringConvertible {
   package static let invalidArgument = Status(code: 0x0115)
   package static let invalidInstance = Status(code: 0x0117)
   package static let otherClass = Status(code: 0x0119)
+  package static let notAuthorized = Status(code: 0x0124)
   package static let unknownOperation = Status(code: 0x0211)
   package static let resourceLimitation = Status(code: 0x0213)
   package static let outOfResources = Status(code: 0xA700)
+  package static let cannotCount = Status(code: 0xA701)
+  package static let cannotSend = Status(code: 0xA702)
   package static let unknownDestination = Status(code: 0xA801)
   package static let otherDataSet = Status(code: 0xA900)
+  package static let incomplete = Status(code: 0xB000)
   package static let cannotUnderstand = Status(code: 0xC000)
+  package static let cancelled = Status(code: 0xFE00)
   package static let pending = Status(code: 0xFF00)
 
   var isPending: Bool { code & ~1 == Self.pending.code }
-  var isWarning: Bool { code >> 12 == 0xB }
+  package var isWarning: Bool { code >> 12 == 0xB || [0x0001, 0x0107, 0x0116].contains(code) }
 
   package var description: String {
     String(("000" + String(code, radix: 16, uppercase: true)).suffix(4))
@@ -97,10 +113,14 @@ extension DicomTag {
   static let priority = DicomTag(0, 0x0700, .us)
   static let dataSetType = DicomTag(0, 0x0800, .us)
   static let status = DicomTag(0, 0x0900, .us)
+  static let errorComment = DicomTag(0, 0x0902, .lo)
   package static let affectedInstance = DicomTag(0, 0x1000, .ui)
   static let requestedInstance = DicomTag(0, 0x1001, .ui)
   package static let eventType = DicomTag(0, 0x1002, .us)
+  package static let remainingOperations = DicomTag(0, 0x1020, .us)
   package static let completedOperations = DicomTag(0, 0x1021, .us)
+  package static let failedOperations = DicomTag(0, 0x1022, .us)
+  package static let warningOperations = DicomTag(0, 0x1023, .us)
   package static let moveOriginator = DicomTag(0, 0x1030, .ae)
   package static let moveOriginatorID = DicomTag(0, 0x1031, .us)
 }

@@ -7,8 +7,14 @@ package struct Negotiation: Sendable, Equatable {
   var contexts: [PresentationContext]
   /// The largest PDU that the sender of this message takes; 0: any.
   var maximumBytes = PDU.announcedBytes
-  /// The classes for which the requester acts as the provider. Only written, never read.
-  var providedClasses: [String] = []
+  /// The classes for which the requester acts as the provider.
+  package internal(set) var providedClasses: [String] = []
+  /// Those of them for which it also acts as the user.
+  var usedClasses: Set<String> = []
+  /// The extended negotiation of each class (PS3.7, section D.3.3.5).
+  package internal(set) var options: [String: [UInt8]] = [:]
+
+  package var proposedClasses: [String] { contexts.map(\.classUID) }
 
   /// Whether the text is an AE title: 1 to 16 printable characters without a backslash.
   package static func isTitle(_ text: String) -> Bool {
@@ -32,7 +38,7 @@ extension Negotiation {
 }
 
 /// A SOP class with one transfer syntax.
-package struct Syntax: Sendable, Equatable {
+package struct Syntax: Sendable, Hashable {
   package let classUID: String
   package let transferSyntax: String
 

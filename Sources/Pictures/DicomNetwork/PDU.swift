@@ -94,6 +94,7 @@ private enum Item: UInt8 {
   case implementation = 0x52
   case role = 0x54
   case version = 0x55
+  case options = 0x56
 
   func with(_ value: some Sequence<UInt8>) -> [UInt8] {
     [rawValue, 0] + counted(Array(value), width: 2)
@@ -151,13 +152,30 @@ extension Negotiation {
         contexts.append(context)
       case .user:
         while var inner = try item.value.item() {
-          if inner.type == .maximumLength { maximumBytes = try inner.value.number(4) }
+          try read(inner.type, &inner.value)
         }
       default: break
       }
     }
     guard maximumBytes == 0 || maximumBytes >= 64 else {
       throw .violation("a maximum PDU length of \(maximumBytes) bytes")
+    }
+  }
+
+  private mutating func read(_ type: Item, _ value: inout FieldReader) throws(AssociationError) {
+    if type == .maximumLength { maximumBytes = try value.number(4) }
+    // The acceptance repeats these items, and must fit its field of 64 KiB.
+    guard type == .role || type == .options, providedClasses.count + options.count < 256 else {
+      return
+    }
+    let length = try value.number(2)
+    let uid = FieldReader(rest: try value.take(length)).text
+    guard DicomUID.isValid(uid) else { return }
+    if type == .options {
+      options[uid] = Array(value.rest.prefix(16))
+    } else if case let roles = try value.number(2), roles & 1 == 1 {
+      providedClasses.append(uid)
+      if roles > 0xFF { usedClasses.insert(uid) }
     }
   }
 
@@ -193,9 +211,13 @@ extension Negotiation {
     var user = Item.maximumLength.with(maximum)
     user += Item.implementation.with(DicomUID.implementation.utf8)
     for uid in providedClasses {
-      user += Item.role.with(counted(Array(uid.utf8), width: 2) + [0, 1])
+      user += Item.role.with(
+        counted(Array(uid.utf8), width: 2) + [usedClasses.contains(uid) ? 1 : 0, 1])
     }
     user += Item.version.with(DicomUID.implementationVersion.utf8)
+    for (uid, flags) in options.sorted(by: { $0.key < $1.key }) {
+      user += Item.options.with(counted(Array(uid.utf8), width: 2) + flags)
+    }
     return bytes + Item.user.with(user)
   }
 }

@@ -10,7 +10,9 @@ struct UpperLayer {
     case next
     case request(Negotiation)
     /// The function selects a transfer syntax for a class, or refuses the class.
-    case accept(@Sendable (String, [String]) -> String?)
+    case accept(
+      @Sendable (String, [String]) -> String?, providers: [String] = [],
+      options: [String: [UInt8]] = [:])
     case reject(Rejection)
     case send(Command)
     case sendData([UInt8], isLast: Bool)
@@ -74,8 +76,11 @@ struct UpperLayer {
     case (.idle, .request(let request)):
       state = .requesting(request)
       return [.write(.request(request))]
-    case (.deciding(let request), .accept(let select)):
-      let answer = Self.answer(request, select)
+    case (.deciding(let request), .accept(let select, let providers, let options)):
+      var answer = Self.answer(request, select)
+      answer.providedClasses = providers
+      answer.usedClasses = request.usedClasses
+      answer.options = options
       state = .established(Messages(request, answer, peerMaximum: request.maximumBytes))
       return [.write(.accept(answer))]
     case (.deciding, .reject(let reason)): return close(.rejected(reason), after: .reject(reason))

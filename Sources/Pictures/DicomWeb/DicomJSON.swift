@@ -19,7 +19,11 @@ public struct DicomJSON {
     var (steps, set) = (path.split(separator: ".")[...], set)
     while let number = steps.popFirst().flatMap({ UInt32($0, radix: 16) }) {
       let tag = DicomTag(number: number, .un)
-      guard let step = steps.popFirst() else { return set.bytes(tag) }
+      guard let step = steps.popFirst() else {
+        // An icon may be compressed.
+        if case .fragments(let all) = set[tag] { return ArraySlice(all.dropFirst().joined()) }
+        return set.bytes(tag)
+      }
       guard let index = Int(step), set.items(tag).indices.contains(index) else { return nil }
       set = set.items(tag)[index]
     }
@@ -115,7 +119,7 @@ public struct DicomJSON {
 }
 
 extension ValueRepresentation {
-  fileprivate var name: String {
+  var name: String {
     withUnsafeBytes(of: rawValue.bigEndian) { String(decoding: $0, as: UTF8.self) }
   }
 }

@@ -65,3 +65,18 @@ public struct Frames: Sendable {
     return set.file()
   }
 }
+
+extension DataSet {
+  /// Makes the attributes true for decompressed frames. They stay true for what a client's own
+  /// decoder returns, because a code stream states its subsampling and its colour transform itself.
+  public mutating func describeFrames(storedIn syntax: String) {
+    guard FrameCodec(syntax) != nil else { return }
+    if integer(.planarConfiguration) == 1 { set(.planarConfiguration, 0) }
+    if let bits = integer(.bitsStored), bits > 0, integer(.highBit) != nil {
+      set(.highBit, bits - 1)
+    }
+    if let colours = string(.photometricInterpretation)?.uppercased(), colours.hasPrefix("YBR") {
+      set(.photometricInterpretation, colours.hasPrefix("YBR_FULL") ? "YBR_FULL" : "RGB")
+    }
+  }
+}

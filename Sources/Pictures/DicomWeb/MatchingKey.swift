@@ -1,66 +1,131 @@
 import Dicom
 
-/// A condition on one attribute (PS3.4, section C.2.2.2). Text is compared without regard to case,
-/// except for ids and UIDs.
+/// A key that cannot be matched. The description has no value of the request.
+public struct InvalidKey: Error, Equatable, CustomStringConvertible {
+  public let description: String
+
+  public init(_ tag: DicomTag, _ rule: String) { description = "\(tag) \(rule)" }
+}
+
+/// A condition on one attribute (PS3.4, section C.2.2.2). Only the names of people are compared
+/// without regard to case.
 public struct MatchingKey: Sendable {
   /// The attribute, after the sequences that contain it.
-  public let path: [DicomTag]
+  public private(set) var path: [DicomTag]
   /// Alternatives. Empty: every value matches.
-  public let values: [String]
-  /// For dates and times.
-  public let range: ClosedRange<String>?
+  public private(set) var values: [String]
+  /// The digits at both ends of a range of dates or times. An open end is empty.
+  public private(set) var ends: (first: String, last: String)?
+  /// The attribute whose digits follow those of this date.
+  private var time: DicomTag?
 
   public var tag: DicomTag { path[path.count - 1] }
+  public private(set) var hasWildcard = false
+  /// Whether the range can have a value.
+  var isOrdered: Bool { ends.map { $0.first <= $0.last + "~" } ?? true }
 
-  /// Nil if a date or a time is not valid.
-  public init?(_ path: [DicomTag], _ texts: [String]) {
+  private static let numeric: [ValueRepresentation] = [.is, .ds, .us, .ss, .ul, .sl]
+  /// In these, a backslash is a letter.
+  private static let unsplit: [ValueRepresentation] = [.lt, .st, .ut, .ur]
+
+  public init(_ path: [DicomTag], _ texts: [String]) throws(InvalidKey) {
     self.path = path
     let vr = path[path.count - 1].vr
-    let lists = texts.flatMap { text in
-      text.split { $0 == "\\" || $0 == "," && [.ui, .cs].contains(vr) }.map(String.init)
+    let isList = [.ui, .cs].contains(vr)
+    let all = texts.flatMap { Self.values(in: isList ? $0.replacing(",", with: "\\") : $0, vr) }
+    values = all.contains { $0.allSatisfy { $0 == "*" } } ? [] : all
+    guard let value = values.first else { return }
+    hasWildcard = values.contains { $0.contains { $0 == "*" || $0 == "?" } }
+    // Its number means nothing without its creator.
+    guard path.allSatisfy({ $0.group % 2 == 0 }) else { throw InvalidKey(tag, "is private") }
+    guard isList || values.count == 1 else { throw InvalidKey(tag, "takes one value") }
+    if [.da, .tm, .dt].contains(vr) {
+      let parts = value.split(separator: "-", omittingEmptySubsequences: false)
+      guard parts.count <= 2, parts.allSatisfy({ $0.isEmpty || Self.isValid($0, vr) }) else {
+        throw InvalidKey(
+          tag, "must be like " + (vr == .tm ? "0830 or 08-1730" : "20260131 or 20260101-20260331"))
+      }
+      ends = (
+        String(parts[0].filter(\.isNumber)), String(parts[parts.count - 1].filter(\.isNumber))
+      )
+    } else if Self.numeric.contains(vr) {
+      guard Double(value)?.isFinite == true else { throw InvalidKey(tag, "must be a number") }
+    } else if !vr.isText {
+      throw InvalidKey(tag, "cannot be matched")
+    } else if [.ui, .as].contains(vr), hasWildcard {
+      throw InvalidKey(tag, "takes no wildcard")
     }
-    values = lists.contains { $0.allSatisfy { $0 == "*" } } ? [] : lists
-    guard [.da, .tm, .dt].contains(vr), !values.isEmpty else {
-      range = nil
-      return
-    }
-    let ends = values[0].split(separator: "-", omittingEmptySubsequences: false).map(String.init)
-    let areValid = ends.allSatisfy { end in
-      vr == .da
-        ? end.isEmpty || end.count == 8 && UInt32(end).map(Self.isDate) == true
-        : end.allSatisfy { $0.isASCII && ($0.isNumber || $0 == ".") }
-    }
-    // The sign ~ sorts after each digit, so "12" includes "1259". Stored values get zeros.
-    let (first, last) = (ends[0], ends[ends.count - 1] + "~")
-    guard values.count == 1, ends.count <= 2, areValid, first <= last else { return nil }
-    range = first...last
   }
 
-  private static func isDate(_ digits: UInt32) -> Bool {
-    (1...12).contains(digits / 100 % 100) && (1...31).contains(digits % 100)
+  private static func values(in text: String, _ vr: ValueRepresentation) -> [String] {
+    let parts = Array(text.utf8).split { $0 == 0x5C && !unsplit.contains(vr) }
+    return parts.map { String(decoding: $0.unpadded, as: UTF8.self) }.filter { !$0.isEmpty }
   }
 
-  public func matches(_ set: DataSet) -> Bool { values.isEmpty || matches(set, path[...]) }
+  private static func isValid(_ text: Substring, _ vr: ValueRepresentation) -> Bool {
+    // Century, year, month, day, hour, minute and second.
+    let limits = [0...99, 0...99, 1...12, 1...31, 0...23, 0...59, 0...60].dropFirst(
+      vr == .tm ? 4 : 0)
+    let parts = text.utf8.split(separator: 0x2E, omittingEmptySubsequences: false)
+    let digits = parts[0].map { Int($0) - 0x30 }
+    guard parts.joined().allSatisfy({ $0 &- 0x30 < 10 }), digits.count % 2 == 0,
+      vr == .da ? digits.count == 8 : digits.count <= 2 * limits.count,
+      parts.count == 1
+        || parts.count == 2 && digits.count == 2 * limits.count && parts[1].count <= 6
+    else { return false }
+    return zip(stride(from: 0, to: digits.count, by: 2), limits).allSatisfy {
+      $1.contains(10 * digits[$0] + digits[$0 + 1])
+    }
+  }
 
-  private func matches(_ set: DataSet, _ path: ArraySlice<DicomTag>) -> Bool {
-    guard path.count == 1 else {
-      return set.items(path[path.startIndex]).contains { matches($0, path.dropFirst()) }
+  /// Makes one interval of this range of dates and a range of times of the same form (C.2.2.2.5).
+  /// The other key then matches all.
+  mutating func absorb(_ other: inout MatchingKey) {
+    guard let days = ends, let hours = other.ends, values[0].contains("-"),
+      other.values[0].contains("-"),
+      days.first.isEmpty == hours.first.isEmpty, days.last.isEmpty == hours.last.isEmpty
+    else { return }
+    ends = (days.first + hours.first, days.last + hours.last)
+    time = other.tag
+    other.values = []
+    other.ends = nil
+  }
+
+  /// The same condition for an item of its outermost sequence.
+  var inner: MatchingKey {
+    var key = self
+    key.path.removeFirst()
+    return key
+  }
+
+  /// - Parameter set: has the attribute itself.
+  func matches(_ set: DataSet) -> Bool {
+    if let ends {
+      guard let stated = set.string(tag) else { return false }
+      // An offset from UTC is ignored.
+      let local = stated.prefix { tag.vr != .dt || $0 != "+" && $0 != "-" }
+      let digits = (String(local) + (time.flatMap(set.string) ?? "")).filter(\.isNumber)
+      // The sign ~ sorts after each digit, so "12" includes "1259".
+      return ends.first <= digits + "000000000000" && digits <= ends.last + "~"
     }
-    if let range {
-      return set.string(tag).map { range.contains($0.filter { $0 != ":" } + "000000") } ?? false
+    if Self.numeric.contains(tag.vr) {
+      return set.numbers(tag).contains { $0 == Double(values[0]) }
     }
-    if [.is, .ds, .us, .ss, .ul, .sl].contains(tag.vr) {
-      return set.numbers(tag).contains(where: values.compactMap(Double.init).contains)
+    var stated = Self.values(in: set.string(tag) ?? "", tag.vr)
+    guard tag.vr == .pn else {
+      if !hasWildcard { return stated.contains(where: values.contains) }
+      return stated.contains { text in values.contains { Self.matches(Array(text), Array($0)) } }
     }
-    var stated = (set.string(tag) ?? "").split(separator: "\\").map(String.init)
-    if tag.vr == .pn { stated += stated.flatMap { $0.split(separator: "=").map(String.init) } }
-    let isExact = tag.vr == .ui || tag == .patientID || tag == .accession
+    stated += stated.flatMap { $0.split(separator: "=").map(String.init) }
     func letters(_ text: String) -> [Character] {
-      var letters = Array(isExact ? text : text.lowercased())
-      while tag.vr == .pn, letters.last == "^" { letters.removeLast() }
-      return letters
+      text.lowercased().reversed().drop { $0 == "^" || $0 == "=" }.reversed()
     }
-    return stated.contains { text in values.contains { Self.matches(letters(text), letters($0)) } }
+    let pattern = letters(values[0])
+    // A name may omit its empty last components.
+    return stated.map(letters).contains { name in
+      Self.matches(name, pattern)
+        || pattern.suffix(2) == ["^", "*"] && Self.matches(name + "^^^^", pattern)
+    }
   }
 
   /// The wildcard * stands for any letters, and ? for one.
@@ -82,5 +147,44 @@ public struct MatchingKey: Sendable {
       }
     }
     return pattern[step...].allSatisfy { $0 == "*" }
+  }
+}
+
+extension [MatchingKey] {
+  /// Throws if a range is reversed.
+  ///
+  /// - Parameter joinsTimes: a range of dates and the range of their times form one interval.
+  public func checked(joinsTimes: Bool) throws(InvalidKey) -> [MatchingKey] {
+    var keys = self
+    for date in indices where joinsTimes && keys[date].tag.vr == .da {
+      // The dictionary has the times of study, series, acquisition and content in a row of their own.
+      let number = keys[date].tag.number
+      let step: UInt32 = number & ~0xF == 0x0008_0020 ? 0x10 : keys[date].tag == .birthDate ? 2 : 1
+      let path = keys[date].path.dropLast() + [DicomTag(number: number &+ step, .tm)]
+      guard let time = firstIndex(where: { $0.path[...] == path && $0.tag.vr == .tm }) else {
+        continue
+      }
+      var hours = keys[time]
+      keys[date].absorb(&hours)
+      keys[time] = hours
+    }
+    if let key = keys.first(where: { !$0.isOrdered }) {
+      throw InvalidKey(key.tag, "has a range that ends before it begins")
+    }
+    return keys
+  }
+
+  /// The keys for the items of a sequence.
+  public func within(_ sequence: DicomTag) -> [MatchingKey] {
+    filter { $0.path.count > 1 && $0.path[0] == sequence }.map(\.inner)
+  }
+
+  /// All keys in one sequence must match the same item (C.2.2.2.6).
+  public func match(_ set: DataSet) -> Bool {
+    let stated = filter { !$0.values.isEmpty }
+    return stated.allSatisfy { $0.path.count > 1 || $0.matches(set) }
+      && Set(stated.filter { $0.path.count > 1 }.map(\.path[0])).allSatisfy {
+        set.items($0).contains(where: within($0).match)
+      }
   }
 }

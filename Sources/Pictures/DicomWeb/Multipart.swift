@@ -12,9 +12,10 @@ public struct MultipartWriter: Sendable {
   }
 
   /// What comes before the bytes of a part.
-  public func start(type: String, location: String, sizeBytes: UInt64) -> [UInt8] {
+  public func start(type: String, location: String, sizeBytes: UInt64?) -> [UInt8] {
+    let length = sizeBytes.map { "Content-Length: \($0)\r\n" } ?? ""
     let fields = "Content-Type: \(type)\r\nContent-Location: \(location)\r\n"
-    return Array("--\(boundary)\r\n\(fields)Content-Length: \(sizeBytes)\r\n\r\n".utf8)
+    return Array("--\(boundary)\r\n\(fields)\(length)\r\n".utf8)
   }
 
   /// What comes after the bytes of a part.

@@ -86,6 +86,19 @@ struct DicomRendering: Sendable {
     return RasterPixels(width: width, height: height, bits: bits, samples: rgb)
   }
 
+  /// The inverse of ``convertFromYBR(_:white:)``.
+  static func convertToYBR(_ samples: inout [UInt16], white: Int) {
+    func level(_ value: Double) -> UInt16 { UInt16(min(max(value + 0.5, 0), Double(white))) }
+    let middle = Double((white + 1) / 2)
+    for at in stride(from: 0, to: samples.count - 2, by: 3) {
+      let (red, blue) = (Double(samples[at]), Double(samples[at + 2]))
+      let luma = 0.299 * red + 0.587 * Double(samples[at + 1]) + 0.114 * blue
+      samples[at] = level(luma)
+      samples[at + 1] = level(middle + (blue - luma) / 1.772)
+      samples[at + 2] = level(middle + (red - luma) / 1.402)
+    }
+  }
+
   /// PS3.3 C.7.6.3.1.2, in units of 1/65536.
   static func convertFromYBR(_ samples: inout [UInt16], white: Int) {
     func level(_ sum: Int) -> UInt16 { UInt16(truncatingIfNeeded: min(max(sum >> 16, 0), white)) }

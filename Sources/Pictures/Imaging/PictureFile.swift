@@ -26,21 +26,26 @@ public struct PictureFile: Sendable {
   }
 
   /// The samples of DICOM frames: pixel by pixel, little endian, and colour as RGB.
-  public static func samples(of file: [UInt8], frames: [Int]) throws(ImageError) -> [UInt8] {
+  ///
+  /// - Parameter keepsYBR: colour comes as YBR_FULL if the file states that, or its subsampled form.
+  public static func samples(of file: [UInt8], frames: [Int], keepsYBR: Bool) throws(ImageError)
+    -> [UInt8]
+  {
     let source = try DicomFile(file).samples
     guard source.stored.bitsAllocated >= 8 else { throw .unsupported("single bits") }
     var bytes: [UInt8] = []
     for index in frames {
       guard (0..<source.stored.frames).contains(index) else { throw .noSuchFrame(index) }
       let frame = try source.decode(index)
-      guard frame.isYBR else {
+      guard frame.isYBR != (keepsYBR && source.stored.photometric.hasPrefix("YBR_FULL")) else {
         bytes += frame.bytes
         continue
       }
       guard source.format.bytes == 1 else { throw .unsupported("YBR with more than 8 bits") }
-      var rgb = frame.bytes.map(UInt16.init)
-      DicomRendering.convertFromYBR(&rgb, white: 1 << source.bitsStored - 1)
-      bytes += rgb.lazy.map(UInt8.init(truncatingIfNeeded:))
+      var samples = frame.bytes.map(UInt16.init)
+      let convert = frame.isYBR ? DicomRendering.convertFromYBR : DicomRendering.convertToYBR
+      convert(&samples, 1 << source.bitsStored - 1)
+      bytes += samples.lazy.map(UInt8.init(truncatingIfNeeded:))
     }
     return bytes
   }

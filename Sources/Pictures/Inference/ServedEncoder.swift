@@ -135,12 +135,6 @@ public struct ServedEncoder: Sendable {
     request.isDirect = true
     request.timeoutSeconds = seconds
     request.silenceSeconds = seconds
-    do throws(HTTPClient.Failure) {
-      return try client.fetch(request, maximumBytes: maximumReplyBytes)
-    } catch {
-      // The server may have closed an idle connection.
-      guard error.isTransient else { throw error }
-      return try client.fetch(request, maximumBytes: maximumReplyBytes)
-    }
+    return try client.fetch(request, maximumBytes: maximumReplyBytes)
   }
 }

@@ -77,7 +77,9 @@ package struct PictureReader {
     case .samples:
       do throws(ImageError) {
         return (
-          answer.reply, try PictureFile.samples(of: bulk, frames: request.frames.map { Int($0) })
+          answer.reply,
+          try PictureFile.samples(
+            of: bulk, frames: request.frames.map { Int($0) }, keepsYBR: request.keepsYbr)
         )
       } catch { answer.recordFailure(error) }
     case .encoderInput:

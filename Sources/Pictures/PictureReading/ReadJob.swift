@@ -26,8 +26,9 @@ public struct ReadJob: Sendable {
   }
 
   /// Asks for the decompressed samples of DICOM frames, which have this size together.
-  public init(samplesOf frames: [UInt32], sizeBytes: Int) {
+  public init(samplesOf frames: [UInt32], sizeBytes: Int, keepsYBR: Bool = false) {
     self.init(.samples, frames: frames)
+    request.keepsYbr = keepsYBR
     sampleBytes = sizeBytes
   }
 

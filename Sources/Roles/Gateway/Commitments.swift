@@ -1,60 +1,129 @@
 import Base
 import Dicom
 import DicomNetwork
+import Messages
+import RPC
 
 /// Storage commitment (PS3.4, annex J): tells a PACS which objects are stored intact.
 final class Commitments: Sendable {
   private struct Reference {
     let classUID: String
     let instanceUID: String
+
+    var item: DataSet {
+      DataSet([.referencedClassUID: classUID, .referencedInstanceUID: instanceUID])
+    }
+  }
+
+  private struct Request {
+    let transaction: String
+    let references: [Reference]
+    /// After a power failure, the owner may start later than the gateway.
+    var waitsForOwner = false
+
+    init?(_ set: DataSet) {
+      transaction = set.string(.transactionUID) ?? ""
+      references = set.items(.referencedInstances).map {
+        Reference(
+          classUID: $0.string(.referencedClassUID) ?? "",
+          instanceUID: $0.string(.referencedInstanceUID) ?? "")
+      }
+      guard !transaction.isEmpty, !references.isEmpty,
+        references.allSatisfy({
+          DicomUID.isUsable($0.classUID) && DicomUID.isUsable($0.instanceUID)
+        })
+      else { return nil }
+    }
+
+    var cost: Int { references.count + Commitments.requestCost }
+
+    var dataSet: DataSet {
+      var set = DataSet([.transactionUID: transaction])
+      set.set(.referencedInstances, items: references.map(\.item))
+      return set
+    }
   }
 
   private let context: GatewayContext
   private let forwarder: Forwarder
-  /// The cost of the open requests: their instances, and ``requestCost`` for each.
-  private let load = Locked(0)
+  /// The cost of each open request.
+  private let load = Locked<[CommitmentFolder.Entry: Int]>([:])
 
   static let maximumRequestBytes = 4 << 20
+  /// For each PACS.
   private static let maximumLoad = 100_000
   private static let requestCost = 200
-  private static let reportPatience = Duration.seconds(3600)
+  private static let reportSeconds = 24 * 3600
 
   init(_ context: GatewayContext, _ forwarder: Forwarder) {
     self.context = context
     self.forwarder = forwarder
   }
 
-  /// Responds to a request. The report follows over a new association.
-  func handle(
-    _ request: DataSet, from archive: Archive, respond: (Status) async throws -> Void
-  ) async throws {
-    let references = request.items(.referencedInstances).map {
-      Reference(
-        classUID: $0.string(.referencedClassUID) ?? "",
-        instanceUID: $0.string(.referencedInstanceUID) ?? "")
-    }
-    guard let transaction = request.string(.transactionUID), !references.isEmpty,
-      references.allSatisfy({ DicomUID.isUsable($0.classUID) && DicomUID.isUsable($0.instanceUID) })
-    else { return try await respond(.invalidArgument) }
-    let cost = references.count + Self.requestCost
-    guard load.withLock({ $0 + cost <= Self.maximumLoad }) else {
+  var oldestSeconds: UInt64 { load.withLock { $0.keys.map(\.ageSeconds).max() ?? 0 } }
+
+  /// Responds to a request when it is durable. The report follows over a new association.
+  func handle(_ set: DataSet, from archive: Archive, respond: (Status) async throws -> Void)
+    async throws
+  {
+    guard let request = Request(set) else { return try await respond(.invalidArgument) }
+    let entry = CommitmentFolder.Entry(title: archive.title)
+    do {
+      try load.withLock {
+        guard
+          $0.filter({ $0.key.title == entry.title }).values.reduce(request.cost, +)
+            <= Self.maximumLoad
+        else {
+          throw RPCError(.resourceExhausted, "too many are open")
+        }
+        $0[entry] = request.cost
+      }
+      try await blocking { [context] in try context.openRequests.add(request.dataSet, as: entry) }
+    } catch {
+      load.withLock { $0[entry] = nil }
+      context.warn("request for commitment refused", ["reason": "\(error)"])
       return try await respond(.resourceLimitation)
     }
+    defer { start(request, entry, for: archive) }
     try await respond(.success)
-    load.withLock { $0 += cost }
+  }
+
+  /// Continues the requests from before a restart. Blocks on the disk.
+  func resume() throws {
+    for (entry, set) in try context.openRequests.recover() {
+      guard var request = Request(set), let archive = context.settings.archive(titled: entry.title),
+        archive.mayAskForCommitment
+      else {
+        context.warn(
+          "request for commitment dropped: it is damaged, or no longer allowed",
+          ["title": "\(entry.title)"])
+        try context.openRequests.remove(entry)
+        continue
+      }
+      load.withLock { $0[entry] = request.cost }
+      request.waitsForOwner = true
+      start(request, entry, for: archive)
+    }
+  }
+
+  private func start(_ request: Request, _ entry: CommitmentFolder.Entry, for archive: Archive) {
     context.spawn { [self] in
-      defer { load.withLock { $0 -= cost } }
-      do { try await report(transaction, references, to: archive) } catch {
+      do { try await report(request, entry, to: archive) } catch {
+        if Task.isCancelled { return }
         context.warn(
           "commitment not reported; the PACS must ask again",
           ["title": "\(archive.title)", "reason": "\(error)"])
       }
+      // If this fails, the PACS only gets the report again after a restart.
+      try? await blocking { [context] in try context.openRequests.remove(entry) }
+      load.withLock { $0[entry] = nil }
     }
   }
 
-  private func report(
-    _ transaction: String, _ references: [Reference], to archive: Archive
-  ) async throws {
+  private func report(_ asked: Request, _ entry: CommitmentFolder.Entry, to archive: Archive)
+    async throws
+  {
+    let references = asked.references
     let end = Instant.now + context.settings.commitmentWait
     for reference in references {
       while forwarder.isPending(reference.instanceUID), .now < end {
@@ -63,8 +132,8 @@ final class Commitments: Sendable {
     }
     let committed = try await context.backoff.run {
       // Each attempt asks again, because files may be removed meanwhile.
-      var report = await examine(references)
-      report.set(.transactionUID, transaction)
+      var report = try await examine(references, waitingUntil: asked.waitsForOwner ? end : .now)
+      report.set(.transactionUID, asked.transaction)
       var request = Command(
         .eventReport, Syntax(SOPClass.commitment), [.affectedInstance: SOPClass.commitment + ".1"])
       request.fields.set(.eventType, report.items(.failedInstances).isEmpty ? 1 : 2)
@@ -74,20 +143,22 @@ final class Commitments: Sendable {
       return report.items(.referencedInstances).count
     } shouldRetry: {
       context.warn("commitment report failed", ["title": "\(archive.title)", "reason": "\($0)"])
-      return .now < end + Self.reportPatience
+      return .now < end || entry.ageSeconds < Self.reportSeconds
     }
     await context.record(
       "reported commitment", "\(committed) of \(references.count) committed, to \(archive.title)")
   }
 
-  private func examine(_ references: [Reference]) async -> DataSet {
+  private func examine(_ references: [Reference], waitingUntil end: Instant) async throws -> DataSet
+  {
     // If a copy is in the spool, the masters have an older one at most.
     let asked = Set(references.map(\.instanceUID).filter { !forwarder.isSpooled($0) })
-    let states = try? await context.site.states(of: Array(asked))
+    var states: [String: InstanceState]?
+    do { states = try await context.site.states(of: Array(asked)) } catch  where end <= .now {}
     var (committed, failed) = ([DataSet](), [DataSet]())
     for reference in references {
       let uid = reference.instanceUID
-      var item = DataSet([.referencedClassUID: reference.classUID, .referencedInstanceUID: uid])
+      var item = reference.item
       let status: Status =
         switch states?[uid] {
         case let state? where !state.stored: .noSuchInstance

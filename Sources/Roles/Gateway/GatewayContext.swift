@@ -16,6 +16,7 @@ final class GatewayContext: Sendable {
 
   let settings: GatewaySettings
   let spool: Spool
+  let openRequests: CommitmentFolder
   let site: any Site
   let loop: EventLoop
   let logger: Logger
@@ -51,6 +52,7 @@ final class GatewayContext: Sendable {
     }
     spool = try Spool(
       folder, quotaBytes: settings.quotaBytes, reserveBytes: settings.reserveBytes, disk: disk)
+    openRequests = try CommitmentFolder(folder + "-commitments", disk: disk)
   }
 
   /// Runs work that ``stop()`` cancels and waits for. Returns nil after the stop.
@@ -112,6 +114,7 @@ enum SOPClass {
   static let keyObjectSelection = "1.2.840.10008.5.1.4.1.1.88.59"
   static let find = "1.2.840.10008.5.1.4.1.2.2.1"
   static let move = "1.2.840.10008.5.1.4.1.2.2.2"
+  static let videos = [1, 2, 4].map { "1.2.840.10008.5.1.4.1.1.77.1.\($0).1" }
 
   private static let standard = "1.2.840.10008."
   /// The standard's storage classes outside their usual branch.

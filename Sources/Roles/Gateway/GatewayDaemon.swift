@@ -15,7 +15,8 @@ extension NodeDaemon {
     return NodeDaemon(.gateway, common, summary: summary) { node, router in
       let (owner, user) = (daemons.ownerChannel(node.dialer()), daemons.userChannel(node.dialer()))
       let gateway = try await blocking {
-        try GatewayService(settings, node: node, owner: owner, user: user)
+        try GatewayService(
+          settings, node: node, owner: owner, user: user, readers: Readers(node, daemons))
       }
       gateway.register(on: &router)
       node.selfCheck.need(.imageOwner, at: owner)

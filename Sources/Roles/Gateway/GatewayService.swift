@@ -17,19 +17,19 @@ package final class GatewayService: NodeService {
   private var context: GatewayContext { services.context }
 
   /// Opens spool and ports, and continues the work in the spool. Blocks.
-  package convenience init(
-    _ settings: GatewaySettings, node: Node, owner: Channel, user: Channel
+  convenience init(
+    _ settings: GatewaySettings, node: Node, owner: Channel, user: Channel, readers: Readers
   ) throws {
     let context = try GatewayContext(
       settings, folder: node.settings.stateDirectory + "/spool",
       site: SiteDaemons(owner: owner, user: user), audit: node.audit, loop: node.group.nextLoop(),
       logger: node.logger)
-    try self.init(context, identity: node.identity)
+    try self.init(context, identity: node.identity, readers: readers)
   }
 
-  init(_ context: GatewayContext, identity: Identity) throws {
+  init(_ context: GatewayContext, identity: Identity, readers: Readers? = nil) throws {
     self.identity = identity
-    services = Services(context)
+    services = Services(context, readers: readers)
     reception = try Reception(services)
     var objects: [(SpoolEntry, String?)] = []
     for entry in try context.spool.recover() {
@@ -41,6 +41,7 @@ package final class GatewayService: NodeService {
       }
     }
     services.forwarder.add(objects)
+    try services.commitments.resume()
   }
 
   package var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }
@@ -58,6 +59,8 @@ package final class GatewayService: NodeService {
     reception.close()
     await context.stop()
   }
+
+  package func follow(_ bulletin: Bulletin) { services.readers?.follow(bulletin) }
 
   package func reload() async {
     guard let files = context.settings.tls, let tls = context.tls else { return }
@@ -114,6 +117,10 @@ package final class GatewayService: NodeService {
       ("sfmedir_gateway_associations", "Open associations.", UInt64(status.associations)),
       ("sfmedir_gateway_waiting_objects", "Objects not yet stored.", status.waitingObjects),
       ("sfmedir_gateway_backlog_seconds", "Age of the oldest one.", status.oldestWaitingSeconds),
+      (
+        "sfmedir_gateway_commitment_seconds", "Age of the oldest open request for commitment.",
+        services.commitments.oldestSeconds
+      ),
       ("sfmedir_gateway_refused_objects", "Objects that the owner refused.", status.refusedObjects),
       ("sfmedir_gateway_waiting_queries", "Objects without an answer.", status.waitingQueries),
       ("sfmedir_gateway_spool_bytes", "Used part of the spool.", status.spoolBytes),

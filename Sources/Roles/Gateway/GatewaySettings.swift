@@ -15,7 +15,8 @@ package struct GatewaySettings: Sendable {
   let tls: TLSFiles?
   let maximumAssociations: Int
   let timeout: Duration
-  let quietTime: Duration
+  /// A study that is sent as a query is complete after this time without a new object.
+  var quietTime = Duration.seconds(2)
   let commitmentWait: Duration
   let quotaBytes: UInt64
   let reserveBytes: UInt64
@@ -30,7 +31,6 @@ package struct GatewaySettings: Sendable {
     listen = try tls == nil ? file.address("dicom_listen") : file.optionalAddress("dicom_listen")
     maximumAssociations = try file.integer("maximum_associations", default: 16, in: 1...256)
     timeout = .seconds(try file.integer("timeout_seconds", default: 60, in: 1...3600))
-    quietTime = .seconds(try file.integer("quiet_seconds", default: 2, in: 0...600))
     commitmentWait = .seconds(
       try file.integer("commitment_wait_seconds", default: 300, in: 0...86_400))
     quotaBytes = UInt64(try file.integer("spool_mib", default: 20_480, in: 1...(1 << 24))) << 20
@@ -93,7 +93,7 @@ struct Caller: Sendable {
   func mayCall(from host: String) -> Bool { networks.contains { $0.contains(host) } }
 }
 
-/// A PACS. The gateway calls no other DICOM nodes.
+/// A PACS or a workstation. The gateway calls no other DICOM nodes.
 struct Archive: Sendable {
   let caller: Caller
   let address: Address

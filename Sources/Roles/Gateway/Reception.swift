@@ -108,11 +108,36 @@ final class Reception: Sendable {
       return
     }
     forget(ObjectIdentifier(association))
+    let provider = await provider(for: request, host)
+    defer { provider?.reader.close() }
     let objects = await Session(
-      services: services, association: association, request: request, host: host
+      services: services, association: association, request: request, host: host, provider: provider
     ).run()
     context.associations.withLock { $0 -= 1 }
     if objects > 0 { await context.record("received objects", "\(objects) \(caller)") }
+  }
+
+  /// Nil unless the peer asks for Query/Retrieve, and has the right to read.
+  private func provider(for request: Negotiation, _ host: String) async -> QueryProvider? {
+    guard let readers = services.readers, request.calledTitle == context.settings.title,
+      request.proposedClasses.contains(where: { QueryModel($0) != nil })
+    else { return nil }
+    let title = request.callingTitle
+    do {
+      // No other entry admits the title of a PACS, not even that for all titles.
+      guard context.settings.archive(titled: title) != nil else {
+        throw RPCError(.permissionDenied, "it needs a [[pacs]] of its own in pacs.toml")
+      }
+      return QueryProvider(
+        context: context, reader: try await readers.open(title), negotiation: request, host: host)
+    } catch {
+      if context.warn(
+        "the peer may not find or fetch", ["title": "\(title)", "reason": "\(error)"])
+      {
+        await context.record("refused reading", "by \(title) at \(host)")
+      }
+      return nil
+    }
   }
 
   private func takePlace() -> (Rejection, advice: String)? {

@@ -10,8 +10,10 @@ struct Services: Sendable {
   let queries: SimilarQueries
   let commitments: Commitments
   let refill: Refill
+  let readers: Readers?
 
-  init(_ context: GatewayContext) {
+  init(_ context: GatewayContext, readers: Readers?) {
+    self.readers = readers
     self.context = context
     forwarder = Forwarder(context)
     queries = SimilarQueries(context)
@@ -26,6 +28,8 @@ struct Session: Sendable {
   let association: Association
   let request: Negotiation
   let host: String
+  /// Nil unless the peer may read.
+  let provider: QueryProvider?
 
   private var context: GatewayContext { services.context }
   private var title: String { request.callingTitle }
@@ -36,7 +40,9 @@ struct Session: Sendable {
     var objects = 0
     defer { services.queries.release(association) }
     do {
-      try await association.accept { select($0, among: $1) }
+      try await association.accept(
+        providers: provider?.receivedClasses ?? [], options: provider?.options ?? [:]
+      ) { select($0, among: $1) }
       while true {
         if try await serve(association.receiveCommand(releasesIfIdle: true)) { objects += 1 }
       }
@@ -51,11 +57,16 @@ struct Session: Sendable {
   }
 
   private func select(_ classUID: String, among syntaxes: [String]) -> String? {
+    let plain = TransferSyntax.littleEndian.first(where: syntaxes.contains)
     if classUID == SOPClass.commitment {
       guard !isQuery, context.settings.archive(titled: title)?.mayAskForCommitment == true
       else { return nil }
-      return [TransferSyntax.explicitLittleEndian, TransferSyntax.implicitLittleEndian]
-        .first(where: syntaxes.contains)
+      return plain
+    }
+    if QueryModel(classUID) != nil { return provider == nil ? nil : plain }
+    if provider != nil, request.providedClasses.contains(classUID), SOPClass.isStorage(classUID) {
+      // Objects can be decompressed, except for videos, but not compressed.
+      return SOPClass.videos.contains(classUID) ? syntaxes.first : plain ?? syntaxes.first
     }
     guard classUID == SOPClass.verification || SOPClass.isStorage(classUID) else { return nil }
     // A copy can be compared only if its pixels are encoded as before, or not at all.
@@ -83,6 +94,10 @@ struct Session: Sendable {
       }
       try await association.send(command.response(status))
       return status == .success
+    }
+    if let provider, let model = QueryModel(classUID), model.operation == command.operation {
+      try await provider.serve(command, model, over: association)
+      return false
     }
     if command.operation == .action, classUID == SOPClass.commitment,
       let archive = context.settings.archive(titled: title)

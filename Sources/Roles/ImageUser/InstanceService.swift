@@ -141,7 +141,7 @@ struct InstanceService {
       var memory: AdmissionPass?
       defer { memory?.leave() }
       if frames.isCompressed, request.uncompressed {
-        (bytes, memory) = try await samples(of: file, frames, [UInt32(index)])
+        (bytes, memory) = try await samples(of: file, frames, [UInt32(index)], keepsYBR: true)
         syntax = TransferSyntax.explicitLittleEndian
       }
       try await call.send(PixelsHeader(sizeBytes: UInt64(bytes.count), transferSyntax: syntax))
@@ -166,7 +166,9 @@ struct InstanceService {
     return (try await compute { frames.file(withSamples: samples) }, memory)
   }
 
-  private func samples(of file: [UInt8], _ frames: Frames, _ indices: [UInt32]) async throws
+  private func samples(
+    of file: [UInt8], _ frames: Frames, _ indices: [UInt32], keepsYBR: Bool = false
+  ) async throws
     -> ([UInt8], AdmissionPass?)
   {
     guard frames.sampleBytes <= user.limits.wholeFileBytes / indices.count else {
@@ -176,7 +178,7 @@ struct InstanceService {
     // The file has its memory already. Waiting at the same gate again could block for ever.
     let memory = try await user.conversions.enter(sizeBytes: 3 * count, for: context.caller)
     let reading = try await user.readers.read(
-      file, ReadJob(samplesOf: indices, sizeBytes: count), for: context.caller)
+      file, ReadJob(samplesOf: indices, sizeBytes: count, keepsYBR: keepsYBR), for: context.caller)
     guard reading.failure == nil else { throw Self.refusal("\(reading.failure ?? .crashed)") }
     return (reading.samples, memory)
   }

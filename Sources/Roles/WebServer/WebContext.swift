@@ -15,8 +15,8 @@ final class WebContext: Sendable {
   let audit: any AuditTrail
   let logger: Logger
   let usage = Locked(Usage())
-  /// The number of running requests of each person.
-  let running = Locked<[String: Int]>([:])
+  let running = WaitingLines(
+    name: "requests of one person", places: Dispatcher.maximumOfPerson, queueLimit: 224)
   /// Limits the memory for JSON bodies.
   let bodies = AdmissionGate(name: "request bodies", places: 64, bytes: 32 << 20, queueLimit: 256)
   /// Limits the memory for DICOM objects, their attributes, and the answers to uploads.

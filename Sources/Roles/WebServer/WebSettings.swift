@@ -8,6 +8,8 @@ struct WebSettings: Sendable {
   var listen: Address
   /// The origin that browsers use, without a last slash.
   var url: String
+  /// The root of the site's OHIF, without a last slash.
+  var viewerURL: String?
   var tlsFiles: (certificate: String, key: String)?
   var idleMilliseconds: UInt64 = 120 * 60_000
 
@@ -37,6 +39,13 @@ extension WebSettings {
     }
     self.init(listen: listen, url: url)
     idleMilliseconds = 60_000 * UInt64(try file.integer("idle_minutes", default: 120, in: 1...600))
+    if let viewer = try file.optionalString("viewer_url") {
+      guard
+        ["https://", "http://127.0.0.1:", "http://localhost:"].contains(where: viewer.hasPrefix),
+        !viewer.contains(where: "?# ".contains)
+      else { throw file.invalid("viewer_url", "must be like \"https://viewer.example.org/ohif\"") }
+      viewerURL = viewer.hasSuffix("/") ? String(viewer.dropLast()) : viewer
+    }
     if file.has("certificate_file") || file.has("key_file") {
       tlsFiles = (try file.absolutePath("certificate_file"), try file.absolutePath("key_file"))
       guard isSecure else { throw file.invalid("url", "must begin with https://") }

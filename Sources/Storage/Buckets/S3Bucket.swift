@@ -11,7 +11,6 @@ public final class S3Bucket: Bucket {
   private let client = HTTPClient()
   private let count = Locked<UInt64>(0)
 
-  private static let attempts = 3
   /// A request may take 20 seconds, and one more for each of these.
   private static let leastBytesPerSecond: UInt64 = 100_000
   private static let maximumPageBytes = 4 << 20
@@ -154,6 +153,7 @@ public final class S3Bucket: Bucket {
 
   private struct Reply {
     var status = 0
+    var retryAfter: String?
     var bodyBytes: UInt64 = 0
     /// The header Content-Range.
     var range = ""
@@ -180,16 +180,16 @@ public final class S3Bucket: Bucket {
     return request
   }
 
-  /// Repeats a request after a broken connection, an error of the server or expired credentials.
+  /// Repeats a request as ``Attempts`` says, and after expired credentials.
   ///
   /// - Parameter receive: gets the status of a success, a piece of its body, and the offset.
   private func send(
     _ request: HTTPClient.Request,
     receive: (Int, UnsafeRawBufferPointer, UInt64) -> Bool = { _, _, _ in true }
   ) throws(BucketError) -> Reply {
-    var attempt = 0
+    var attempts = client.attempts(patience: .seconds(20))
+    var renewals = 0
     while true {
-      attempt += 1
       var signed = request
       let keys: Credentials
       do { keys = try credentials.current() } catch { throw failure("\(error)") }
@@ -198,14 +198,14 @@ public final class S3Bucket: Bucket {
       do throws(HTTPClient.Failure) {
         let reply = try sendOnce(signed, receive)
         let isRefused = reply.status == 403 || reply.code.hasSuffix("Token")
-        let hasOthers = isRefused && credentials.replace(keys)
-        guard attempt < Self.attempts, hasOthers || [500, 502, 503, 504].contains(reply.status)
-        else { return reply }
+        if isRefused, renewals < 2, credentials.replace(keys) {
+          renewals += 1
+        } else if !attempts.goOn(after: reply.status, retryAfter: reply.retryAfter) {
+          return reply
+        }
       } catch {
-        guard attempt < Self.attempts, error.isTransient else { throw failure("\(error)") }
+        guard attempts.goOn(after: error) else { throw failure("\(error)") }
       }
-      let backoff = Backoff(first: .milliseconds(75), longest: .seconds(2))
-      Runtime.clock.block(for: backoff.delay(afterFailures: attempt))
     }
   }
 
@@ -223,6 +223,7 @@ public final class S3Bucket: Bucket {
       return receive(response.status, piece, done)
     } finish: { response in
       var reply = Reply(status: response.status, range: response["Content-Range"] ?? "")
+      reply.retryAfter = response["Retry-After"]
       if let mode = response["x-amz-object-lock-mode"],
         let end = response["x-amz-object-lock-retain-until-date"]
       {

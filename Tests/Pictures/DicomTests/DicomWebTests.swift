@@ -61,7 +61,40 @@ import Testing
     ("StudyInstanceUID", "1.2,1.2.777.1", true), ("Rows", "2", true), ("StudyID", "*", true),
   ]) func keysMatchAsInCFind(name: String, value: String, matches: Bool) throws {
     let tag = try #require(DataDictionary.tag(named: name))
-    #expect(MatchingKey([tag], [value])?.matches(try DicomObject(slice()).dataSet) == matches)
+    #expect(try [MatchingKey([tag], [value])].match(DicomObject(slice()).dataSet) == matches)
+  }
+
+  @Test(arguments: [
+    ("StudyTime", "2500"), ("StudyDate", "2026*"), ("StudyDate", "20260302-20260301"),
+    ("SeriesNumber", "1*"),
+    ("StudyInstanceUID", "1.2*"), ("PatientID", "a\\b"), ("PixelData", "a"),
+    ("AcquisitionDateTime", "2026+0100"),
+  ]) func keysThatCannotBeMatchedAreRefused(name: String, value: String) throws {
+    let tag = try #require(DataDictionary.tag(named: name))
+    #expect(throws: InvalidKey.self) { try [MatchingKey([tag], [value])].checked(joinsTimes: true) }
+  }
+
+  @Test(arguments: [false, true]) func aNightLiesOnlyInAJoinedInterval(joins: Bool) throws {
+    let keys = try [
+      MatchingKey([.studyDate], ["20260301-20260302"]), MatchingKey([.studyTime], ["08-17"]),
+    ].checked(joinsTimes: joins)
+    let found = ["0600", "080000.0", "2200"].map {
+      keys.match(DataSet([.studyDate: "20260301", .studyTime: $0]))
+    }
+    #expect(found == [false, true, joins])
+  }
+
+  @Test func theKeysOfASequenceMustMatchOneItem() throws {
+    var set = DataSet()
+    set.set(
+      .referencedInstances, items: ["a", "b"].map { DataSet([.codeValue: $0, .codingScheme: $0]) })
+    for (scheme, matches) in ["a": true, "b": false, "A": false] {
+      let keys = try [
+        MatchingKey([.referencedInstances, .codeValue], ["a"]),
+        MatchingKey([.referencedInstances, .codingScheme], [scheme]),
+      ]
+      #expect(keys.match(set) == matches)
+    }
   }
 
   @Test func framesOfSingleBitsBeginWithAByte() throws {

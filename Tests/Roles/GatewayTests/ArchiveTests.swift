@@ -75,7 +75,7 @@ import Testing
   }
 
   @Test func theQueryIsTheBestObjectThatCanBeUsed() async throws {
-    try await Hospital.run("purpose = 'teaching'\nquiet_seconds = 0") { hospital in
+    try await Hospital.run("purpose = 'teaching'") { hospital in
       var objects = (1...6).map { slice($0) }
       for at in 0..<3 { objects[at].set(.imageType, "ORIGINAL\\PRIMARY\\LOCALIZER") }
       for at in 3..<6 { objects[at].set(.seriesUID, at == 5 ? "5" : "4") }

@@ -192,11 +192,32 @@ import Testing
     }
   }
 
+  @Test func aRequestForCommitmentOutlastsAPowerFailure() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.siteError = outage }
+      try await hospital.send([slice(1)])
+      var request = DataSet([.transactionUID: "7"])
+      request.set(
+        .referencedInstances,
+        items: [DataSet([.referencedClassUID: privateClass, .referencedInstanceUID: "3.1"])])
+      try await hospital.call(SOPClass.commitment) {
+        try await $0.call(Command(.action, Syntax(SOPClass.commitment)), request)
+      }
+      try await hospital.restart()
+      hospital.change { $0.siteError = nil }
+      await eventually { !hospital.state.reports.isEmpty }
+      #expect(hospital.state.reports.map { $0.items(.referencedInstances).count } == [1])
+      await eventually {
+        (try? hospital.gateway.services.context.openRequests.recover().isEmpty) == true
+      }
+    }
+  }
+
   @Test func aStudyGetsOneAnswerWhichIsNeverStored() async throws {
-    try await Hospital.run("purpose = 'teaching'\nquiet_seconds = 600") { hospital in
+    try await Hospital.run("purpose = 'teaching'", quietTime: .seconds(600)) { hospital in
       try await hospital.send([slice(3), slice(1), slice(2)], to: "SIMILAR")
       hospital.change { $0.rejections = 2 }
-      try await hospital.restart("purpose = 'teaching'\nquiet_seconds = 0")
+      try await hospital.restart("purpose = 'teaching'")
       await eventually { hospital.gateway.status.waitingQueries == 0 }
       let answers = Array(hospital.state.archived.values)
       #expect(answers.map { $0.string(.studyUID) } == ["1"])

@@ -52,16 +52,18 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     loop.execute { self.listener.start(owner: self) }
   }
 
-  static func run(_ settings: String = "", _ body: (Hospital) async throws -> Void) async throws {
+  static func run(
+    _ settings: String = "", quietTime: Duration = .zero, _ body: (Hospital) async throws -> Void
+  ) async throws {
     let hospital = try Hospital()
     defer { hospital.loop.stop() }
-    try await hospital.restart(settings)
+    try await hospital.restart(settings, quietTime: quietTime)
     try await body(hospital)
     await hospital.gateway.stop()
   }
 
   /// Starts a gateway with what a power failure would leave.
-  func restart(_ settings: String = "") async throws {
+  func restart(_ settings: String = "", quietTime: Duration = .zero) async throws {
     var random = SplitMix64(seed: 1)
     disk = disk.afterCrash(.dropAll, &random)
     await gateway?.stop()
@@ -76,8 +78,10 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
       address = "127.0.0.1:\(listener.port)"
       storage_commitment = true
       """
+    var settings = try GatewaySettings(ConfigurationFile(path: "pacs.toml", text: text))
+    settings.quietTime = quietTime
     let context = try GatewayContext(
-      GatewaySettings(ConfigurationFile(path: "pacs.toml", text: text)), folder: "/spool",
+      settings, folder: "/spool",
       disk: disk, site: self, audit: self, loop: loop, logger: log.logger,
       backoff: Backoff(first: .milliseconds(1), longest: .milliseconds(32)),
       seriesPause: .milliseconds(20))

@@ -1,3 +1,4 @@
+import Base
 import Dicom
 import ImagePipeline
 import Messages
@@ -30,6 +31,18 @@ import Testing
     var ranking = Ranking(candidates: terms.map { .init(file: file, likeness: $1, group: $0) })
     ranking.alignTermsWithOrder()
     #expect(ranking.candidates.map(\.likeness) == [.alike, .hardlyAlike, .alike, .hardlyAlike])
+  }
+
+  @Test func manyChangesGetTheirCheckpointSooner() {
+    var pace = CheckpointPace()
+    let start = Instant.now
+    pace.noteCheckpoint(from: start, to: start + .seconds(10))
+    for (seconds, due) in [20: [], 60: [300_000], 300: [3000, 300_000]] {
+      let found = [10, 3000, 300_000].filter {
+        pace.isDue(changes: $0, isBroken: false, at: start + .seconds(seconds))
+      }
+      #expect(found == due)
+    }
   }
 
   @Test(arguments: [[], [7], [3, 3, 0, .max, 1, 2, 3], Array(1...200)] as [[UInt32]])

@@ -117,7 +117,7 @@ import Testing
     try await produce { piece in zip.withLock { $0 += piece } }
     #expect(zip.withLock { $0.starts(with: "PK".utf8) && $0.contains("path,id,sha256".utf8) })
     #expect(await site.ask(line, cookie).status == 404)
-    #expect(site.web.running.withLock { $0 }.isEmpty)
+    #expect(site.web.running.isEmpty)
     await site.stop()
   }
 

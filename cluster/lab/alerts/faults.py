@@ -242,13 +242,21 @@ def damage_campaign(cluster):
         (folder / "state").write_bytes(bytes(4096))
 
 
+@fault("keep an old object from the owner", "SfmedirGatewayBacklog gateway-1")
+def strand_object(cluster):
+    cluster.kill("mo-1")
+    with cluster.stopped("gateway-1"):
+        # The name begins with the time of arrival.
+        (cluster.disks["gateway-1"].folder / "spool/1_41_00_object").write_bytes(bytes(200))
+
+
 # Each scenario has a new cluster. Its faults add up: none is repaired.
 SCENARIOS = {
     "master": [kill_master, fill_witness_log, kill_second_voter],
     "witness": [slow_disk, damage_journal, kill_voters],
     "disks": [use_disk, fill_disk, cut_masters],
     "slaves": [restore_master, kill_two_slaves, kill_more_slaves, damage_slave],
-    "bucket": [lose_bucket],
+    "bucket": [lose_bucket, strand_object],
     "state": [change_state, raise_term],
     "restore": [restore_voters, kill_daemons],
     "keys": [restore_key_store, block_renewal],

@@ -60,7 +60,8 @@ def template(namespaces, shared_lab):
         "LD_PRELOAD": str(compile_library(PAST_CLOCK, folder)),
         "PAST_CLOCK_DAYS": str(TEMPLATE_AGE_DAYS),
     }
-    template = Template(in_the_past, folder / "template", slaves=5, options=["--training"])
+    template = Template(in_the_past, folder / "template", slaves=5,
+                        options=["--training", "--pacs"])
     template.programs = programs
     return template
 

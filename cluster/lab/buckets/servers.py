@@ -113,8 +113,9 @@ class _Forwarder(http.server.BaseHTTPRequestHandler):
         if proxy.fault == "silence":
             self.close_connection = True
             return self.rfile.read(1)
-        if isinstance(proxy.fault, tuple):
-            status, code = proxy.fault
+        fault = proxy.refusals.pop() if proxy.refusals else proxy.fault
+        if isinstance(fault, tuple):
+            status, code = fault
             text = f"<Error><Code>{code}</Code></Error>".encode()
             return self.answer(status, {"Content-Length": len(text)}, text)
         self.upstream = self.upstream or http.client.HTTPSConnection(
@@ -150,6 +151,8 @@ class Proxy:
 
     def __init__(self, lab, target):
         self.target, self.requests, self.fault, self.delay_seconds = target, [], None, 0
+        # Each (status, code) answers one request.
+        self.refusals = []
         self.before_answer = lambda path: None
         self.trust = ssl.create_default_context(cafile=target.authority)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

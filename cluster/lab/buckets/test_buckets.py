@@ -152,6 +152,16 @@ def test_a_gigabyte_reaches_the_bucket_and_its_requests_are_counted(lab):
     assert count > 0
 
 
+def test_a_bucket_that_says_slow_down_is_asked_again(lab):
+    server = Server(lab, "seaweedfs")
+    proxy = Proxy(lab, server)
+    cluster = lab.cluster(*NO_SPARE, scs=server.settings(proxy.port))
+    cluster.dev("down")
+    healthy = cluster.check_configuration("scs-1")
+    proxy.refusals = [(429, "SlowDown"), (503, "SlowDown"), (429, "SlowDown")]
+    assert cluster.check_configuration("scs-1") == healthy and not proxy.refusals
+
+
 @pytest.mark.timeout(3600)
 def test_faults_of_the_bucket_are_named_and_lose_nothing(lab):
     server = Server(lab, "seaweedfs")

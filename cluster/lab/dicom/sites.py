@@ -104,12 +104,12 @@ class Sites:
         return Gateway(self.cluster)
 
 
-def associate(port, contexts, title="SFMEDIR"):
+def associate(port, contexts, title="SFMEDIR", **more):
     """Connects to a gateway as its PACS."""
     node = application("PACS")
     for context in contexts:
         node.add_requested_context(*context)
-    association = node.associate(HOST, port, ae_title=title)
+    association = node.associate(HOST, port, ae_title=title, **more)
     assert association.is_established
     association.dul.socket.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     _keep_responses(association.dimse)

@@ -4,6 +4,7 @@ import contextlib
 import functools
 import http.server
 import json
+import os
 import re
 import statistics
 import sys
@@ -30,7 +31,8 @@ def _documented(language, sites):
     page = (ROOT / "docs/dicomweb.md").read_text()
     block = re.search(f"```{language}\n(.*?)```", page, re.DOTALL)[1]
     root, token = sites.home
-    return block.replace("https://cases.example.org/dicomweb", root).replace("YOUR-TOKEN", token)
+    site = root.removesuffix("/dicomweb")
+    return block.replace("https://cases.example.org", site).replace("YOUR-TOKEN", token)
 
 
 @pytest.fixture
@@ -55,7 +57,8 @@ def test_the_example_in_python_stores_and_fetches_a_scan(sites):
 def orthanc(lab, sites):
     """A client of its REST API, and its process id."""
     [config] = sites.write({"orthanc.json": b""})
-    ports = {"HttpPort": free_port(), "DicomServerEnabled": False}
+    ports = {"HttpPort": free_port(), "DicomServerEnabled": False,
+             "HttpsCACertificates": os.environ.get("SSL_CERT_FILE", "")}
     config.write_text(json.dumps(json.loads(_documented("json", sites)) | ports))
     process = lab.start("/usr/sbin/Orthanc", config, cwd=config.parent,
                         environment={"no_proxy": HOST}, ready=lambda: listens(ports["HttpPort"]))
@@ -127,6 +130,9 @@ def ohif(lab, sites):
     (cache / OHIF_FOLDER / "ohif/app-config.js").write_text(_documented("js", sites))
 
     class Files(http.server.SimpleHTTPRequestHandler):
+        def translate_path(self, path):
+            return super().translate_path("/ohif/index.html" if "/viewer?" in path else path)
+
         def log_message(self, *_):
             pass
 
@@ -137,7 +143,7 @@ def ohif(lab, sites):
     return f"http://{HOST}:{server.server_port}/ohif/"
 
 
-def test_ohif_lists_studies_and_scrolls_a_series(lab, sites, ohif, files, chromium, options):
+def test_ohif_opens_by_a_link_and_scrolls_a_series(lab, sites, ohif, files, chromium, options):
     sites.run("upload", *files)
     one, failed = pydicom.dcmread(files[0]), []
     # Public series have slices that are cut off.
@@ -146,13 +152,24 @@ def test_ohif_lists_studies_and_scrolls_a_series(lab, sites, ohif, files, chromi
     browser = chromium("--use-angle=swiftshader", "--enable-unsafe-swiftshader")
     lab.callback(browser.close)
     expect.set_options(timeout=180_000)
-    page = browser.new_page(viewport={"width": 1400, "height": 900})
-    page.set_default_timeout(180_000)
+    sites.cluster.set("web-1", viewer_url=ohif)
+    context = browser.new_context(viewport={"width": 1400, "height": 900})
+    context.set_default_timeout(180_000)
+    home = context.new_page()
+    home.goto(link := sites.cluster.command("login", "--browser")[0]["link"])
+    expect(home.locator("#logout")).to_be_visible()
+    study = sites.python.cases(uid=one.StudyInstanceUID).study_id[0]
+    home.goto(f"{link.split('#')[0]}#study/{study}")
+    with context.expect_page() as opened:
+        home.get_by_role("button", name="Open in OHIF").click()
+    page = opened.value
     lab.callback(lambda: page.screenshot(path=options.out / "ohif-series.png"))
-    page.on("dialog", lambda dialog: dialog.accept(sites.home[1]))
     page.on("response", lambda answer: "/dicomweb/" in answer.url and answer.status >= 400
             and not any(uid in answer.url for uid in damaged)
             and failed.append((answer.status, answer.url)))
+    expect(page.locator("[data-cy=viewport-pane]")).to_contain_text(re.compile(r"\(1/\d+\)"))
+    assert "login" not in page.url
+    home.screenshot(path=options.out / "ohif-link.png")
     page.goto(ohif)
     expect(page.locator("[data-cy^=studyRow]").first).to_be_visible()
     page.screenshot(path=options.out / "ohif-studies.png")

@@ -2,25 +2,25 @@
 
 import io
 import zipfile
+from xml.etree import ElementTree
 
 import numpy as np
 import pydicom
 import pytest
 from PIL import Image
-from pydicom import uid
+from pydicom import encaps, uid
 
 from cluster.lab.dicom.objects import changed, decoded, encoded, patient, picture, scan
 from cluster.lab.dicom.web import http, library, path, real_files, uids
 
 OBJECTS = 'multipart/related; type="application/dicom"'
+# The metadata describe UTF-8 and decompressed frames.
+RESTATED = ("SpecificCharacterSet", "PhotometricInterpretation", "PlanarConfiguration")
 
 
-def _samples(one, frame):
-    """The pixels of an uncompressed frame, read by pydicom with the object's attributes."""
-    made = one.group_dataset(0x0028)
-    made = changed(made, PixelData=bytes(frame), NumberOfFrames=1)
-    if one.file_meta.TransferSyntaxUID.is_compressed and one.SamplesPerPixel == 3:
-        made.update({"PhotometricInterpretation": "RGB", "PlanarConfiguration": 0})
+def _samples(metadata, frame):
+    """The pixels of an uncompressed frame, for a client that knows only the metadata."""
+    made = changed(metadata.group_dataset(0x0028), PixelData=bytes(frame), NumberOfFrames=1)
     made.file_meta = pydicom.FileMetaDataset()
     made.file_meta.TransferSyntaxUID = uid.ExplicitVRLittleEndian
     return made.pixel_array
@@ -29,7 +29,7 @@ def _samples(one, frame):
 def _compare_metadata(one, found):
     for element in one:
         is_bulk = element.VR in ("OB", "OW", "UN", "OB or OW", "OF", "OD", "US or OW")
-        if not element.tag.element or element.tag >= 0x7FE00000 or element.tag == 0x00080005:
+        if not element.tag.element or element.tag >= 0x7FE00000 or element.keyword in RESTATED:
             continue
         other = found[element.tag]
         if element.VR == "SQ" and other.VR == "SQ":
@@ -60,21 +60,24 @@ def _round_trip(sites, files):
         pydicom.dcmwrite(sent, one)
         pydicom.dcmwrite(back, client.retrieve_instance(*uids(one)))
         assert sent.getvalue() == back.getvalue(), instance
-        metadata = client.retrieve_instance_metadata(*uids(one))
-        _compare_metadata(one, pydicom.Dataset.from_json(metadata, lambda _: b""))
+        metadata = pydicom.Dataset.from_json(
+            client.retrieve_instance_metadata(*uids(one)),
+            lambda link: bytes(*client.retrieve_bulkdata(link)))
+        _compare_metadata(one, metadata)
         if "PixelData" not in one:
             continue
         count = int(one.get("NumberOfFrames") or 1)
         expected = one.pixel_array if count > 1 else [one.pixel_array]
         got = client.retrieve_instance_frames(
             *uids(one), list(range(1, count + 1)), media_types=("application/octet-stream",))
+        assert metadata.PixelData.startswith(b"".join(got)) or one.BitsAllocated == 1
         [plain] = client.retrieve_series(study, series, media_types=(
             ("application/dicom", uid.ExplicitVRLittleEndian),))[:1]
         assert plain.file_meta.TransferSyntaxUID == uid.ExplicitVRLittleEndian
         if plain.SOPInstanceUID == instance:
             assert np.abs(plain.pixel_array.astype(int) - one.pixel_array).max() <= 3, instance
         for frame, wanted in zip(got, expected, strict=True):
-            difference = np.abs(_samples(one, frame).astype(int) - wanted).max()
+            difference = np.abs(_samples(metadata, frame).astype(int) - wanted).max()
             # ITU-T T.81 lets decoders round differently.
             is_lossy = one.file_meta.TransferSyntaxUID in uid.JPEGTransferSyntaxes[:2]
             assert difference <= 3 * is_lossy
@@ -90,6 +93,11 @@ def test_synthetic_objects_come_back_with_equal_bytes_and_frames(sites):
     series = patient()
     objects += [scan(**series, InstanceNumber=number) for number in range(10)]
     objects.append(scan(np.stack([picture(512)] * 8)))
+    for space, kind in [("YBR_FULL", uid.RLELossless), ("RGB", uid.JPEG2000Lossless)]:
+        objects.append(one := scan())
+        one.set_pixel_data(np.dstack([picture() >> 4 for _ in "rgb"]).astype("u1"), space, 8)
+        one.compress(kind)
+    objects[-2].PlanarConfiguration = 1
     _round_trip(sites, [encoded(one) for one in objects])
 
 
@@ -122,6 +130,8 @@ def test_a_search_matches_wildcards_and_ranges_in_pages(sites):
     assert names(PatientName="ller") == []
     assert names(PatientID=objects[1].PatientID[:-1] + "*") == [1]
     assert names(StudyDate="20190102") == [1] and names(StudyTime="11-") == [2, 1]
+    assert names(StudyDate="20190101-20190103", StudyTime="12-11") == [1]
+    assert names(SeriesInstanceUID="1.2.3") == [0] and names(ModalitiesInStudy="pt") == []
     assert names(ModalitiesInStudy="PT") == [0] and names(KVP="101") == [1]
     assert names(client.search_for_series, Modality="CT") == [2, 0]
     assert names(client.search_for_instances, SOPInstanceUID="1.2.4") == [0]
@@ -237,3 +247,63 @@ def test_another_site_sees_only_what_a_grant_and_the_patient_allow(sites):
     assert there.get(f"studies/{study}/metadata").status_code == 404
     assert home.get(f"studies/{shared[0].StudyInstanceUID}/metadata").status_code == 404
     assert home.get(f"{path(shared[0])}/frames/1").status_code == 404
+
+
+@pytest.mark.short
+def test_stow_answers_in_xml_and_the_link_of_a_video_gives_its_stream(sites):
+    client, clip = http(*sites.home), b"\0\0\0\x18ftypmp42" + bytes(range(250)) * 20
+    one = scan(SOPClassUID=uid.VideoEndoscopicImageStorage,
+               PixelData=encaps.encapsulate([clip], fragments_per_frame=3))
+    one.file_meta.TransferSyntaxUID = uid.MPEG4HP41
+    answer = client.post("studies", content=_body(one, b"<no DICOM>"), headers={
+        "Content-Type": f"{OBJECTS}; boundary=b", "Accept": "application/dicom+xml"})
+    tree = ElementTree.fromstring(answer.content)
+    assert tree.findtext("*[@tag='0008119A']/*/*[@keyword='FailureReason']/*") == str(0xC000)
+    url = tree.findtext("*[@tag='00081199']/*/*[@keyword='RetrieveURL']/*")
+    link = client.get(f"{url}/metadata").json()[0]["7FE00010"]["BulkDataURI"]
+    assert client.get(link, headers={"Accept": "video/mp4"}).content == clip
+    assert clip in client.get(link).content
+    assert client.get(link, headers={"Accept": "application/octet-stream"}).status_code == 406
+
+
+@pytest.mark.short
+def test_wado_uri_and_the_defaults_of_the_standard(sites):
+    client, one = http(*sites.home), scan(syntax=uid.RLELossless)
+    sites.upload([one])
+    named = dict(zip(["studyUID", "seriesUID", "objectUID"], uids(one)), requestType="WADO")
+
+    def get(**more):
+        return client.get("wado", params=named | more)
+
+    shown = Image.open(io.BytesIO(get(rows=32, windowCenter=40, windowWidth=400).content))
+    assert (shown.format, shown.size) == ("JPEG", (32, 32))
+    samples = one.pixel_array.tobytes()
+    assert decoded(get(contentType="application/dicom").content).PixelData == samples
+    assert get(transferSyntax=uid.RLELossless).content == encoded(one)
+    refused = [get(anonymize="yes"), get(frameNumber=2), get(contentType="text/html")]
+    assert [answer.status_code for answer in refused] == [400, 404, 406]
+    assert samples in client.get(f"{path(one)}/frames/1").content
+    [found] = client.get(f"studies/{one.StudyInstanceUID}/instances").json()
+    assert found["00280100"]["Value"] == [16]
+
+
+@pytest.mark.short
+def test_the_login_of_a_viewer_only_reads_and_ends_with_the_page(sites):
+    sites.cluster.set("web-1", viewer_url="https://viewer.example/ohif")
+    [file] = sites.upload([one := scan()])
+    page, root = sites.cluster.session(), sites.home[0]
+    links = [http(root, page.post(f"cases/{file}/viewer").json()["url"].split("#login=")[1])
+             for _ in range(2)]
+    token = links[0].post("session").json()["token"]
+    assert links[0].post("session").status_code == 401
+    assert links[1].post(f"{page.base_url}session").status_code == 401
+    viewer = http(root, token)
+    assert viewer.get(path(one)).status_code == 200
+    halves = {"Cookie": f"{next(iter(page.cookies))}={token[:32]}",
+              "Authorization": f"Bearer {token[32:]}"}
+    for headers in {}, halves:
+        assert viewer.get(f"{page.base_url}cases", headers=headers).status_code == 401
+    assert viewer.post("studies", content=_body(scan()), headers={
+        "Content-Type": f"{OBJECTS}; boundary=b"}).status_code == 403
+    page.delete("session").raise_for_status()
+    assert viewer.get(path(one)).status_code == 401

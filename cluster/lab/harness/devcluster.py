@@ -18,6 +18,15 @@ def json_lines(text):
     return [json.loads(line) for line in text.splitlines()]
 
 
+def _with_settings(text, settings):
+    for key, value in settings.items():
+        line = f'{key} = "{value}"'
+        text, found = re.subn(f"(?m)^{key} = .*", line, text, count=1)
+        if not found:
+            text = f"{line}\n{text}"
+    return text
+
+
 class DevCluster:
     """A cluster without an encoder. Tests get one from `Lab.cluster`; benchmarks use `with`.
 
@@ -97,6 +106,12 @@ class DevCluster:
         client.headers["Authorization"] = f"Bearer {answer.raise_for_status().json()['token']}"
         return client
 
+    def set(self, node, **settings):
+        """Restarts a daemon with these texts as settings."""
+        file = self.folder / f"config/{node}.toml"
+        file.write_text(_with_settings(file.read_text(), settings))
+        self.dev("restart", node)
+
     def pid(self, node):
         return json.loads((self.folder / f"run/{node}.json").read_text())["pid"]
 
@@ -113,11 +128,6 @@ class DevCluster:
         self.command("admin", "member", "add", member, "--role", roles, "--out", f"{state}.join")
         text = (self.folder / like).read_text()
         settings |= {"state_directory": state, "join_file": f"{state}.join"}
-        for key, value in settings.items():
-            line = f'{key} = "{value}"'
-            text, found = re.subn(f"(?m)^{key} = .*", line, text, count=1)
-            if not found:
-                text = f"{line}\n{text}"
         config = state.with_suffix(".toml")
-        config.write_text(text)
+        config.write_text(_with_settings(text, settings))
         return config

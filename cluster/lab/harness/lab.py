@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 
 from .devcluster import PROGRAMS, DevCluster
+from .nginx import start_nginx
 from .ports import HOST, free_port
 from .processes import kill
 from .waiting import Failure, wait_for
@@ -18,10 +19,12 @@ START_SECONDS = 300
 class Lab(contextlib.ExitStack):
     """Starts clusters and other servers below the folder `root`, and ends them when it closes."""
 
-    def __init__(self, root, caches=True):
+    def __init__(self, root, caches=True, proxy_tls=None):
+        """With a key and a certificate in `proxy_tls`, each web server is behind nginx."""
         super().__init__()
         self.root = root
         self._caches = caches
+        self._proxy_tls = proxy_tls
 
     def folder(self):
         """Returns a new, empty folder."""
@@ -40,6 +43,8 @@ class Lab(contextlib.ExitStack):
             cluster.without_cache()
         self.callback(cluster.dev, "down", check=False)
         cluster.up()
+        if self._proxy_tls and "--no-web" not in options:
+            start_nginx(self, cluster, *self._proxy_tls)
         return cluster
 
     def start(self, *command, ready=None, log=None, environment=None, **options):

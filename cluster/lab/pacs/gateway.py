@@ -62,6 +62,10 @@ class Gateway:
             {pacs_settings}""")
         self.process = lab.daemon("sfmedir-pacs", self._config)
 
+    def let_read(self, title, member, role="reader"):
+        self.cluster.command("admin", "member", "add", member, "--role", role,
+                             "--out", self._config.with_suffix("") / f"readers/{title}.join")
+
     def status(self):
         _, lines, messages = self.cluster.attempt("admin", "pacs", "status")
         assert lines, f"the gateway has no status: {messages}"

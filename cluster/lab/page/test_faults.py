@@ -3,6 +3,7 @@
 import hashlib
 import re
 import socket
+import ssl
 import time
 
 import httpx
@@ -48,9 +49,12 @@ def test_a_dropped_folder_is_stored_although_the_owner_restarts(new_hospital):
 @pytest.mark.short
 def test_broken_and_slow_clients_store_nothing_and_block_nobody(hospital):
     token, address = hospital.token(), httpx.URL(hospital.url)
+    tls = ssl.create_default_context()
 
     def connect(head):
         client = socket.create_connection((address.host, address.port), timeout=120)
+        if address.scheme == "https":
+            client = tls.wrap_socket(client, server_hostname=address.host)
         client.sendall(head)
         return client
 

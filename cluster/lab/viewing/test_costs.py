@@ -16,7 +16,7 @@ from cluster.lab.bench.series.meter import Meter, compare, nodes
 from cluster.lab.dicom.objects import picture, scan
 from cluster.lab.dicom.sites import Sites
 from cluster.lab.dicom.web import http, path
-from cluster.lab.harness import HOST, free_port, listens, timed
+from cluster.lab.harness import HOST, free_port, listens, timed, wait_for
 from cluster.lab.viewing.viewer import FRAME, get_all, open_series, view
 from cluster.lab.viewing.wan import Wan
 
@@ -68,7 +68,7 @@ def check(rounds, **goals):
     for number, (name, goal) in enumerate(goals.items()):
         ratio, detail = compare(*costs[2 * number:2 * number + 2])
         print(f"  {name}: {ratio:.2f}, goal {goal} {detail}")
-        missed += [name] * (ratio > goal)
+        missed += [name] * (not 0 < ratio <= goal)
     assert not missed
 
 
@@ -125,6 +125,8 @@ def test_calls_and_bytes_on_the_wan(lab, new_series):
     viewed, exported = ([pydicom.dcmread(file) for file in new_series()] for _ in range(2))
     sites.upload(viewed + exported)
     wan, client = Wan(lab, sites.cluster), http(*sites.home)
+    # Those bytes belong to the upload.
+    wait_for("the site's check of the new objects", lambda: wan.calls("SampleObjects"))
 
     def cost(work):
         calls, before = wan.calls(), wan.hospital.bytes
@@ -168,7 +170,9 @@ def test_a_stored_key_slice_needs_no_encoder(lab, new_series, encoder):
     paths = [new_series(1, 7 * number)[0] for number in range(ROUNDS * 8)]
     lines = sites.lines("file", "upload", "--wait", *paths)
     sites.cluster.command("query", paths[0])
-    meter = Meter(nodes(sites.cluster))
+    # The site checks the new objects meanwhile, which must not count as its idle cost.
+    meter = min((Meter(nodes(sites.cluster)) for _ in range(5)),
+                key=lambda one: sum(one.idle.values()))
 
     def cost(some, key):
         return meter.by_role(lambda: [sites.cluster.command("query", one[key]) for one in some], 8)

@@ -82,9 +82,10 @@ class Wan:
             cluster.dev("restart", node)
         cluster.wait_until_working()
 
-    def calls(self):
+    def calls(self, method=""):
         """All calls that the site has made to the master, also those of an idle one."""
         # The master keeps its page of metrics for a second.
         time.sleep(1.1)
         page = httpx.get(f"http://{self._metrics}/metrics", trust_env=False).text
-        return sum(map(int, re.findall(r"sfmedir_rpc_calls_total\{.*MasterCloud/.*\} (\d+)", page)))
+        line = rf"sfmedir_rpc_calls_total\{{.*MasterCloud/{method}.*\}} (\d+)"
+        return sum(map(int, re.findall(line, page)))

@@ -122,10 +122,14 @@ struct  Sfmedir__V1__ReaderRequest
    * The key of the pixel digest.
    */
   ProtobufCBinaryData digest_key;
+  /*
+   * Samples come as YBR_FULL if the file states that, and not as RGB.
+   */
+  protobuf_c_boolean keeps_ybr;
 };
 #define SFMEDIR__V1__READER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_request__descriptor) \
-    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL, {0,NULL} }
+    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, NULL, {0,NULL}, 0 }
 
 
 struct  Sfmedir__V1__ReaderFrame

@@ -26,13 +26,14 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var encodesAsShown: Bool = false
   public var unpack: UnpackJob?
   public var digestKey: [UInt8] = []
+  public var keepsYbr: Bool = false
 
   public init() {}
   public init(
     choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], withModel: Bool = false,
     previewSide: UInt32 = 0, encoderSide: UInt32 = 0, encoder: String = "",
     withValues: Bool = false, isExcerpt: Bool = false, encodesAsShown: Bool = false,
-    unpack: UnpackJob? = nil, digestKey: [UInt8] = []
+    unpack: UnpackJob? = nil, digestKey: [UInt8] = [], keepsYbr: Bool = false
   ) {
     self.choice = choice
     self.frames = frames
@@ -45,6 +46,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.encodesAsShown = encodesAsShown
     self.unpack = unpack
     self.digestKey = digestKey
+    self.keepsYbr = keepsYbr
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -60,6 +62,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&encodesAsShown, &c.encodes_as_shown)
     try a.copy(&unpack, &c.unpack)
     try a.copy(&digestKey, &c.digest_key)
+    try a.copy(&keepsYbr, &c.keeps_ybr)
   }
 }
 

@@ -159,12 +159,14 @@ public struct WebLogin: WireMessage, Equatable {
   public var keyDigest: [UInt8] = []
   public var purpose: String = ""
   public var isService: Bool = false
+  public var parent: [UInt8] = []
 
   public init() {}
   public init(
     kind: LoginKind = LoginKind(rawValue: 0), digest: [UInt8] = [], person: String = "",
     title: String = "", name: String = "", createdAt: UInt64 = 0, usedAt: UInt64 = 0,
-    endsAt: UInt64 = 0, keyDigest: [UInt8] = [], purpose: String = "", isService: Bool = false
+    endsAt: UInt64 = 0, keyDigest: [UInt8] = [], purpose: String = "", isService: Bool = false,
+    parent: [UInt8] = []
   ) {
     self.kind = kind
     self.digest = digest
@@ -177,6 +179,7 @@ public struct WebLogin: WireMessage, Equatable {
     self.keyDigest = keyDigest
     self.purpose = purpose
     self.isService = isService
+    self.parent = parent
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WebLogin>) { sfmedir__v1__web_login__init(c) }
@@ -192,6 +195,7 @@ public struct WebLogin: WireMessage, Equatable {
     try a.copy(&keyDigest, &c.key_digest)
     try a.copy(&purpose, &c.purpose)
     try a.copy(&isService, &c.is_service)
+    try a.copy(&parent, &c.parent)
   }
 }
 

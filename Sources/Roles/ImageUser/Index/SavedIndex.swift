@@ -14,14 +14,8 @@ actor SavedIndex {
   /// Nil after a failure. The next checkpoint or listing begins another file.
   private var file: ChangeFile?
   private var changesInFile = 0
-  private var nextCheckpoint = Instant.now
+  private var pace = CheckpointPace()
   private var problem = ""
-
-  /// Bounds the work of a start.
-  private static let changesBetweenCheckpoints = 2000
-  /// The pause after a checkpoint, as a multiple of its duration.
-  private static let restFactor = 20
-  private static let pauseAfterFailure = Duration.seconds(60)
 
   nonisolated var unownedExecutor: UnownedSerialExecutor { queue.asUnownedSerialExecutor() }
 
@@ -66,9 +60,7 @@ actor SavedIndex {
 
   /// Writes a checkpoint if one is due, and removes unused files.
   func maintain(_ index: CatalogueIndex, at mark: ObjectChanges, keys: KeyRing) async {
-    if nextCheckpoint <= .now,
-      file == nil || changesInFile >= Self.changesBetweenCheckpoints || !folder.isIntact
-    {
+    if pace.isDue(changes: changesInFile, isBroken: file == nil || !folder.isIntact, at: .now) {
       _ = await save(index, at: mark, keys: keys, purges: false)
     }
     do { try folder.sweep() } catch { report(error) }
@@ -87,10 +79,10 @@ actor SavedIndex {
     let start = Instant.now
     do { try await index.save(at: mark, keys: keys, purges: purges) } catch {
       report(error)
-      nextCheckpoint = .now + Self.pauseAfterFailure
+      pace.noteFailure(at: .now)
       return false
     }
-    nextCheckpoint = .now + start.duration(to: .now) * Self.restFactor
+    pace.noteCheckpoint(from: start, to: .now)
     problem = ""
     attempt(openFile)
     return true
@@ -122,5 +114,30 @@ actor SavedIndex {
     logger.warning(
       "the index cannot be saved, so it takes more memory and starts more slowly",
       metadata: ["reason": "\(error)"])
+  }
+}
+
+/// Weighs the time that checkpoints take against the changes that a start must apply again.
+struct CheckpointPace {
+  private var next = Instant.now
+  private var nextAfterMany = Instant.now
+
+  private static let fewChanges = 2000
+  /// So many come only from a listing or an import.
+  private static let manyChanges = 10_000
+
+  func isDue(changes: Int, isBroken: @autoclosure () -> Bool, at now: Instant) -> Bool {
+    changes >= Self.manyChanges
+      ? nextAfterMany <= now : next <= now && (changes >= Self.fewChanges || isBroken())
+  }
+
+  mutating func noteCheckpoint(from start: Instant, to end: Instant) {
+    next = end + start.duration(to: end) * 20
+    nextAfterMany = end + start.duration(to: end) * 3
+  }
+
+  mutating func noteFailure(at now: Instant) {
+    next = now + .seconds(60)
+    nextAfterMany = next
   }
 }

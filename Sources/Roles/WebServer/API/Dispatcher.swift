@@ -72,6 +72,7 @@ struct Route: Sendable {
     Route("POST /api/removals") { try await ChangeRoutes(context: $0).remove() },
     Route("POST /api/undo") { try await ChangeRoutes(context: $0).undo() },
     Route("GET /api/cases/{id}/history") { try await ChangeRoutes(context: $0).history() },
+    Route("POST /api/cases/{id}/viewer") { try await ViewerLogins(web: $0.web).makeLink($0) },
     Route("GET /api/ids/{id}") { try await CaseRoutes(context: $0).complete() },
     Route("GET /api/health") { try await HealthRoutes(context: $0).describe() },
     Route("POST /api/tables") { try await ReadingRoutes(context: $0).table() },
@@ -178,27 +179,18 @@ struct Dispatcher {
     }
   }
 
-  /// Counts the request until its answer has been produced.
+  /// Waits for one of the person's places, and keeps it until the answer has been produced.
   static func run(
     _ context: RequestContext, _ handler: (RequestContext) async throws -> HTTPResponse
   ) async throws
     -> HTTPResponse
   {
-    let holder = Identity.person(named: context.site.person.node)
-    @Sendable @discardableResult func count(_ step: Int) -> Int {
-      context.web.running.withLock { running in
-        let count = running[holder, default: 0] + step
-        running[holder] = count == 0 ? nil : count
-        return count
-      }
-    }
+    let leave = try await context.web.running.enter(
+      Identity.person(named: context.site.person.node))
+    var isStreaming = false
     defer {
-      count(-1)
+      if !isStreaming { leave() }
       context.releaseBody()
-    }
-    guard count(1) <= maximumOfPerson else {
-      throw Problem(
-        429, "You have \(maximumOfPerson) requests running.", advice: "Send fewer at a time.")
     }
     var response: HTTPResponse
     do { response = try await handler(context) } catch  where Problem(error).status == 404 {
@@ -216,9 +208,9 @@ struct Dispatcher {
       }
     }
     guard case .stream(let sizeBytes, let produce) = response.body else { return response }
-    count(1)
+    isStreaming = true
     response.body = .stream(sizeBytes: sizeBytes) { write in
-      defer { count(-1) }
+      defer { leave() }
       try await produce(write)
     }
     return response

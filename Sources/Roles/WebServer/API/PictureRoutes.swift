@@ -3,6 +3,7 @@ import HTTP
 import ImagePipeline
 import Messages
 import RPC
+import SiteLibrary
 
 /// Previews, values and originals. Their bytes pass through in pieces.
 struct PictureRoutes {

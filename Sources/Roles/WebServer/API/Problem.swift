@@ -1,8 +1,10 @@
 import Base
+import DicomWeb
 import Enrollment
 import HTTP
 import Messages
 import RPC
+import SiteLibrary
 
 /// An error of the API (RFC 9457).
 struct Problem: Error, Equatable {
@@ -30,6 +32,9 @@ struct Problem: Error, Equatable {
   init(_ error: any Error) {
     switch error {
     case let problem as Problem: self = problem
+    case let error as TooWide:
+      self.init(413, "\(error)", advice: "Name a patient, a date, or the UID of a study.")
+    case let error as InvalidKey: self.init(400, "\(error).")
     case HTTPError.tooLarge(let bytes): self.init(413, "The body may have \(bytes) bytes.")
     case is HTTPError: self.init(400, "The request has broken off.", advice: "Send it again.")
     default: self.init(RPCError(answering: error))
@@ -90,7 +95,9 @@ struct Problem: Error, Equatable {
   var response: HTTPResponse {
     var response = HTTPResponse(status: status, type: "application/problem+json", text: json.line)
     if status == 401 { response.fields["WWW-Authenticate"] = "Bearer" }
-    if status == 429 || status == 503 { response.fields["Retry-After"] = "1" }
+    if status == 429 || status == 503 && reason != .mastersUnreachable {
+      response.fields["Retry-After"] = "1"
+    }
     return response
   }
 

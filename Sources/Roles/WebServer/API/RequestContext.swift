@@ -2,6 +2,7 @@ import Base
 import HTTP
 import Messages
 import RPC
+import SiteLibrary
 
 /// A request of a person who is logged in.
 final class RequestContext: Sendable {
@@ -13,13 +14,15 @@ final class RequestContext: Sendable {
   let site: SiteClient
   private let memory = Locked<AdmissionPass?>(nil)
 
-  init(web: WebContext, login: WebLogin, request: HTTPRequest, names: [String]) throws(Problem) {
+  init(
+    web: WebContext, login: WebLogin, request: HTTPRequest, names: [String], site: SiteClient? = nil
+  ) throws(Problem) {
     guard let person = login.identity else { throw Problem(401, "The login names nobody.") }
     self.web = web
     self.login = login
     self.request = request
     self.names = names
-    site = web.site.client(for: person, purpose: login.purpose)
+    self.site = site ?? web.site.client(for: person, purpose: login.purpose)
   }
 
   /// The query of the URL. An unknown name is an error, because a mistyped filter would select all.

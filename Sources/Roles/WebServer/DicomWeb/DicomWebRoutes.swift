@@ -2,6 +2,7 @@ import Base
 import DicomWeb
 import HTTP
 import HTTPClient
+import SiteLibrary
 
 /// The paths of DICOMweb (PS3.18, chapter 10). docs/conformance.md describes them.
 enum DicomWebRoutes {
@@ -22,13 +23,13 @@ enum DicomWebRoutes {
     let study = root + "/studies/{study}"
     let series = study + "/series/{series}"
     let instance = series + "/instances/{instance}"
-    let searches: [(String, Level)] = [
+    let searches: [(String, QueryLevel)] = [
       (root + "/studies", .study), (root + "/series", .series), (study + "/series", .series),
       (root + "/instances", .instance), (study + "/instances", .instance),
       (series + "/instances", .instance),
     ]
     var routes = searches.map { path, level in
-      Route("GET \(path)") { try await Search($0, for: level).run() }
+      Route("GET \(path)") { try await SearchRequest($0, for: level).run() }
     }
     for path in [study, series, instance] {
       routes += [
@@ -44,7 +45,9 @@ enum DicomWebRoutes {
     }
     return routes + [
       Route("GET \(instance)/frames/{frames}") { try await PixelRetrieval(context: $0).frames() },
-      Route("GET \(instance)/bulk/{path}") { try await PixelRetrieval(context: $0).bulk() },
+      Route("GET \(instance)/bulk/{path}") { try await BulkRetrieval($0).run() },
+      Route("GET \(root)/wado") { try await URIService(context: $0).run() },
+      Route("POST \(root)/session", open: { try await ViewerLogins(web: $0).logIn($1) }),
       Route("POST \(root)/studies") { try await Storage.run($0) },
       Route("POST \(study)") { try await Storage.run($0) },
     ]
@@ -52,6 +55,8 @@ enum DicomWebRoutes {
 }
 
 extension RequestContext {
+  var library: Library { Library(site: site, memory: web.files) }
+
   /// The ranges of the parameter `accept`, or else of the field.
   var accepted: [MediaType] {
     MediaType.accepted(

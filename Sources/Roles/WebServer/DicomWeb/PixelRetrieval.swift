@@ -2,18 +2,18 @@ import Base
 import Dicom
 import DicomWeb
 import HTTP
-import HTTPClient
 import Messages
 import RPC
+import SiteLibrary
 
-/// WADO-RS for frames and other large values (PS3.18, section 10.4.1.1.5 and 10.4.1.1.6).
+/// WADO-RS for frames (PS3.18, section 10.4.1.1.6).
 struct PixelRetrieval {
   let context: RequestContext
 
-  private static let octets = "application/octet-stream"
+  static let octets = "application/octet-stream"
   private static let maximumFrames = 1000
   private static let largestCollectedBytes = 1 << 20
-  private static let largestFileBytes = 64 << 20
+  private static let maximumStoredFrames: UInt32 = 1 << 20
 
   /// Throws 400 if the list is malformed, and 404 if the instance lacks one of its frames.
   static func numbers(_ list: String, of instance: Instance) throws(Problem) -> [UInt32] {
@@ -47,7 +47,7 @@ struct PixelRetrieval {
         // The catalogue has the present copy, or a better message.
       }
     }
-    let instance = try await Library(context: context).instance()
+    let instance = try await Resource(context: context).instance()
     return try await frames(Self.numbers(context.names[3], of: instance), of: instance)
   }
 
@@ -61,11 +61,7 @@ struct PixelRetrieval {
     let (type, uncompressed) = try choice(for: file.transferSyntax)
     let request = GetPixelsRequest(
       fileID: file.id, frameNumbers: numbers, uncompressed: uncompressed, uids: uids)
-    let (call, first) = try await context.site.stream(
-      ImageUserMethods.getPixels, request, seconds: 600
-    ) {
-      ($0, try await $0.header())
-    }
+    let (call, first) = try await open(request, from: 0)
     let body = MultipartWriter()
     let url = context.url(of: uids)
     @Sendable func start(_ header: PixelsHeader, _ number: UInt32) -> [UInt8] {
@@ -84,14 +80,11 @@ struct PixelRetrieval {
     return HTTPResponse(
       type: body.contentType(of: type),
       .stream(sizeBytes: nil) { write in
-        defer { call.cancel() }
-        for (at, number) in numbers.enumerated() {
-          let header = at == 0 ? first : try await call.header()
-          try await write(start(header, number))
-          try await call.copy(count: header.sizeBytes, to: write)
+        try await forEachFrame(of: request, (call, first)) { frame, number in
+          try await write(start(frame.header, number))
+          try await frame.call.copy(count: frame.header.sizeBytes, to: write)
           try await write(body.separator)
         }
-        _ = try await call.receive()
         try await write(body.end)
       })
   }
@@ -109,7 +102,10 @@ struct PixelRetrieval {
     for range in context.accepted.compactMap(\.part) where TransferSyntax.isReadable(stored) {
       let syntax = range.parameters["transfer-syntax"]
       let takesStored = syntax == "*" || syntax == stored
-      if let name = names.first(where: range.includes), takesStored || syntax == nil {
+      // Without a wish, frames come uncompressed.
+      if let name = names.first(where: range.includes),
+        takesStored || syntax == nil && range.name != "*/*"
+      {
         return (name, false)
       }
       guard range.includes(Self.octets) else { continue }
@@ -123,50 +119,51 @@ struct PixelRetrieval {
       advice: "Accept multipart/related; type=\"\(Self.octets)\", or fetch the whole instance.")
   }
 
-  func bulk() async throws -> HTTPResponse {
-    _ = try context.parameters(["accept"])
-    let (instance, path) = (try await Library(context: context).instance(), context.names[3])
-    let stored = instance.dicom.transferSyntax
-    if path == DicomTag.pixelData.hex, FrameCodec(stored) != nil, instance.metadata.frames > 0,
-      try !choice(for: stored).uncompressed
-    {
-      guard instance.metadata.frames <= Self.maximumFrames else {
-        throw Problem(
-          413, "The instance has too many frames.", advice: "Fetch it whole, or by frames.")
+  /// The compressed pixel data of an instance: a part for each frame, or all samples as one value.
+  func all(of instance: Instance, as bulk: BulkRetrieval) async throws -> HTTPResponse {
+    let numbers = Array(1...min(instance.metadata.frames, Self.maximumStoredFrames))
+    guard numbers.count == instance.metadata.frames else {
+      throw Problem(413, "The instance has too many frames.")
+    }
+    if bulk.isMultipart, try !choice(for: instance.dicom.transferSyntax).uncompressed {
+      return try await frames(numbers, of: instance)
+    }
+    try bulk.require(Self.octets)
+    let request = GetPixelsRequest(fileID: instance.id, frameNumbers: numbers, uncompressed: true)
+    let first = try await open(request, from: 0)
+    return bulk.response(Self.octets, sizeBytes: first.header.sizeBytes * UInt64(numbers.count)) {
+      write in
+      try await forEachFrame(of: request, first) { frame, _ in
+        try await frame.call.copy(count: frame.header.sizeBytes, to: write)
       }
-      return try await frames(Array(1...instance.metadata.frames), of: instance)
     }
-    guard instance.metadata.fileBytes <= Self.largestFileBytes else {
-      throw Problem(413, "The instance is too large.", advice: "Fetch it whole, or by frames.")
+  }
+
+  private typealias Opened = (
+    call: ClientCall<GetPixelsRequest, PixelsHeader>, header: PixelsHeader
+  )
+
+  private func open(_ request: GetPixelsRequest, from start: Int) async throws -> Opened {
+    var part = request
+    part.frameNumbers = Array(request.frameNumbers[start...].prefix(Self.maximumFrames))
+    return try await context.site.stream(ImageUserMethods.getPixels, part, seconds: 600) {
+      ($0, try await $0.header())
     }
-    let isMultipart = context.accepted.contains {
-      $0.name == "multipart/related" || $0.name == "*/*"
+  }
+
+  private func forEachFrame(
+    of request: GetPixelsRequest, _ first: Opened,
+    _ take: (Opened, _ number: UInt32) async throws -> Void
+  ) async throws {
+    var frame = first
+    defer { frame.call.cancel() }
+    for (at, number) in request.frameNumbers.enumerated() {
+      try await take(frame, number)
+      if let header = try await frame.call.receiveMessage() {
+        frame.header = header
+      } else if at + 1 < request.frameNumbers.count {
+        frame = try await open(request, from: at + 1)
+      }
     }
-    let isPixels = path == DicomTag.pixelData.hex && FrameCodec(stored) != nil
-    let request = GetFileRequest(fileID: instance.id, uncompressed: isPixels, recent: true)
-    let (memory, file) = try await context.site.stream(ImageUserMethods.getFile, request) { call in
-      let count = try await call.header().fileBytes
-      guard count <= Self.largestFileBytes else { throw Problem(413, "The pixels are too large.") }
-      let memory = try await context.web.files.enter(
-        sizeBytes: 3 * Int(count), for: context.site.person)
-      let file = try await call.receiveBulk(count: count, maximum: Self.largestFileBytes)
-      _ = try await call.receive()
-      return (memory, file)
-    }
-    guard let set = try? DicomObject(file, inflatedLimit: Self.largestFileBytes).dataSet,
-      let value = DicomJSON.bulk(at: path, in: set.littleEndian())
-    else { throw Problem(404, "The instance has no such value.") }
-    let (body, location) = (
-      MultipartWriter(), "\(context.url(of: instance.uids))/bulk/\(path.percentEncoded)"
-    )
-    return HTTPResponse(
-      type: isMultipart ? body.contentType(of: Self.octets) : Self.octets,
-      .stream(sizeBytes: nil) { write in
-        defer { memory.leave() }
-        guard isMultipart else { return try await write(Array(value)) }
-        try await write(
-          body.start(type: Self.octets, location: location, sizeBytes: UInt64(value.count)))
-        try await write(value + body.separator + body.end)
-      })
   }
 }

@@ -3,6 +3,7 @@ import DicomWeb
 import HTTP
 import Messages
 import RPC
+import SiteLibrary
 
 /// WADO-RS for pictures that a browser can show (PS3.18, section 8.3.5).
 struct Rendering {
@@ -54,12 +55,12 @@ struct Rendering {
   }
 
   private func instance() async throws -> Instance {
-    let library = Library(context: context)
+    let resource = Resource(context: context)
     let found =
       context.names.count >= 3
-      ? try await library.instance()
+      ? try await resource.instance()
       : Instance(
-        try await library.series().max {
+        try await resource.series().max {
           ($0.slices, $0.central?.metadata?.width ?? 0) < (
             $1.slices, $1.central?.metadata?.width ?? 0
           )

@@ -5,6 +5,7 @@ import HTTP
 import ImagePipeline
 import Messages
 import RPC
+import SiteLibrary
 
 /// WADO-RS for whole objects and their metadata (PS3.18, section 10.4).
 struct Retrieval {
@@ -12,8 +13,6 @@ struct Retrieval {
 
   private static let type = "application/dicom"
   private static let explicit = TransferSyntax.explicitLittleEndian
-  /// The default of the user's daemon. A larger file is never converted.
-  private static let largestConverted: UInt64 = 256 << 20
 
   func instances() async throws -> HTTPResponse {
     _ = try context.parameters(["accept", "charset"])
@@ -23,36 +22,46 @@ struct Retrieval {
       throw Problem(406, "Objects exist only as multipart/related; type=\"\(Self.type)\".")
     }
     let wanted = (ranges.isEmpty ? singles : ranges).map { $0.parameters["transfer-syntax"] }
-    let files = try await Library(context: context).instances().map {
+    let files = try await Resource(context: context).instances().map {
       (instance: $0, converts: try Self.converts($0, for: wanted))
     }
     // An error of the first file still gets its status.
-    let first = try await open(files[...])
+    let reader = FileStream(files.map { ($0.instance.id, $0.converts) }, from: context.site)
+    try await reader.next()
     guard !ranges.isEmpty else {
       return HTTPResponse(
         type: Self.type(of: files[0]),
-        .stream(sizeBytes: first.header.fileBytes) {
-          try await first.call.relay(count: first.header.fileBytes, to: $0)
+        .stream(sizeBytes: reader.leftBytes) {
+          try await reader.copy(to: $0)
+          await reader.finish()
         })
     }
     let body = MultipartWriter()
     return HTTPResponse(
       type: body.contentType(of: Self.type),
-      .stream(sizeBytes: nil) { try await send(files[...], from: first, in: body, to: $0) })
+      .stream(sizeBytes: nil) { write in
+        for (at, file) in files.enumerated() {
+          try context.requireLogin()
+          if at > 0 { try await reader.next() }
+          try await write(
+            body.start(
+              type: Self.type(of: file), location: context.url(of: file.instance.uids),
+              sizeBytes: reader.leftBytes))
+          try await reader.copy(to: write)
+          try await write(body.separator)
+        }
+        await reader.finish()
+        try await write(body.end)
+      })
   }
 
   private typealias File = (instance: Instance, converts: Bool)
-  private typealias Opened = (
-    call: ClientCall<GetFileRequest, GetFileHeader>, header: GetFileHeader
-  )
 
   /// - Parameter wanted: transfer syntaxes, the best first. Nil stands for the default.
   private static func converts(_ instance: Instance, for wanted: [String?]) throws(Problem) -> Bool
   {
     let stored = instance.dicom.transferSyntax
-    let canConvert =
-      TransferSyntax.isReadable(stored) && instance.metadata.damage.isEmpty
-      && instance.metadata.fileBytes <= largestConverted
+    let canConvert = instance.isConvertible
     for syntax in wanted {
       if syntax == "*" || syntax == stored { return false }
       // By default, an object that has lost information may keep its syntax.
@@ -71,53 +80,19 @@ struct Retrieval {
     return type + (DicomUID.isValid(syntax) ? "; transfer-syntax=\(syntax)" : "")
   }
 
-  /// Asks for the first files in one call.
-  private func open(_ files: ArraySlice<File>) async throws -> Opened {
-    try context.requireLogin()
-    let converts = files.first?.converts == true
-    let ids = files.prefix(500).prefix { $0.converts == converts }.map(\.instance.id)
-    let request = GetFileRequest(
-      fileID: ids[0], furtherIDs: Array(ids.dropFirst()), uncompressed: converts, recent: true)
-    return try await context.site.stream(ImageUserMethods.getFile, request, seconds: 3600) {
-      ($0, try await $0.header())
-    }
-  }
-
-  private func send(
-    _ files: ArraySlice<File>, from first: Opened, in body: MultipartWriter,
-    to write: HTTPResponse.Write
-  ) async throws {
-    var (rest, (call, header)) = (files, first)
-    defer { call.cancel() }
-    while let file = rest.popFirst() {
-      try await write(
-        body.start(
-          type: Self.type(of: file), location: context.url(of: file.instance.uids),
-          sizeBytes: header.fileBytes))
-      try await call.copy(count: header.fileBytes, to: write)
-      try await write(body.separator)
-      if let next = try await call.receiveMessage() {
-        header = next
-      } else if !rest.isEmpty {
-        (call, header) = try await open(rest)
-      }
-    }
-    try await write(body.end)
-  }
-
   // MARK: Metadata
 
   func metadata() async throws -> HTTPResponse {
     _ = try context.parameters(["accept", "charset"])
     try context.requireJSON()
-    let (library, isWhole) = (Library(context: context), context.names.count < 3)
+    let (resource, isWhole) = (Resource(context: context), context.names.count < 3)
     let ids =
       isWhole
-      ? try await library.series().compactMap(\.central?.fileID)
-      : [try await library.instance().id]
+      ? try await resource.series().compactMap(\.central?.fileID)
+      : [try await resource.instance().id]
     // An error of the first file still gets its status.
-    let headers = try await HeaderReader(of: ids, wholeSeries: isWhole, context)
-    guard !headers.isEmpty else { throw Library.absent }
+    let headers = try await HeaderReader(of: ids, wholeSeries: isWhole, context.library)
+    guard !headers.isEmpty else { throw Resource.absent }
     return HTTPResponse(
       type: RequestContext.json,
       .stream(sizeBytes: nil) { write in
@@ -127,6 +102,7 @@ struct Retrieval {
           let uids = [DicomTag.studyUID, .seriesUID, .instanceUID].compactMap(set.string)
           guard uids.count == 3 else { return }
           context.web.instances.withLock { $0.keep((id, object.transferSyntax), of: uids) }
+          set.describeFrames(storedIn: object.transferSyntax)
           set.set(.availableSyntax, object.transferSyntax)
           text += exchange(&separator, with: ",\n").utf8
           JSONValue.object(DicomJSON(bulkURL: context.url(of: uids) + "/bulk").object(set))
@@ -139,6 +115,5 @@ struct Retrieval {
 }
 
 extension DicomTag {
-  static let availableSyntax = DicomTag(0x0008, 0x3002, .ui)
   static let retrieveURL = DicomTag(0x0008, 0x1190, .ur)
 }

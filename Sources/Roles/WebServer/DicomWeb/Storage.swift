@@ -23,7 +23,12 @@ struct Storage {
     let command = try parameters.command()
     let common = StoreHeader(
       collection: try parameters.text("collection") ?? "", onlyIntact: true, command: command.bytes)
-    try context.requireJSON()
+    let answers = [RequestContext.json, "application/json", DicomXML.mediaType, "application/xml"]
+    guard let answer = context.accepted.compactMap({ answers.first(where: $0.includes) }).first
+    else {
+      throw Problem(
+        406, "The answer exists only as \(RequestContext.json) and \(DicomXML.mediaType).")
+    }
     let content = MediaType(context.request.fields["content-type"] ?? "")
     guard content.name == "multipart/related", content.part?.includes(type) == true else {
       throw Problem(415, "The body must be multipart/related; type=\"\(type)\".")
@@ -37,7 +42,8 @@ struct Storage {
       for: context.site.person)
     defer { memory.leave() }
     let storage = Storage(context: context, owner: try await context.site.store(), common: common)
-    var response = try await storage.store(with: reader).response(to: context)
+    var response = try await storage.store(with: reader).response(
+      to: context, inXML: answer.hasSuffix("xml"))
     response.fields["Command-Id"] = "\(command)"
     return response
   }
@@ -149,7 +155,7 @@ private struct StorageResults {
     failed.append((part, failure, reason))
   }
 
-  func response(to context: RequestContext) throws(Problem) -> HTTPResponse {
+  func response(to context: RequestContext, inXML: Bool) throws(Problem) -> HTTPResponse {
     if stored.isEmpty, let refusal { throw refusal }
     let stored = stored.sorted { $0.number < $1.number }.map { part in
       var item = part.reference
@@ -170,8 +176,9 @@ private struct StorageResults {
     ]
     for (tag, items) in lists where !items.isEmpty { set.set(tag, items: items) }
     return HTTPResponse(
-      status: failed.isEmpty ? 200 : stored.isEmpty ? 409 : 202, type: RequestContext.json,
-      text: DicomJSON().object(set).line)
+      status: failed.isEmpty ? 200 : stored.isEmpty ? 409 : 202,
+      type: inXML ? DicomXML.mediaType : RequestContext.json,
+      text: inXML ? DicomXML.document(set) : DicomJSON().object(set).line)
   }
 }
 

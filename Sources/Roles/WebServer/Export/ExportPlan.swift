@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteLibrary
 
 /// The ids of what an ``Export`` will have. It grants nothing: each file is checked when it is read.
 struct ExportPlan: Sendable {

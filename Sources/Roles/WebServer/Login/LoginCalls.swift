@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import SiteLibrary
 
 /// The RPC methods of the web server.
 struct LoginCalls {

@@ -17,12 +17,16 @@ struct LoginRoutes {
   /// The login of a request to the API.
   func login(of request: HTTPRequest, prolongs: Bool) async throws(Problem) -> WebLogin {
     let bearer = Self.bearer(of: request)
-    let login =
-      bearer.hasPrefix(Logins.tokenPrefix)
-      ? try await web.siteLogins.token(secret: bearer)
-      : bearer.utf8.count == Self.halfLength
-        ? web.logins.find(.session, secret: sessionCookie(of: request) + bearer, prolongs: prolongs)
-        : nil
+    var login: WebLogin?
+    if bearer.hasPrefix(Logins.tokenPrefix) {
+      login = try await web.siteLogins.token(secret: bearer)
+    } else if case let isPage = bearer.utf8.count == Self.halfLength,
+      isPage || request.path.hasPrefix(DicomWebRoutes.root + "/")
+    {
+      login = web.logins.find(
+        .session, secret: (isPage ? sessionCookie(of: request) : "") + bearer, prolongs: prolongs)
+      if login?.parent.isEmpty != isPage { login = nil }
+    }
     guard let login else {
       // A page without a session asks for it at each start.
       if !bearer.isEmpty, request.path != "/api/session" || bearer.hasPrefix(Logins.tokenPrefix) {
@@ -56,16 +60,20 @@ struct LoginRoutes {
   }
 
   /// Exchanges a link for a session.
-  func logIn(_ request: HTTPRequest) async throws -> HTTPResponse {
+  func exchangeLink(of request: HTTPRequest, isViewer: Bool) async throws -> (
+    link: WebLogin, secret: String
+  ) {
     let given = Self.bearer(of: request)
     // In one step, so that a revocation finds either the link or the session.
     let (link, secret) = try await web.logins.change { logins, now in
-      guard let link = logins.find(.link, secret: given, at: now, prolongs: false) else {
+      guard let link = logins.find(.link, secret: given, at: now, prolongs: false),
+        link.parent.isEmpty != isViewer
+      else {
         web.visitors.refuse(request, "an unknown or used link")
         throw Problem(
           401, "This link has been used, or is older than five minutes.", advice: "Make a new one.")
       }
-      if !link.isOfProvider {
+      if !link.isOfProvider, !isViewer {
         logins.noteLogin(of: link.identity?.node ?? "", as: link.identity, at: now)
       }
       var session = link
@@ -74,8 +82,13 @@ struct LoginRoutes {
     }
     // If the audit fails, the client does not get the secret, so the session is unusable.
     try await record(
-      "logged in", link,
+      isViewer ? "opened the viewer" : "logged in", link,
       detail: "\(link.isOfProvider ? link.title : "by a link"), from \(request.peer)")
+    return (link, secret)
+  }
+
+  func logIn(_ request: HTTPRequest) async throws -> HTTPResponse {
+    let (link, secret) = try await exchangeLink(of: request, isViewer: false)
     var response = HTTPResponse(json: [
       "token": .string(String(secret.suffix(Self.halfLength))), "view": .string(link.name),
     ])
@@ -105,7 +118,7 @@ struct LoginRoutes {
       "name": .string(context.site.person.name), "title": .string(context.login.title),
       "site": .string(web.identity.site),
       "roles": JSONValue(context.site.person.roles.map(\.rawValue)),
-      "ends_at": .time(context.login.endsAt),
+      "ends_at": .time(context.login.endsAt), "viewer": .bool(web.settings.viewerURL != nil),
     ])
   }
 

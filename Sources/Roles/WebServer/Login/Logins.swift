@@ -150,7 +150,10 @@ struct Logins {
   /// sessions, the one that was unused for the longest time ends.
   mutating func add(_ login: WebLogin, at now: UInt64) throws(Problem) -> String {
     removeEnded(at: now)
-    let own = entries.values.filter { $0.kind == login.kind && $0.holder == login.holder }
+    let own = entries.values.filter {
+      $0.kind == login.kind && $0.parent.isEmpty == login.parent.isEmpty
+        && $0.holder == login.holder
+    }
     if own.count >= Self.maximumOfPerson {
       guard login.kind != .token, let oldest = own.min(by: { $0.usedAt < $1.usedAt }) else {
         throw Problem(409, "You have \(Self.maximumOfPerson) tokens.", advice: "Revoke one first.")
@@ -178,7 +181,11 @@ struct Logins {
     guard let login = entries[digest], login.kind == kind, isValid(login, at: now) else {
       return nil
     }
-    if kind == .link { entries[digest] = nil } else if prolongs { entries[digest]?.usedAt = now }
+    if kind == .link {
+      entries[digest] = nil
+    } else if prolongs {
+      for used in [digest, login.parent] { entries[used]?.usedAt = now }
+    }
     return limited(login, at: now)
   }
 
@@ -211,6 +218,9 @@ struct Logins {
 
   func isValid(_ login: WebLogin, at now: UInt64) -> Bool {
     guard entries[login.digest] != nil, now < login.endsAt, limited(login, at: now) != nil else {
+      return false
+    }
+    guard login.parent.isEmpty || entries[login.parent].map({ isValid($0, at: now) }) == true else {
       return false
     }
     switch login.kind {

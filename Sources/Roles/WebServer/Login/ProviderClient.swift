@@ -36,8 +36,7 @@ final class ProviderClient: Sendable {
   /// Anyone can make this server call the provider.
   private let gate = AdmissionGate(
     name: "calls to the provider", places: 16, bytes: 1, queueLimit: 512)
-  /// Each address waits in a line of its own, so that a flood delays only its sender.
-  private let lines = Locked<[String: (gate: AdmissionGate, callers: Int)]>([:])
+  private let lines = WaitingLines(name: "logins of one address", places: 2, queueLimit: 128)
 
   static let attemptSeconds: UInt64 = 900
 
@@ -90,22 +89,8 @@ final class ProviderClient: Sendable {
       !$0.isEmpty
     }
     let address = peer.contains(".") ? peer : network.joined(separator: ":")
-    let gate = lines.withLock { lines in
-      let line =
-        lines[address] ?? (
-          AdmissionGate(name: "logins of one address", places: 2, bytes: 1, queueLimit: 128), 0
-        )
-      lines[address] = (line.gate, line.callers + 1)
-      return line.gate
-    }
-    defer {
-      lines.withLock {
-        $0[address]?.callers -= 1
-        if $0[address]?.callers == 0 { $0[address] = nil }
-      }
-    }
-    let place = try await gate.enter()
-    defer { place.leave() }
+    let leave = try await lines.enter(address)
+    defer { leave() }
     return try await body()
   }
 

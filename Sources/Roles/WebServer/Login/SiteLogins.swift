@@ -2,6 +2,7 @@ import Base
 import ImagePipeline
 import Messages
 import RPC
+import SiteLibrary
 
 /// Keeps tokens, the provider and revocations in the settings of the site, so that all its web
 /// servers have them. The ``LoginStore`` is their cache (docs/design/web.md#logins).

@@ -1,10 +1,17 @@
 // The HTTP API (openapi.yaml).
 
+// docs/design/web.md#trying-again
+const BUSY = [408, 429, 500, 502, 503, 504];
+
 export class Problem extends Error {
-  constructor({ status, detail, advice = "", reason = "" }) {
+  constructor({ status, detail, advice = "", reason = "" }, response) {
     super(detail);
     Object.assign(this, { status, advice, reason });
-    this.isTemporary = status === 0 || status === 429 || status >= 500;
+    this.isTemporary = status === 0 || BUSY.includes(status) || status >= 500;
+    const field = response?.headers.get("Retry-After");
+    const isFinal = response?.headers.get("Content-Type") === "application/problem+json" && !field;
+    this.mayPass = (status === 0 || BUSY.includes(status)) && !isFinal;
+    this.retryAfter = 1000 * Number(field) || 0;
   }
 }
 
@@ -64,7 +71,7 @@ export async function request(method, path, { json, file, signal, token, read } 
   // Another tab may have logged in meanwhile.
   if (response.status === 401 && !token && bearer === keptToken()) session.onEnd();
   const fallback = { status: response.status, detail: `The server answers ${response.status}.` };
-  throw new Problem(await response.json().catch(() => fallback));
+  throw new Problem(await response.json().catch(() => fallback), response);
 }
 
 export const get = (path, signal) => patiently(() => request("GET", path, { signal }), signal, 8);
@@ -76,10 +83,9 @@ export async function patiently(attempt, signal, seconds = 30) {
     try {
       return await attempt();
     } catch (error) {
-      const mayPass =
-        error.isTemporary && error.status !== 502 && error.reason !== "MastersUnreachable";
-      if (!mayPass || signal?.aborted || Date.now() > deadline) throw error;
-      await new Promise((resume) => setTimeout(resume, pause));
+      const wait = Math.max(pause, error.retryAfter);
+      if (!error.mayPass || signal?.aborted || Date.now() + wait > deadline) throw error;
+      await new Promise((resume) => setTimeout(resume, wait));
     }
   }
 }

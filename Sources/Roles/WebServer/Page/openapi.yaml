@@ -504,6 +504,16 @@ paths:
         "201":
           description: The path of the link, and the number of files without a pseudonymised form.
           content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}, left_out: {type: integer}}}}}
+  /api/cases/{id}/viewer:
+    post:
+      operationId: makeViewerLink
+      summary: Make a link that opens the study in the site's OHIF, once; only for a session
+      parameters: [{name: id, in: path, required: true, schema: *id}]
+      responses:
+        <<: *problems
+        "201":
+          description: The link.
+          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}}}}}
   /api/downloads/{id}:
     get: {operationId: download, summary: Follow such a link, security: [],
           parameters: [{name: id, in: path, required: true, schema: *digest}], responses: *zip}
@@ -624,6 +634,7 @@ paths:
                 type: object
                 required: [name, title, site, roles, ends_at]
                 properties: {name: {type: string, description: As in the audit.}, title: {type: string},
+                             viewer: {type: boolean, description: The site has an OHIF.},
                              site: {type: string}, roles: *roles, ends_at: &time {type: string, format: date-time}}
     post:
       operationId: logIn

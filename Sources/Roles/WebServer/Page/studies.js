@@ -1,5 +1,6 @@
 // Studies with their series: as a grid, as a table, and one below the other with their reports.
 // A study is the list of its cases.
+import { request, session } from "/api.js";
 import { ageAndSex, card, description, diagnosis, kind, patient, studyDate } from "/cases.js";
 import { button, h, joined, link, table } from "/dom.js";
 
@@ -98,6 +99,15 @@ export function studyTable(studies, selection, order, onSort) {
   return h("div.studies", table(["", ...Object.entries(COLUMNS).map(heading)], studies.map(row)));
 }
 
+function viewerButton([first]) {
+  const show = async () => {
+    const { url } = await request("POST", `cases/${first.id}/viewer`);
+    open(url, "_blank", "noopener");
+  };
+  const isOffered = session.person.viewer && session.opensFiles() && !!first.study_uid;
+  return isOffered && button("Open in OHIF", show);
+}
+
 export function timeline(studies, selection) {
   const section = (study) => {
     const [first] = study;
@@ -109,6 +119,7 @@ export function timeline(studies, selection) {
         studyBox(study, selection),
         h("h2", joined(studyDate(first) || "No date", title(study))),
         h("span.muted.gap", facts),
+        viewerButton(study),
       ),
       cards(study, selection),
       reports(study).map((report) => h("div", h("h3", "Report"), h("p.report", report))),

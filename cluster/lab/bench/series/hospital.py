@@ -39,7 +39,10 @@ def _start(run, cluster, key, text, files=SLICES):
 
     def start():
         cluster.up()
-        wait_for("a complete index", is_complete, pause=5, seconds=LONG_SECONDS)
+        wait_for("a complete index", is_complete, pause=1, seconds=LONG_SECONDS)
+        # The daemon summarises the series after it has counted them.
+        wait_for("a list", lambda: not cluster.attempt("ls", "--patient", "unknown")[0],
+                 seconds=LONG_SECONDS)
 
     run.report(key, f"seconds until the user has all series, {text}", timed(start)[0])
 

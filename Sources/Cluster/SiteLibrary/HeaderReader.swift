@@ -4,8 +4,8 @@ import Messages
 import RPC
 
 /// Reads the attributes before the pixels of many files. It skips files that are gone or withheld.
-struct HeaderReader: Sendable {
-  private let context: RequestContext
+package struct HeaderReader: Sendable {
+  private let library: Library
   private let wholeSeries: Bool
   private var ids: ArraySlice<[UInt8]>
   private var call: ClientCall<GetHeadersRequest, GetFileHeader>?
@@ -15,25 +15,25 @@ struct HeaderReader: Sendable {
   /// More unreadable files are an outage, which must not look like an answer.
   private static let maximumUnreadable = 20
 
-  var isEmpty: Bool { next == nil }
+  package var isEmpty: Bool { next == nil }
 
   /// Waits for the first file.
   ///
   /// - Parameter wholeSeries: each id stands for all files of its series.
-  init(of ids: [[UInt8]], wholeSeries: Bool = false, _ context: RequestContext) async throws {
-    self.context = context
+  package init(of ids: [[UInt8]], wholeSeries: Bool = false, _ library: Library) async throws {
+    self.library = library
     self.wholeSeries = wholeSeries
     self.ids = ids[...]
     try await advance()
   }
 
-  func read(_ take: (_ id: [UInt8], DicomObject) async throws -> Void) async throws {
+  package func read(_ take: (_ id: [UInt8], DicomObject) async throws -> Void) async throws {
     var rest = self
     defer { rest.call?.cancel() }
     while let header = rest.next, let call = rest.call {
       // Parsed attributes and their JSON take far more memory than their bytes.
-      let memory = try await context.web.files.enter(
-        sizeBytes: 16 * Int(min(header.fileBytes, 16 << 20)), for: context.site.person)
+      let memory = try await library.memory.enter(
+        sizeBytes: 16 * Int(min(header.fileBytes, 16 << 20)), for: library.site.person)
       defer { memory.leave() }
       let bytes = try await call.receiveBulk(
         count: header.fileBytes, maximum: OpenedFile.maximumHeaderBytes)
@@ -44,7 +44,7 @@ struct HeaderReader: Sendable {
 
   /// Reads all files that can be read, and returns the number of the others.
   static func readIntact(
-    of ids: [[UInt8]], _ context: RequestContext, _ take: (_ id: [UInt8], DicomObject) -> Void
+    of ids: [[UInt8]], _ library: Library, _ take: (_ id: [UInt8], DicomObject) -> Void
   ) async throws -> Int {
     var rest = ids[...]
     var unreadable = 0
@@ -53,12 +53,12 @@ struct HeaderReader: Sendable {
     while !rest.isEmpty {
       let asked = rest.prefix(isSearching ? 1 : rest.count)
       do {
-        try await HeaderReader(of: Array(asked), context).read { id, object in
+        try await HeaderReader(of: Array(asked), library).read { id, object in
           take(id, object)
           if let at = rest.firstIndex(of: id) { rest = rest[(at + 1)...] }
         }
         rest = ids[asked.endIndex...]
-      } catch  where !Problem(error).endsRequest && unreadable < maximumUnreadable {
+      } catch  where RPCError(answering: error).concernsOneFile && unreadable < maximumUnreadable {
         isSearching = asked.count > 1
         if isSearching { continue }
         unreadable += 1
@@ -74,7 +74,7 @@ struct HeaderReader: Sendable {
       let request = GetHeadersRequest(
         fileIDs: Array(ids.prefix(Self.idsPerCall)), wholeSeries: wholeSeries)
       ids = ids.dropFirst(Self.idsPerCall)
-      (call, next) = try await context.site.stream(
+      (call, next) = try await library.site.stream(
         ImageUserMethods.getHeaders, request, seconds: 600
       ) {
         ($0, try await $0.receiveMessage())

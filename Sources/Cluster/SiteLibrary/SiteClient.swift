@@ -4,58 +4,25 @@ import ImagePipeline
 import Messages
 import RPC
 
-/// Connections to the owner's and the user's daemon.
-struct SiteChannels: Sendable {
-  typealias Pair = (owner: Channel, user: Channel)
-
-  /// A browser that stops reading holds credit of its connection, so each person uses only one.
-  private let pairs: [Pair]
-
-  init(count: Int = 8, _ make: () throws -> Pair) rethrows {
-    pairs = try (0..<count).map { _ in try make() }
-  }
-
-  /// The channels for the calls of the server itself.
-  var own: Pair { pairs[0] }
-
-  func client(for person: Identity, purpose: String) -> SiteClient {
-    SiteClient(
-      channels: pairs[Int(person.node.hashValue.magnitude % UInt(pairs.count))], person: person,
-      purpose: purpose.isEmpty ? nil : purpose)
-  }
-
-  /// Commits the changes in the server's own name, and returns all settings of the site.
-  func syncSettings(_ changes: [SiteSetting]) async throws -> [SiteSetting] {
-    let call = try await own.user.open(
-      ImageUserMethods.syncSettings, CallOptions(timeout: .seconds(10)))
-    try await call.sendLast(SiteSettings(settings: changes))
-    var all: [SiteSetting] = []
-    var sizeBytes = 0
-    while let reply = try await call.receiveMessage() {
-      all += reply.settings
-      sizeBytes += reply.settings.reduce(0) { $0 + 128 + $1.id.count + $1.value.count }
-      guard sizeBytes <= 32 << 20 else {
-        throw RPCError(.resourceExhausted, "the site has too many settings")
-      }
-    }
-    return all
-  }
-
-  func close() { for pair in pairs { for channel in [pair.owner, pair.user] { channel.close() } } }
-}
-
 /// Calls the daemons of the site in the name of one person.
-struct SiteClient: Sendable {
-  let channels: SiteChannels.Pair
-  let person: Identity
-  let purpose: String?
+package struct SiteClient: Sendable {
+  private let channels: (owner: Channel, user: Channel)
+  package let person: Identity
+  private let purpose: String?
   /// Not 0: a reply had the own cases as of this time, because the masters do not answer.
-  let asOfMilliseconds = Locked<UInt64>(0)
+  package let asOfMilliseconds = Locked<UInt64>(0)
 
   /// Long enough for a restart of a daemon, or an election.
   private static let patience = Duration.seconds(15)
 
-  func call<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request) async throws
+  package init(channels: (owner: Channel, user: Channel), person: Identity, purpose: String?) {
+    self.channels = channels
+    self.person = person
+    self.purpose = purpose
+  }
+
+  package func call<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request)
+    async throws
     -> Reply
   {
     try await Self.retrying {
@@ -65,7 +32,7 @@ struct SiteClient: Sendable {
 
   /// Sends one request, and lets `receive` read the replies. `receive` may run again after an
   /// error, and may return the call.
-  func stream<Request, Reply, Value>(
+  package func stream<Request, Reply, Value>(
     _ method: Method<Request, Reply>, _ request: Request, bulk: [UInt8] = [], seconds: Int = 120,
     _ receive: (ClientCall<Request, Reply>) async throws -> Value
   ) async throws -> Value {
@@ -84,7 +51,7 @@ struct SiteClient: Sendable {
   }
 
   /// Sends a header, and then a file as it arrives. Only the start can be repeated.
-  func send<Header, Reply, Value>(
+  package func send<Header, Reply, Value>(
     _ method: Method<Header, Reply>, _ header: Header,
     pieces next: () async throws -> [UInt8]?,
     _ receive: (ClientCall<Header, Reply>) async throws -> Value
@@ -100,14 +67,14 @@ struct SiteClient: Sendable {
   }
 
   /// Opens the stream for the files of one request.
-  func store<Item>() async throws -> StoreClient<Item> {
+  package func store<Item>() async throws -> StoreClient<Item> {
     // The owner refuses a person without the role before the body arrives.
     _ = try await call(ImageOwnerMethods.checkFiles, CheckFilesRequest())
     return StoreClient(try await channels.owner.open(ImageOwnerMethods.store, options(3600)))
   }
 
   /// The items of a listing, and its last message. The user's daemon omits withheld patients.
-  func list(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
+  package func list(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
     try await stream(ImageUserMethods.listSeries, request.consented) { call in
       var all = ListSeriesReply()
       while let reply = try await call.receiveMessage() {
@@ -120,7 +87,8 @@ struct SiteClient: Sendable {
         if reply.omittedFiles > 0 { throw reply.outage }
         asOfMilliseconds.withLock { $0 = max($0, reply.asOfMilliseconds) }
         guard all.items.count <= Self.maximumItems else {
-          throw Problem(413, "The request covers more than \(Self.maximumItems) series or files.")
+          throw TooWide(
+            description: "The request covers more than \(Self.maximumItems) series or files.")
         }
       }
       return all
@@ -128,7 +96,7 @@ struct SiteClient: Sendable {
   }
 
   /// Throws if a list of this request was from before an outage, and so may lack a case.
-  func requireCurrent() throws(RPCError) {
+  package func requireCurrent() throws(RPCError) {
     if case let time = asOfMilliseconds.withLock({ $0 }), time > 0 {
       throw ListSeriesReply(asOfMilliseconds: time).outage
     }
@@ -137,12 +105,12 @@ struct SiteClient: Sendable {
   private static let maximumItems = 50_000
 
   /// The series of ids of any level. A named file is the central one. Omits unknown ids.
-  func series(of ids: [[UInt8]]) async throws -> [SeriesEntry] {
+  package func series(of ids: [[UInt8]]) async throws -> [SeriesEntry] {
     ids.isEmpty ? [] : try await list(ListSeriesRequest(ids: ids)).series
   }
 
   /// The series that stands for an id: among several, the largest one of the latest study.
-  func mainSeries(of id: [UInt8]) async throws -> CaseSummary {
+  package func mainSeries(of id: [UInt8]) async throws -> CaseSummary {
     let all = try await series(of: [id]).map(CaseSummary.init)
     let searchable = all.filter { $0.series.slices > 0 }
     let largest = searchable.filter { $0.file.studyID == searchable[0].file.studyID }.max {
@@ -153,7 +121,7 @@ struct SiteClient: Sendable {
   }
 
   /// All lists of the person if the id is empty.
-  func lists(_ id: [UInt8] = []) async throws -> [CaseList] {
+  package func lists(_ id: [UInt8] = []) async throws -> [CaseList] {
     try await stream(ImageUserMethods.getLists, GetListsRequest(listID: id)) { call in
       var lists: [CaseList] = []
       while let list = try await call.receiveMessage() { lists.append(list) }
@@ -171,8 +139,8 @@ struct SiteClient: Sendable {
     return options
   }
 
-  /// All methods that the web server may call can be repeated.
-  static func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
+  /// All methods that a door may call can be repeated.
+  package static func retrying<Value>(_ body: () async throws -> Value) async throws -> Value {
     let deadline = Instant.now + Self.patience
     return try await Backoff(first: .milliseconds(100), longest: .seconds(1)).run(body) {
       guard let error = $0 as? RPCError, Instant.now < deadline else { return false }
@@ -193,18 +161,18 @@ extension ListSeriesRequest {
 }
 
 extension ListSeriesReply {
-  var series: [SeriesEntry] {
+  package var series: [SeriesEntry] {
     items.compactMap { if case .series(let entry) = $0.item { entry } else { nil } }
   }
 
-  var files: [FileEntry] {
+  package var files: [FileEntry] {
     items.compactMap { if case .file(let file) = $0.item { file } else { nil } }
   }
 }
 
 extension ClientCall {
   /// Receives the message that comes before raw bytes.
-  func header() async throws -> Reply {
+  package func header() async throws -> Reply {
     guard let header = try await receiveMessage() else {
       throw RPCError(.dataLoss, "the reply is empty")
     }
@@ -212,7 +180,7 @@ extension ClientCall {
   }
 
   /// Passes on exactly `count` raw bytes, and ends the call.
-  func relay(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
+  package func relay(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
     defer { cancel() }
     try await copy(count: count, to: write)
     // Otherwise the audit would record a cancelled call.
@@ -220,7 +188,7 @@ extension ClientCall {
   }
 
   /// Passes on exactly `count` raw bytes.
-  func copy(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
+  package func copy(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
     var left = count
     while left > 0 {
       guard case .bulk(let piece) = try await receive(), piece.count <= left else {
@@ -230,4 +198,9 @@ extension ClientCall {
       try await write(piece)
     }
   }
+}
+
+/// A request would need too much work or memory.
+package struct TooWide: Error, CustomStringConvertible {
+  package let description: String
 }

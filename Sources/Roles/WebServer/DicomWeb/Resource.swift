@@ -3,82 +3,28 @@ import Enrollment
 import ImagePipeline
 import Messages
 import RPC
+import SiteLibrary
 
-/// A stored DICOM object that has all three UIDs.
-struct Instance: Sendable {
-  let id: [UInt8]
-  let metadata: FileMetadata
-
-  init?(_ file: FileEntry?) {
-    guard let file, let metadata = file.metadata, let dicom = metadata.dicom,
-      ![dicom.studyUid, dicom.seriesUid].contains("")
-    else { return nil }
-    id = file.fileID
-    self.metadata = metadata
-  }
-
-  var dicom: DicomAttributes { metadata.dicom ?? DicomAttributes() }
-  var uids: [String] { [dicom.studyUid, dicom.seriesUid, dicom.instanceUid] }
-}
-
-/// Finds series and instances by their UIDs, among those that the person may open.
-struct Library: Sendable {
+/// The study, series or instance that a path names.
+struct Resource: Sendable {
   let context: RequestContext
 
   static let absent = Problem(
     404, "There is no such study, series or instance.",
     advice: "It was removed, or you may not open it.")
-  private static let maximumSeries: UInt32 = 10_000
-
-  /// The series of studies, by the UID of their study.
-  ///
-  /// No site can add series to the study of another one by stating its UID. The own site wins, and
-  /// then the earliest.
-  func series(ofStudies uids: [String]) async throws -> [String: [SeriesEntry]] {
-    var found: [String: [SeriesEntry]] = [:]
-    // A filter has at most 4 KiB.
-    for start in stride(from: 0, to: uids.count, by: 50) {
-      let some = uids[start...].prefix(50).filter { $0.utf8.count <= 64 }
-      if some.isEmpty { continue }
-      var request = ListSeriesRequest(filter: SeriesFilter(names: some), limit: Self.maximumSeries)
-      var reply = try await context.site.list(request)
-      if reply.next != 0 {
-        request.filter?.sites = [context.web.identity.site]
-        reply = try await context.site.list(request)
-      }
-      for entry in reply.series.reversed() {
-        guard let uid = Instance(entry.central)?.dicom.studyUid, some.contains(uid) else {
-          continue
-        }
-        found[uid, default: []].append(entry)
-      }
-    }
-    return found.mapValues { series in
-      let sites = series.map { CaseSummary($0).site }
-      let first = zip(series, sites).min {
-        $0.0.central?.storedAtMilliseconds ?? 0 < $1.0.central?.storedAtMilliseconds ?? 0
-      }
-      let site = sites.first { $0 == context.web.identity.site } ?? first?.1
-      return zip(series, sites).filter { $1 == site }.map(\.0)
-    }
-  }
 
   /// The series that the path names. Throws 404 if there is none.
   func series() async throws -> [SeriesEntry] {
     let (study, series) = (context.names[0], context.names.dropFirst().first)
-    let found = try await self.series(ofStudies: [study])[study]?.filter {
+    let found = try await context.library.series(ofStudies: [study])[study]?.filter {
       series == nil || series == $0.central?.metadata?.dicom?.seriesUid
     }
     guard let found, !found.isEmpty else { throw Self.absent }
     return found
   }
 
-  /// In the order of their instance numbers. Throws 503 if a stored object cannot be read.
-  func instances(of series: SeriesEntry) async throws -> [Instance] {
-    let request = ListSeriesRequest(withFiles: true, ids: [series.central?.seriesID ?? []])
-    let files = try await context.site.list(request).files
-    guard !files.contains(where: \.isUnreadable) else { throw RPCError(.notEnoughShadows, "") }
-    let instances = files.compactMap(Instance.init).filter { !$0.dicom.instanceUid.isEmpty }
+  private func instances(of series: SeriesEntry) async throws -> [Instance] {
+    let instances = try await context.library.instances(of: series)
     context.web.instances.withLock { recent in
       for instance in instances {
         recent.keep((instance.id, instance.dicom.transferSyntax), of: instance.uids)

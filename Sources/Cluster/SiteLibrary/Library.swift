@@ -1,0 +1,109 @@
+import Base
+import Dicom
+import ImagePipeline
+import Messages
+import RPC
+
+/// A stored DICOM object that has all three UIDs.
+package struct Instance: Sendable {
+  package let id: [UInt8]
+  package let metadata: FileMetadata
+
+  package init?(_ file: FileEntry?) {
+    guard let file, let metadata = file.metadata, let dicom = metadata.dicom,
+      ![dicom.studyUid, dicom.seriesUid].contains("")
+    else { return nil }
+    id = file.fileID
+    self.metadata = metadata
+  }
+
+  package var dicom: DicomAttributes { metadata.dicom ?? DicomAttributes() }
+
+  /// Whether the user's daemon can return it in Explicit VR Little Endian, with its default limit.
+  package var isConvertible: Bool {
+    TransferSyntax.isReadable(dicom.transferSyntax) && metadata.damage.isEmpty
+      && metadata.fileBytes <= 256 << 20
+  }
+
+  /// Of study, series and instance.
+  package var uids: [String] { [dicom.studyUid, dicom.seriesUid, dicom.instanceUid] }
+}
+
+/// The DICOM objects that a person may open, for DICOMweb and for Query/Retrieve.
+package struct Library: Sendable {
+  package let site: SiteClient
+  /// Limits the memory for parsed attributes.
+  package let memory: AdmissionGate
+
+  private static let maximumSeries: UInt32 = 10_000
+
+  package init(site: SiteClient, memory: AdmissionGate) {
+    self.site = site
+    self.memory = memory
+  }
+
+  /// The series of studies, by the UID of their study.
+  ///
+  /// No site can add series to the study of another one by stating its UID. The own site wins, and
+  /// then the earliest.
+  package func series(ofStudies uids: [String]) async throws -> [String: [SeriesEntry]] {
+    var found: [String: [SeriesEntry]] = [:]
+    // A filter has at most 4 KiB.
+    for start in stride(from: 0, to: uids.count, by: 50) {
+      let some = uids[start...].prefix(50).filter { $0.utf8.count <= 64 }
+      if some.isEmpty { continue }
+      var request = ListSeriesRequest(filter: SeriesFilter(names: some), limit: Self.maximumSeries)
+      var reply = try await site.list(request)
+      if reply.next != 0 {
+        request.filter?.sites = [self.site.person.site]
+        reply = try await site.list(request)
+      }
+      for entry in reply.series.reversed() {
+        guard let uid = Instance(entry.central)?.dicom.studyUid, some.contains(uid) else {
+          continue
+        }
+        found[uid, default: []].append(entry)
+      }
+    }
+    return found.mapValues { series in
+      let sites = series.map { CaseSummary($0).site }
+      let first = zip(series, sites).min {
+        $0.0.central?.storedAtMilliseconds ?? 0 < $1.0.central?.storedAtMilliseconds ?? 0
+      }
+      let site = sites.first { $0 == self.site.person.site } ?? first?.1
+      return zip(series, sites).filter { $1 == site }.map(\.0)
+    }
+  }
+
+  /// In anatomical order. Throws `NotEnoughShadows` if a stored object cannot be read.
+  package func instances(of series: SeriesEntry) async throws -> [Instance] {
+    let found = try await readableInstances(of: series)
+    guard found.unreadable == 0 else {
+      throw RPCError(.notEnoughShadows, "a series cannot be read")
+    }
+    return found.instances
+  }
+
+  package func readableInstances(of series: SeriesEntry) async throws -> (
+    instances: [Instance], unreadable: Int
+  ) {
+    let request = ListSeriesRequest(withFiles: true, ids: [series.central?.seriesID ?? []])
+    let files = try await site.list(request).files
+    return (
+      files.filter { !$0.isUnreadable }.compactMap(Instance.init).filter {
+        !$0.dicom.instanceUid.isEmpty
+      }, files.count(where: \.isUnreadable)
+    )
+  }
+}
+
+extension RPCError {
+  /// Whether the next file of a request may succeed after this error.
+  package var concernsOneFile: Bool {
+    reason == .notEnoughShadows
+      || ![
+        .permissionDenied, .unauthenticated, .resourceExhausted, .unavailable, .deadlineExceeded,
+        .cancelled, .aborted,
+      ].contains(code)
+  }
+}

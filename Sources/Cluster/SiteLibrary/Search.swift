@@ -1,0 +1,263 @@
+import Base
+import Dicom
+import DicomWeb
+import Messages
+
+/// Answers QIDO-RS and C-FIND, the latest studies first.
+///
+/// The catalogue narrows the series. Each candidate is then matched as a data set. Attributes that
+/// the catalogue lacks come from the object itself, or from the central one of a series. A study or
+/// a patient matches if one of its series does.
+package struct Search {
+  package struct Match: Sendable {
+    /// In UTF-8.
+    package var attributes: DataSet
+    package let series: SeriesEntry
+    /// Above the level of instances, the central one of the series.
+    package let instance: Instance
+  }
+
+  private let library: Library
+  private let query: SearchQuery
+  /// Gets the matches in parts, some of them empty, so that it can end a long search by an error.
+  private let take: ([Match]) async throws -> Void
+  /// The attributes that the query names.
+  private let wanted: [DicomTag]
+  /// The patients that have matched, or the studies of the present page of the catalogue.
+  private var answered: Set<[UInt8]> = []
+  /// The matches so far, with those before the page.
+  private var matches = 0
+  private var lastPatient: (id: [UInt8], counts: [Int])?
+  private var opened = 0
+  /// The objects whose attributes could not be read.
+  package private(set) var unreadable = 0
+
+  private static let maximumStudies = 200_000
+  private static let rowsAtOnce = 500
+  private static let tooWide = TooWide(description: "This search would read too many objects.")
+
+  /// Runs the search. Throws ``TooWide``.
+  @discardableResult package init(
+    _ query: SearchQuery, in library: Library, take: @escaping ([Match]) async throws -> Void
+  ) async throws {
+    self.library = library
+    self.query = query
+    self.take = take
+    wanted = query.fields + query.keys.map(\.path[0])
+    let named = Set(query.values(of: .studyUID)).sorted()
+    if named.isEmpty { try await scan() }
+    for start in stride(from: 0, to: named.count, by: Self.rowsAtOnce) where !isFull {
+      try await add(studies: Array(named[start...].prefix(Self.rowsAtOnce)))
+    }
+  }
+
+  package var hasMore: Bool { matches > query.page.upperBound }
+
+  private var isFull: Bool {
+    hasMore || (1..<matches + 1).contains(query.values(of: .instanceUID).count)
+  }
+
+  private mutating func scan() async throws {
+    let rows = min(Self.rowsAtOnce, 4 * (min(query.page.upperBound, Self.rowsAtOnce) + 1))
+    var request = ListSeriesRequest(filter: query.filter, limit: UInt32(rows))
+    // Seeded hashes of 64 bits take a tenth of the memory of UIDs.
+    var seen: Set<Int> = []
+    repeat {
+      let page = try await library.site.list(request)
+      let uids = page.series.compactMap { Instance($0.central)?.dicom.studyUid }
+      try await add(studies: uids.filter { seen.insert($0.hashValue).inserted })
+      request.after = page.next
+      request.limit = UInt32(Self.rowsAtOnce)
+      guard seen.count <= Self.maximumStudies else { throw Self.tooWide }
+    } while request.after != 0 && !isFull
+  }
+
+  private mutating func add(studies uids: [String]) async throws {
+    let studies = try await library.series(ofStudies: uids)
+    if query.level == .study { answered = [] }
+    var rows: [Match] = []
+    for study in uids.compactMap({ studies[$0] }) {
+      let totals = DataSet(totalsOf: study, withClasses: wanted.contains(.classesInStudy))
+      for series in study where !isFull {
+        guard let central = Instance(series.central) else { continue }
+        var set = totals.adding(series: series, central)
+        guard query.keys.filter({ set[$0.path[0]] != nil }).match(set) else { continue }
+        try await addCounts(ofPatient: series.central?.patientID ?? [], to: &set)
+        let row = Match(attributes: set, series: series, instance: central)
+        if query.level == .instance { try await add(instancesOf: row) } else { rows.append(row) }
+      }
+    }
+    try await add(rows)
+  }
+
+  private mutating func add(instancesOf row: Match) async throws {
+    try count(opened: 10)
+    let number = query.values(of: .instanceNumber).first.flatMap { UInt32($0) }
+    // The catalogue has 0 also for a number that is absent or negative.
+    let instances = try await library.instances(of: row.series).filter {
+      number == nil || $0.dicom.instanceNumber == number
+    }
+    for start in stride(from: 0, to: instances.count, by: Self.rowsAtOnce) where !isFull {
+      try await add(
+        instances[start...].prefix(Self.rowsAtOnce).map {
+          Match(attributes: row.attributes.adding(instance: $0), series: row.series, instance: $0)
+        })
+    }
+  }
+
+  private mutating func addCounts(ofPatient id: [UInt8], to set: inout DataSet) async throws {
+    guard DicomTag.countsOfPatient.contains(where: wanted.contains) else { return }
+    if lastPatient?.id != id {
+      try count(opened: 1)
+      let all = try await library.site.series(of: [id]).filter { Instance($0.central) != nil }
+      let studies = Set(all.map(\.central?.studyID))
+      lastPatient = (id, [studies.count, all.count, Int(clamping: all.fileCount)])
+    }
+    for (tag, count) in zip(DicomTag.countsOfPatient, lastPatient?.counts ?? []) {
+      set.set(tag, count)
+    }
+  }
+
+  private mutating func add(_ candidates: [Match]) async throws {
+    let known = candidates.first?.attributes ?? DataSet()
+    let listed = query.keys.filter { known[$0.path[0]] != nil }
+    let others = query.keys.filter { known[$0.path[0]] == nil && !$0.values.isEmpty }
+    let missing = wanted.filter { known[$0] == nil }
+    var rows = candidates.filter { listed.match($0.attributes) }
+    if !others.isEmpty { rows = try await completed(rows, by: missing, meeting: others) }
+    if query.level < .series {
+      rows = rows.filter { row in
+        let id =
+          query.level == .study
+          ? Array(row.instance.dicom.studyUid.utf8) : row.series.central?.patientID
+        return answered.insert(id ?? []).inserted
+      }
+    }
+    var page = zip(matches..., rows).filter { query.page.contains($0.0) }.map(\.1)
+    matches += rows.count
+    if others.isEmpty, !missing.isEmpty {
+      page = try await completed(page, by: missing, meeting: [])
+    }
+    for at in page.indices where query.level < .series {
+      page[at].attributes.removeSeries(keeping: wanted)
+    }
+    try await take(page)
+  }
+
+  /// Adds attributes from the objects, and drops the rows whose objects do not meet the keys.
+  private mutating func completed(_ rows: [Match], by tags: [DicomTag], meeting keys: [MatchingKey])
+    async throws -> [Match]
+  {
+    try count(opened: rows.count)
+    var found: [[UInt8]: DataSet] = [:]
+    let takesAll = query.includesAll && query.level == .instance
+    unreadable += try await HeaderReader.readIntact(of: rows.map(\.instance.id), library) {
+      id, object in
+      var set = object.dataSet.explicit
+      set.describeFrames(storedIn: object.transferSyntax)
+      guard keys.match(set) else { return }
+      // Private attributes and sequences can have megabytes.
+      let all = set.elements.filter { takesAll && $0.tag.group % 2 == 0 && $0.tag.vr != .sq }
+      found[id] = set.copyInUTF8(of: tags + all.map(\.tag))
+    }
+    return rows.filter { keys.isEmpty || found[$0.instance.id] != nil }.map { row in
+      var row = row
+      for element in found[row.instance.id]?.elements ?? [] where row.attributes[element.tag] == nil
+      {
+        row.attributes[element.tag] = element.value
+      }
+      for tag in tags where row.attributes[tag] == nil { row.attributes.set(tag, bytes: []) }
+      return row
+    }
+  }
+
+  private mutating func count(opened count: Int) throws(TooWide) {
+    opened += count
+    guard opened <= query.maximumOpened else { throw Self.tooWide }
+  }
+}
+
+extension [SeriesEntry] {
+  fileprivate var fileCount: UInt64 { reduce(0) { $0.addingClamped($1.files) } }
+}
+
+/// The attributes that the catalogue has for each level (PS3.18, tables 10.6.3-3 to 10.6.3-5).
+extension DataSet {
+  fileprivate init(totalsOf study: [SeriesEntry], withClasses: Bool) {
+    func list(_ part: KeyPath<DicomAttributes, String>) -> String {
+      Set(study.compactMap { $0.central?.metadata?.dicom?[keyPath: part] }).subtracting([""])
+        .sorted().joined(separator: "\\")
+    }
+    self.init([
+      .characterSet: "ISO_IR 192", DicomTag(0x0008, 0x0056, .cs): "ONLINE",
+      .modalitiesInStudy: list(\.modality),
+      .relatedSeries: "\(study.count)", DicomTag(0x0020, 0x1208, .is): "\(study.fileCount)",
+    ])
+    if withClasses { set(.classesInStudy, list(\.classUid)) }
+  }
+
+  fileprivate func adding(series: SeriesEntry, _ central: Instance) -> DataSet {
+    let dicom = central.dicom
+    return adding([
+      .studyDate: dicom.studyDate, .studyTime: dicom.studyTime, .accession: dicom.accession,
+      .referringPhysician: dicom.referringPhysician, .studyDescription: dicom.studyDescription,
+      .patientName: dicom.patientName, .patientID: dicom.patientID, .birthDate: dicom.birthDate,
+      .sex: dicom.sex, .age: dicom.age, .studyUID: dicom.studyUid, .studyID: dicom.studyID,
+      .modality: dicom.modality, .seriesDescription: dicom.seriesDescription,
+      .seriesUID: dicom.seriesUid, .seriesNumber: dicom.seriesNumber, .bodyPart: dicom.bodyPart,
+      .relatedInstances: "\(series.files)",
+    ])
+  }
+
+  fileprivate mutating func removeSeries(keeping wanted: [DicomTag]) {
+    for tag: DicomTag in [
+      .seriesDescription, .bodyPart, .seriesUID, .seriesNumber, .relatedInstances,
+    ] where !wanted.contains(tag) { self[tag] = nil }
+    // OHIF asks for it with each study.
+    self[.modality] = wanted.contains(.modality) ? self[.modalitiesInStudy] : nil
+  }
+
+  fileprivate func adding(instance: Instance) -> DataSet {
+    let dicom = instance.dicom
+    return adding([
+      .classUID: dicom.classUid, .instanceUID: dicom.instanceUid,
+      .availableSyntax: dicom.transferSyntax,
+    ])
+  }
+
+  private func adding(_ texts: KeyValuePairs<DicomTag, String>) -> DataSet {
+    var set = self
+    for (tag, text) in texts { set.set(tag, text) }
+    return set
+  }
+
+  /// These attributes, as far as they are short. The copy shares no memory with the object.
+  fileprivate func copyInUTF8(of tags: [DicomTag], depth: Int = 0) -> DataSet {
+    var copy = DataSet()
+    for element in elements where tags.contains(element.tag) {
+      switch element.value {
+      case .bytes(let bytes) where bytes.count <= 1024:
+        if element.tag.vr.isText {
+          copy.set(element.tag, text(element.tag))
+        } else {
+          copy.set(element.tag, bytes: Array(bytes))
+        }
+      case .items(let items) where depth < 2:
+        let copies = items.prefix(8).map {
+          $0.copyInUTF8(of: $0.elements.prefix(32).map(\.tag), depth: depth + 1)
+        }
+        copy.set(element.tag, items: copies)
+      default: continue
+      }
+    }
+    return copy
+  }
+}
+
+extension DicomTag {
+  static let modalitiesInStudy = DicomTag(0x0008, 0x0061, .cs)
+  static let classesInStudy = DicomTag(0x0008, 0x0062, .ui)
+  /// The numbers of studies, series and instances.
+  static let countsOfPatient = [0x1200, 0x1202, 0x1204].map { DicomTag(0x0020, $0, .is) }
+  package static let availableSyntax = DicomTag(0x0008, 0x3002, .ui)
+}

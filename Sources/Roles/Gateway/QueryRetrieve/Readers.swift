@@ -1,0 +1,95 @@
+import Base
+import DaemonSupport
+import Enrollment
+import Messages
+import RPC
+import SiteLibrary
+
+/// The certificates of the peers that may read (docs/pacs.md#let-a-workstation-find-and-fetch).
+///
+/// Each such peer is a member that an officer has added. The gateway's own certificate opens no
+/// file, so permissions, revocation, budgets and the audit need no rule for peers.
+final class Readers: Sendable {
+  private let node: Node
+  private let daemons: SiteDaemonAddresses
+  private let folder: String
+  private let bulletin = Locked(Bulletin())
+  /// A join file works once.
+  private let joining = AdmissionGate(name: "certificates", places: 1, bytes: 1, queueLimit: 256)
+  private let memory = AdmissionGate(
+    name: "attributes", places: 64, bytes: 64 << 20, queueLimit: 256)
+
+  /// Blocks on the disk.
+  init(_ node: Node, _ daemons: SiteDaemonAddresses) throws {
+    self.node = node
+    self.daemons = daemons
+    folder = node.settings.stateDirectory + "/readers"
+    try Runtime.disk.createSecretDirectory(folder)
+  }
+
+  func follow(_ news: Bulletin) { bulletin.withLock { $0 = news } }
+
+  /// Throws unless the peer has the right to read.
+  func open(_ title: String) async throws -> Reader {
+    let member = try await joining.run(for: nil) {
+      try await BlockingQueue().host { try await self.identity(of: title) }
+    }
+    guard member.identity.opensFiles, member.identity.site == node.identity.site else {
+      throw RPCError(.permissionDenied, "\(member.identity.node) is no reader of this site")
+    }
+    let credentials = member.credentials.following(bulletin.withLock { $0 })
+    guard let key = Certificate(pem: credentials.certificatePEM)?.publicKey.digest,
+      !credentials.revokedKeys.contains(key)
+    else {
+      throw RPCError(.permissionDenied, "an officer has revoked \(member.identity.node)")
+    }
+    var limits = ConnectionLimits()
+    // A slow peer must not fill the memory with the files that wait for it.
+    limits.streamWindowBytes = 2 * limits.maximumFrameBytes
+    let dialer = Dialer(
+      tls: try .client(credentials), group: node.group, logger: node.logger, limits: limits)
+    return Reader(
+      member: member.identity,
+      channels: (daemons.ownerChannel(dialer), daemons.userChannel(dialer)), memory: memory)
+  }
+
+  /// A new join file replaces the former certificate.
+  private func identity(of title: String) async throws -> NodeIdentity {
+    let path = "\(folder)/\(title.replacing("%", with: "%25").replacing("/", with: "%2F"))"
+    let isNew = try Runtime.disk.contains(path + ".join")
+    guard let keyControl = node.settings.keyControl,
+      try isNew || Runtime.disk.contains(path + ".member")
+    else {
+      throw RPCError(
+        .permissionDenied,
+        "to allow it, an officer runs 'sfmedir admin member add NAME --role reader',"
+          + " and the join file goes to \(path).join")
+    }
+    let enrollment = Enrollment(
+      stateDirectory: path + ".member", keyControl: keyControl, cluster: node.settings.cluster,
+      node: nil, group: node.group, logger: node.logger)
+    do { if isNew { return try await enrollment.join(path + ".join") } } catch {
+      guard (try? enrollment.load()) != nil else { throw error }
+      node.logger.warning(
+        "the peer keeps its former certificate",
+        metadata: ["title": "\(title)", "reason": "\(error)"])
+    }
+    return try await enrollment.loadOrJoin(joinFile: nil)
+  }
+}
+
+/// The connections of one association, with the certificate of its peer.
+struct Reader: Sendable {
+  let member: Identity
+  let channels: (owner: Channel, user: Channel)
+  let memory: AdmissionGate
+
+  func library(purpose: String) -> Library {
+    Library(site: SiteClient(channels: channels, person: member, purpose: purpose), memory: memory)
+  }
+
+  func close() {
+    channels.owner.close()
+    channels.user.close()
+  }
+}

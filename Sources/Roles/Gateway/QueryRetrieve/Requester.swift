@@ -1,0 +1,52 @@
+import Dicom
+import DicomNetwork
+
+/// The peer that waits for the responses to a C-FIND, C-MOVE or C-GET.
+final class Requester {
+  /// The peer has sent C-CANCEL.
+  struct Cancelled: Error {}
+
+  let association: Association
+  let request: Command
+  private var hasCancelled = false
+
+  init(_ request: Command, over association: Association) {
+    self.request = request
+    self.association = association
+  }
+
+  /// Throws ``Cancelled``, or an error if the peer is gone.
+  func checkCancellation() async throws {
+    if await association.hasInput { try note(await association.receiveCommand()) }
+    if hasCancelled { throw Cancelled() }
+  }
+
+  /// Waits for the response to a sub-operation. That of a C-GET shares the association with C-CANCEL.
+  func status(of store: Command, from peer: Association) async throws -> Status {
+    var response = try await peer.receiveCommand()
+    if peer === association, response.operation == .cancel {
+      try note(response)
+      response = try await peer.receiveCommand()
+    }
+    guard let status = response.status(answering: store), !response.hasData else {
+      throw Association.disorder
+    }
+    return status
+  }
+
+  private func note(_ command: Command) throws {
+    guard command.operation == .cancel, !command.hasData else { throw Association.disorder }
+    if command.cancels(request) { hasCancelled = true }
+  }
+
+  func respond(
+    _ status: Status, _ data: DataSet? = nil, counts: [DicomTag: Int] = [:], comment: String = ""
+  ) async throws {
+    var response = request.response(status, hasData: data != nil, comment: comment)
+    for (tag, count) in counts { response.fields.set(tag, count) }
+    try await association.send(response)
+    if let data {
+      try await association.send(data: data.encoded(transferSyntax: request.syntax.transferSyntax))
+    }
+  }
+}

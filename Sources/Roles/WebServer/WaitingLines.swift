@@ -1,0 +1,66 @@
+import Base
+import RPC
+
+/// A few places and a queue for each person or address, so that a flood delays only its sender.
+final class WaitingLines: Sendable {
+  private let makeGate: @Sendable () -> AdmissionGate
+  private let places: Int
+  private let lines = Locked<[String: (gate: AdmissionGate, callers: Int)]>([:])
+
+  /// In all lines together. Each holds a connection, and others must still get one.
+  private static let maximumWaiting = 256
+  private static let patience = Duration.seconds(60)
+
+  init(name: String, places: Int, queueLimit: Int) {
+    self.places = places
+    makeGate = { AdmissionGate(name: name, places: places, bytes: 1, queueLimit: queueLimit) }
+  }
+
+  var isEmpty: Bool { lines.withLock { $0.isEmpty } }
+
+  /// Returns the function that frees the place; call it once. Throws RESOURCE_EXHAUSTED if the
+  /// queue is full, or after a minute in it.
+  func enter(_ name: String) async throws -> @Sendable () -> Void {
+    let line = try lines.withLock { lines in
+      let line = lines[name] ?? (gate: makeGate(), callers: 0)
+      guard
+        line.callers < places
+          || lines.values.reduce(0, { $0 + max(0, $1.callers - places) }) < Self.maximumWaiting
+      else { throw RPCError(.queueFull, "too many requests wait") }
+      lines[name] = (line.gate, line.callers + 1)
+      return line
+    }
+    do {
+      let place = try await line.callers < places ? line.gate.enter() : Self.wait(at: line.gate)
+      return { [self] in
+        place.leave()
+        forget(name)
+      }
+    } catch {
+      forget(name)
+      throw error
+    }
+  }
+
+  private func forget(_ name: String) {
+    lines.withLock {
+      $0[name]?.callers -= 1
+      if $0[name]?.callers == 0 { $0[name] = nil }
+    }
+  }
+
+  private static func wait(at gate: AdmissionGate) async throws -> AdmissionPass {
+    try await withThrowingTaskGroup(of: AdmissionPass?.self) { group in
+      defer { group.cancelAll() }
+      group.addTask { try await gate.enter() }
+      group.addTask {
+        try await Runtime.clock.sleep(for: patience)
+        return nil
+      }
+      guard case let place?? = try await group.next() else {
+        throw RPCError(.queueFull, "no place has become free")
+      }
+      return place
+    }
+  }
+}

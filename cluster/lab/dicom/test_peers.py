@@ -1,0 +1,163 @@
+"""DCMTK, pynetdicom and Orthanc find and fetch real files: those of DATA and of --vendors."""
+
+import collections
+import random
+import struct
+import types
+
+import pytest
+
+from cluster.lab.dicom.objects import attributes, decoded, exported_files
+from cluster.lab.dicom.sites import Sites
+from cluster.lab.dicom.web import http
+from cluster.lab.dicom.workstation import (
+    LEVELS,
+    NO_DELAY,
+    UNIQUE_KEYS,
+    Orthanc,
+    Workstation,
+    naming,
+)
+from cluster.lab.harness import listens
+from cluster.lab.pacs.gateway import dcmtk
+
+pytestmark = pytest.mark.timeout(3600)
+KEYS = [
+    ["PatientName", "PatientID", "PatientBirthDate", "PatientSex"],
+    ["StudyDate", "StudyTime", "AccessionNumber", "StudyID", "StudyDescription",
+     "ModalitiesInStudy", "ReferringPhysicianName", "StudyInstanceUID"],
+    ["Modality", "SeriesNumber", "SeriesDescription", "BodyPartExamined", "SeriesDate",
+     "Manufacturer", "SeriesInstanceUID"],
+    ["InstanceNumber", "SOPClassUID", "SOPInstanceUID"],
+]
+
+
+@pytest.fixture(scope="module")
+def archive(shared_lab, data, options):
+    """`files` has the stored bytes by instance UID, and `objects` their data sets."""
+    found = exported_files(data) + (exported_files(options.vendors) if options.vendors else [])
+    files = {decoded(file).SOPInstanceUID: file for file in found}
+    sites = Sites(shared_lab)
+    sites.cluster.command("upload", sites.write(list(files.values()))[0].parent, seconds=3000)
+    station = Workstation(shared_lab, sites.gateway)
+    sites.gateway.let_read("PACS", "station")
+    yield types.SimpleNamespace(
+        files=files, objects=list(map(decoded, files.values())), station=station,
+        gateway=sites.gateway, web=http(*sites.home))
+    sites.cluster.dev("down")
+
+
+def data_set(file):
+    """A deflated one may have got a byte of padding."""
+    content = file[144 + struct.unpack("<I", file[140:144])[0]:]
+    return content + bytes(len(content) % 2)
+
+
+def assert_identical(archive, copies, how, form=data_set):
+    by_uid = {decoded(copy).SOPInstanceUID: copy for copy in copies}
+    assert by_uid.keys() == archive.files.keys()
+    assert not [uid for uid, copy in by_uid.items() if form(copy) != form(archive.files[uid])]
+    print(f"  {how}: {len(by_uid)} identical data sets")
+
+
+def test_pynetdicom_finds_and_fetches_all(archive):
+    station, moved, got = archive.station, [], []
+    for study in station.find(attributes(QueryRetrieveLevel="STUDY"))[1]:
+        query = attributes(QueryRetrieveLevel="IMAGE", StudyInstanceUID=study.StudyInstanceUID,
+                           SOPClassUID="", AvailableTransferSyntaxUID="")
+        contexts = {(one.SOPClassUID, one.AvailableTransferSyntaxUID)
+                    for one in station.find(query)[1]}
+        assert station.get(naming(study, "STUDY"), contexts)[0].Status == 0
+        got += station.received
+        assert station.move(naming(study, "STUDY"), classes=dict(contexts))[0].Status == 0
+        moved += station.received
+    assert_identical(archive, got, "C-GET")
+    assert_identical(archive, moved, "C-MOVE")
+
+
+def test_dcmtk_finds_and_fetches_all(lab, archive):
+    found, fetched, gateway = lab.folder(), lab.folder(), archive.gateway
+    lab.start("/usr/bin/storescp", "+xa", "+B", "--promiscuous", "-od", fetched, gateway.pacs_port,
+              environment=NO_DELAY, ready=lambda: listens(gateway.pacs_port))
+    common = (gateway.port, "-S", "-aet", "PACS")
+    dcmtk("findscu", *common, "-X", "-od", found, "-k", "0008,0052=STUDY")
+    for match in found.iterdir():
+        dcmtk("movescu", *common, match)
+    assert_identical(archive, [path.read_bytes() for path in fetched.iterdir()], "movescu")
+
+
+def values(file):
+    """Orthanc writes each object anew, without the lengths of groups and without padding."""
+    return [(one.tag, one.value) for one in decoded(file).iterall()
+            if one.tag.element and one.VR != "SQ" and one.tag.group != 0xFFFC]
+
+
+def test_orthanc_finds_and_fetches_all(lab, archive):
+    rest = Orthanc(lab, archive.gateway, archive.gateway.pacs_port).rest
+    query = rest.post("modalities/sfmedir/query", json={"Level": "Study", "Query": {}}).json()
+    rest.post(f"{query['Path']}/retrieve", content="PACS").raise_for_status()
+    copies = [rest.get(f"instances/{one}/file").content for one in rest.get("instances").json()]
+    assert_identical(archive, copies, "Orthanc", values)
+
+
+def random_value(chance, key, own, other):
+    """A key that is made from the values of two objects."""
+    own, other = (str(one.get(key.replace("iesInStudy", "y")) or "") for one in (own, other))
+    if not own or key.endswith("Number") and key != "AccessionNumber":
+        return own
+    if key.endswith(("Date", "Time")):
+        first, last = sorted([own, other or own])
+        return chance.choice([own, f"{own}-", f"-{own}", f"{first}-{last}"])
+    if key.endswith("UID"):
+        return chance.choice([own, f"{own}\\{other}"])
+    at = chance.randrange(len(own))
+    return chance.choice([own, own, own.swapcase(), own[:at + 1] + "*", f"*{own[at:at + 3]}*",
+                          own[:at] + "?" + own[at + 1:]])
+
+
+def random_query(chance, objects, depth):
+    own = chance.choice(objects)
+    pool = KEYS[depth] + KEYS[0] * (depth == 1)
+    keys = {key: own.get(key) for key in UNIQUE_KEYS[1:depth]} | {UNIQUE_KEYS[depth]: ""}
+    stated = [key for key in pool if own.get(key.replace("iesInStudy", "y"))] or pool
+    for key in chance.choices(stated, k=2):
+        keys[key] = random_value(chance, key, own, chance.choice(objects))
+    return keys
+
+
+def test_random_queries_agree_with_qido_and_orthanc(lab, archive):
+    peer, chance = Orthanc(lab, archive.gateway), random.Random(1)
+    assert all(map(peer.store, archive.files.values()))
+    samples = list({one.SeriesInstanceUID: one for one in archive.objects}.values())
+    outcomes = collections.Counter()
+    for number in range(500):
+        depth = number % 4
+        keys = random_query(chance, samples, depth)
+        query = attributes(
+            QueryRetrieveLevel=LEVELS[depth], SpecificCharacterSet="ISO_IR 192", **keys)
+        tag = query[UNIQUE_KEYS[depth]].tag
+
+        def found(**more):
+            status, matches = archive.station.find(query, **more)
+            return None if status else {match[tag].value or "" for match in matches}
+
+        answer = archive.web.get(["studies", "studies", "series", "instances"][depth], params=keys)
+        by_web = None if answer.is_error else {
+            one[tag.json_key].get("Value", [""])[0] for one in answer.content and answer.json()}
+        ours, theirs = found(), found(port=peer.port)
+        assert by_web == (found(joins_times=True) if "StudyTime" in keys else ours), keys
+        if ours == theirs:
+            outcomes["equal, with matches" if ours else "equal, without a match"] += 1
+        else:
+            differing = [one for one in samples + archive.objects * (depth == 3)
+                         if (one.get(UNIQUE_KEYS[depth]) or "") in (ours or set()) ^ theirs]
+            outcomes[explanation(keys, ours, theirs, differing)] += 1
+    print(*(f"  {count}: {text}" for text, count in outcomes.most_common()), sep="\n")
+    assert None not in outcomes
+
+
+def explanation(keys, ours, theirs, differing):
+    """The rule of PS3.4 that explains why these objects are found by only one side, or None."""
+    print(f"  {keys}: {ours and len(ours)} and {len(theirs)};",
+          {tuple(str(one.get(key)) for key in keys if "UID" not in key) for one in differing[:5]})
+    return None

@@ -1,0 +1,191 @@
+"""The gateway as a provider of Query/Retrieve: rights, statuses, counts and costs."""
+
+import contextlib
+import itertools
+import struct
+
+import numpy as np
+import pydicom
+import pytest
+from pydicom import uid
+
+from cluster.lab.bench.series import slices
+from cluster.lab.bench.series.meter import Meter, compare, nodes
+from cluster.lab.dicom.objects import attributes, decoded, encoded, patient, scan, tiny_series
+from cluster.lab.dicom.sites import Sites
+from cluster.lab.dicom.workstation import LEVELS, NO_DELAY, Orthanc, Workstation, counts, naming
+from cluster.lab.harness import HOST, kill, listens, peak_mebibytes, run, wait_for
+from cluster.lab.pacs.gateway import dcmtk
+
+_members = (f"station-{number}" for number in itertools.count())
+
+
+@pytest.fixture
+def station(lab, sites):
+    made = Workstation(lab, sites.gateway)
+    made.member = next(_members)
+    sites.gateway.let_read("PACS", made.member)
+    return made
+
+
+def studies(station, **keys):
+    return station.find(attributes(QueryRetrieveLevel="STUDY", **keys))
+
+
+@pytest.mark.short
+def test_only_a_peer_with_the_right_of_an_officer_reads(sites, station):
+    [file] = sites.upload([one := scan(PatientName="Quoll^Ina")])
+
+    def finds(title):
+        done = dcmtk("findscu", sites.gateway.port, "-S", "-aet", title, "-k", "0008,0052=STUDY",
+                     "-k", "PatientName=Quo*", check=False)
+        return "Quoll" in done.stdout + done.stderr
+
+    # The entry for all titles admits this one.
+    sites.gateway.let_read("OTHER", next(_members))
+    assert finds("PACS") and not finds("OTHER")
+    assert counts(station.move(naming(one, "STUDY"))[0]) == (0, 1, 0, 0)
+    wait_for("the audit", lambda: any(
+        station.member in str(line) and "C-MOVE to PACS by PACS at" in str(line)
+        for line in sites.cluster.command("admin", "audit", "--image", file)))
+    sites.cluster.command("admin", "member", "revoke", station.member)
+    wait_for("the refusal", lambda: not finds("PACS"))
+    sites.gateway.let_read("PACS", next(_members), "researcher")
+    status, found = studies(station, PatientName="")
+    assert status == 0 and {str(one.PatientName)[:9] for one in found} == {"PSEUDONYM"}
+
+
+@pytest.mark.short
+def test_each_level_is_found_and_fetched_until_the_patient_objects(sites, station):
+    sites.upload(objects := tiny_series(3))
+    for level in LEVELS:
+        query, count = naming(objects[0], level), 1 if level == "IMAGE" else 3
+        for fetch in station.move, station.get:
+            assert counts(fetch(query)[0]) == (0, count, 0, 0)
+            assert list(map(decoded, station.received)) == objects[:count]
+        query.NumberOfPatientRelatedInstances = None
+        status, [match] = station.find(query)
+        assert (status, match.NumberOfPatientRelatedInstances) == (0, 3)
+        assert match.RetrieveAETitle == "SFMEDIR" and "PatientName" not in match
+    sites.cluster.command("admin", "study", "withhold", "--patient", objects[0].PatientID)
+    assert station.find(query) == (0, []) and counts(station.get(query)[0]) == (0, 0, 0, 0)
+
+
+@pytest.mark.short
+def test_names_are_found_across_character_sets(sites, station):
+    people = {"ISO_IR 100": "Bößl^Jörg", "ISO_IR 144": "Жуков^Лев", "GB18030": "Wang^Li=王^力",
+              "\\ISO 2022 IR 87": "Mori^Ai=森^愛"}
+    sites.upload([scan(SpecificCharacterSet=code, PatientName=name)
+                  for code, name in people.items()])
+    for code, name in people.items():
+        for asked in code, "ISO_IR 192":
+            pattern = name.split("=")[-1][:-1].lower() + "?"
+            _, [match] = studies(station, SpecificCharacterSet=asked, PatientName=pattern)
+            assert match.PatientName == name
+            assert match.SpecificCharacterSet in (asked, "ISO_IR 192")
+
+
+@pytest.mark.short
+def test_each_fault_gets_its_status_and_true_counts(sites, station):
+    same = patient()
+    kinds = [uid.ExplicitVRLittleEndian, uid.JPEGLSLossless, uid.ExplicitVRBigEndian,
+             uid.DeflatedExplicitVRLittleEndian, uid.ImplicitVRLittleEndian]
+    objects = [scan(syntax=kind, InstanceNumber=at + 1, **same) for at, kind in enumerate(kinds)]
+    objects[0].DataSetTrailingPadding = bytes(6)
+    other = scan(SOPClassUID=uid.MRImageStorage, InstanceNumber=9, **same)
+    sites.upload([*objects, other])
+    query = naming(other, "STUDY")
+    assert counts(station.move(query, to="NOWHERE")[0]) == (0xA801, 0, 0, 0)
+    for wrong in "", "*", "1.*":
+        everything = attributes(QueryRetrieveLevel="STUDY", StudyInstanceUID=wrong)
+        assert station.get(everything)[0].Status == 0xA900
+    assert station.find(attributes(QueryRetrieveLevel="FRAME")) == (0xA900, [])
+    assert studies(station, StudyDate="20261301") == (0xA900, [])
+
+    status, failed = station.move(query, classes=[uid.CTImageStorage], syntaxes=kinds[-1:])
+    assert counts(status) == (0xB000, 5, 1, 0)
+    assert failed.FailedSOPInstanceUIDList == other.SOPInstanceUID
+    for one, copy in zip(objects, map(decoded, station.received), strict=True):
+        assert np.array_equal(one.pixel_array, copy.pixel_array) and one.keys() == copy.keys()
+    assert counts(station.get(query)[0]) == (0xB000, 5, 1, 0)
+    assert counts(station.move(query, syntaxes=[uid.MPEG2MPML])[0]) == (0xA702, 0, 6, 0)
+    station.answer = lambda _: [0, 0xB000, 0xA700][len(station.received) % 3]
+    assert counts(station.move(query)[0]) == (0xB000, 2, 2, 2)
+    station.answer = lambda event: len(station.received) == 3 and event.assoc.abort() or 0
+    status, failed = station.move(query)
+    assert counts(status) == (0xB000, 2, 4, 0) and len(failed.FailedSOPInstanceUIDList) == 4
+
+
+@pytest.mark.short
+def test_a_cancellation_ends_each_operation(sites, station):
+    sites.upload(objects := tiny_series(150))
+    station.answer = lambda _: (
+        len(station.received) == 2 and station.association.send_c_cancel(1, 1) or 0)
+    for fetch in station.move, station.get:
+        status, _ = fetch(naming(objects[0], "SERIES"))
+        assert counts(status) == (0xFE00, len(station.received), 0, 0)
+        assert status.NumberOfRemainingSuboperations == 150 - len(station.received)
+
+
+def test_a_query_for_everything_can_be_cancelled(sites, station):
+    sites.upload([one for _ in range(100) for one in tiny_series(2)])
+    done = dcmtk("findscu", sites.gateway.port, "-v", "-S", "-aet", "PACS", "--cancel", 1,
+                 "-k", "0008,0052=IMAGE")
+    assert "Final Find Response (Cancel" in done.stdout + done.stderr
+    status, found = station.find(attributes(QueryRetrieveLevel="IMAGE"))
+    assert status == 0 and len(found) >= 200
+
+
+@contextlib.contextmanager
+def sink(lab, gateway, *words):
+    """Yields a function that moves a study from a port to DCMTK, which drops the objects."""
+    def move(port, study):
+        done = run("/usr/bin/movescu", "-v", "-S", "-aet", "PACS", "-aec", "SFMEDIR", HOST, port,
+                   "-k", "0008,0052=STUDY", "-k", f"StudyInstanceUID={study}", seconds=600)
+        assert "Final Move Response (Success)" in done.stdout + done.stderr
+        return (done.stdout + done.stderr).count("Move Response")
+
+    process = lab.start("/usr/bin/storescp", "--ignore", *words, gateway.pacs_port,
+                        environment=NO_DELAY, ready=lambda: listens(gateway.pacs_port))
+    yield move
+    kill(process)
+
+
+def test_a_gibibyte_passes_the_gateway_in_little_memory(lab, sites, station):
+    one = scan(Rows=512, Columns=512, NumberOfFrames=2048)
+    del one.PixelData
+    [file] = sites.write([encoded(one) + struct.pack("<HH2sHI", 0x7FE0, 0x10, b"OW", 0, 1 << 30)])
+    with file.open("ab") as output:
+        output.truncate(output.tell() + (1 << 30))
+    [stored] = sites.lines("file", "upload", file)
+    process = sites.gateway.process.pid
+    for syntax in "+xe", "+xi":
+        with sink(lab, sites.gateway, syntax) as move:
+            move(sites.gateway.port, one.StudyInstanceUID)
+    dcmtk("getscu", sites.gateway.port, "-S", "-aet", "PACS", "+B", "-od", folder := lab.folder(),
+          "-k", "0008,0052=STUDY", "-k", f"StudyInstanceUID={one.StudyInstanceUID}")
+    sites.cluster.command("rm", stored["image_id"])
+    print(f"  1 GiB by C-MOVE, converted, and by C-GET: {peak_mebibytes(process):.1f} MiB")
+    assert next(folder.iterdir()).stat().st_size > 1 << 30 and peak_mebibytes(process) <= 64
+
+
+def test_the_cost_of_a_move_beside_orthanc(lab, options):
+    sources = slices.real(options.series or pytest.skip("needs a real CT: set SERIES"))
+    whole = [one for one in sources if one.stat().st_size > 0.99 * sources[0].stat().st_size]
+    sites = Sites(lab, "--masters", 2, "--slaves", 5)
+    gateway = Workstation(lab, sites.gateway).gateway
+    gateway.let_read("PACS", "station")
+    peer = Orthanc(lab, gateway)
+    copies = [slices.write(whole, lab.folder() / "ct", 275) for _ in range(5)]
+    sites.cluster.command("upload", *(paths[0].parent for paths in copies))
+    assert all(peer.store(path.read_bytes()) for paths in copies for path in paths)
+    sides = [(peer.port, Meter({"orthanc": peer.process.pid}, 10)),
+             (gateway.port, Meter(nodes(sites.cluster) | {"gateway": gateway.process.pid}))]
+    with sink(lab, gateway) as move:
+        def fetch(port, paths):
+            assert move(port, pydicom.dcmread(paths[0]).StudyInstanceUID) >= len(paths)
+
+        costs = list(zip(*[[meter.by_role(lambda: fetch(port, paths), len(paths))
+                            for port, meter in 2 * sides[::-1]] for paths in copies]))
+    print("  first: {:.2f} {}\n  again: {:.2f} {}".format(
+        *compare(*costs[:2]), *compare(*costs[2:])))
