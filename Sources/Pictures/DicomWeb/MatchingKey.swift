@@ -157,7 +157,7 @@ extension [MatchingKey] {
   public func checked(joinsTimes: Bool) throws(InvalidKey) -> [MatchingKey] {
     var keys = self
     for date in indices where joinsTimes && keys[date].tag.vr == .da {
-      // The dictionary has the times of study, series, acquisition and content in a row of their own.
+      // Most times follow their dates. Those of study, series and acquisition come 16 later.
       let number = keys[date].tag.number
       let step: UInt32 = number & ~0xF == 0x0008_0020 ? 0x10 : keys[date].tag == .birthDate ? 2 : 1
       let path = keys[date].path.dropLast() + [DicomTag(number: number &+ step, .tm)]

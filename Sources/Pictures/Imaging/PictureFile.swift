@@ -27,7 +27,7 @@ public struct PictureFile: Sendable {
 
   /// The samples of DICOM frames: pixel by pixel, little endian, and colour as RGB.
   ///
-  /// - Parameter keepsYBR: colour comes as YBR_FULL if the file states that, or its subsampled form.
+  /// - Parameter keepsYBR: colour comes as YBR_FULL if the file states that, or YBR_FULL_422.
   public static func samples(of file: [UInt8], frames: [Int], keepsYBR: Bool) throws(ImageError)
     -> [UInt8]
   {

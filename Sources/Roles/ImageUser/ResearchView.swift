@@ -6,7 +6,7 @@ import Catalogue
 /// Its index has no name and no true date, so no filter, count or order can reveal one. That index
 /// is filled when the first researcher calls.
 final class ResearchView: Sendable {
-  let path: String?
+  private let folder: String?
   let database: IndexDatabase?
   let sources: [IndexKeeper.Source]
   private let made = Locked<ImageUser?>(nil)
@@ -15,10 +15,13 @@ final class ResearchView: Sendable {
   init(besides indexPath: String?, database: IndexDatabase?, sources: [IndexKeeper.Source]) {
     var own = database
     own?.isPseudonymised = true
-    path = indexPath.map { $0 + "-research" }
+    folder = indexPath.map { $0 + "-research" }
     self.database = own
     self.sources = sources
   }
+
+  /// Nil with a database. The index is made during a call, which must not wait for the disk.
+  var path: String? { database == nil ? folder : nil }
 
   func user(besides main: ImageUser) -> ImageUser {
     made.withLock { made in
@@ -42,10 +45,11 @@ final class ResearchView: Sendable {
 
   /// Call it before the purge of the main index, which drops an unused schema and ends the log.
   func purge(isErasure: Bool) async throws {
-    guard let user = active else {
-      if let path { try await blocking { try Runtime.disk.removeTree(path) } }
-      return
+    let user = active
+    if let folder, user == nil || database != nil {
+      try await blocking { try Runtime.disk.removeTree(folder) }
     }
+    guard let user else { return }
     _ = try await user.index.purge(isErasure: isErasure)
     _ = await user.heads(of: user.index.snapshot)
     user.openFrames.removeAll()

@@ -116,7 +116,7 @@ import Testing
       }
       // Only a refusal can end before the flood does.
       guard case .failure? = await group.nextResult() else {
-        throw RPCError(.internal, "no refusal")
+        throw RPCError(.internalError, "no refusal")
       }
       let answer = try await come()
       #expect(answer.contains("#login/"))

@@ -21,7 +21,7 @@ final class Requester {
     if hasCancelled { throw Cancelled() }
   }
 
-  /// Waits for the response to a sub-operation. That of a C-GET shares the association with C-CANCEL.
+  /// Waits for the response to a sub-operation. In a C-GET, C-CANCEL may come before it.
   func status(of store: Command, from peer: Association) async throws -> Status {
     var response = try await peer.receiveCommand()
     if peer === association, response.operation == .cancel {

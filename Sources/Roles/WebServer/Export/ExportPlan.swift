@@ -4,7 +4,7 @@ import Messages
 import RPC
 import SiteLibrary
 
-/// The ids of what an ``Export`` will have. It grants nothing: each file is checked when it is read.
+/// The ids of what an ``Export`` will have. It grants nothing: each read is checked.
 struct ExportPlan: Sendable {
   /// One id for each series: its own, or that of the file which a list has.
   private var cases: [[UInt8]] = []
