@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import ImagePipeline
 import ImageTestSupport
 import Messages
@@ -28,7 +29,8 @@ extension UserFixture {
   init() async throws {
     fixture = try UserFixture()
     object = try await fixture.site.store(
-      (1...2).map { try scan($0, patient: 1) }, labels: ["diagnosis": "normal"])
+      (1...2).map { try knee($0) }, labels: ["diagnosis": "normal"]
+    )
     firstRows = try await fixture.network.fetch(object.fileIDs[0]).record.rows
   }
 
@@ -42,6 +44,12 @@ extension UserFixture {
     try await (daemon ?? fixture).items(.init(withFiles: true)).items.compactMap(\.file).map {
       $0.metadata?.labels["diagnosis"]
     }
+  }
+
+  private func exportWithoutNames() async throws {
+    let call = try await fixture.client.open(ImageUserMethods.getFile, fixture.options)
+    try await call.sendLast(GetFileRequest(fileID: file.bytes, pseudonymised: true))
+    while try await call.receive() != nil {}
   }
 
   private func correct() async throws {
@@ -79,6 +87,7 @@ extension UserFixture {
   @Test(arguments: [false, true]) func noDoorShowsAPatientWhoseObjectionIsOmitted(afterDamage: Bool)
     async throws
   {
+    try await exportWithoutNames()
     try await fixture.site.withhold("ID-1")
     #expect(try await fixture.series().map(\.central?.withheld) == [true])
     if afterDamage {
@@ -102,10 +111,8 @@ extension UserFixture {
       let items = try await fixture.items(.init(filter: consented, withFiles: true, ids: ids)).items
       #expect(items.compactMap { ($0.file ?? $0.series?.central)?.metadata } == [])
     }
-    let export = try await fixture.client.open(ImageUserMethods.getFile, fixture.options)
-    try await export.sendLast(GetFileRequest(fileID: file.bytes, pseudonymised: true))
-    #expect(await refusalOf { _ = try await export.receiveMessage() }?.reason == .notStored)
-    #expect(try await fixture.get(file.bytes).file == scan(1, patient: 1))
+    #expect(await refusalOf { try await exportWithoutNames() }?.reason == .notStored)
+    #expect(try await fixture.get(file.bytes).file == knee(1))
     #expect(try await fixture.alarms().contains("rows replayed"))
   }
 
@@ -146,4 +153,9 @@ extension UserFixture {
     #expect(try await fixture.series(.init(text: "normal")).count == 1)
     #expect(try await fixture.alarms() == ["records unreadable"])
   }
+}
+
+/// No head, so that researchers may get it.
+private func knee(_ index: Int) throws -> [UInt8] {
+  try scan(index, patient: 1, [.bodyPart: "KNEE", .seriesDescription: ""])
 }

@@ -87,8 +87,11 @@ def test_dcmtk_finds_and_fetches_all(lab, archive):
 
 
 def values(file):
-    """Orthanc writes each object anew, without the lengths of groups and without padding."""
-    return [(one.tag, one.value) for one in decoded(file).iterall()
+    """Orthanc writes each object anew, without the lengths of groups. It pads odd values."""
+    def padded(value):
+        return value + bytes(len(value) % 2) if isinstance(value, bytes) else value
+
+    return [(one.tag, padded(one.value)) for one in decoded(file).iterall()
             if one.tag.element and one.VR != "SQ" and one.tag.group != 0xFFFC]
 
 
@@ -157,7 +160,13 @@ def test_random_queries_agree_with_qido_and_orthanc(lab, archive):
 
 
 def explanation(keys, ours, theirs, differing):
-    """The rule of PS3.4 that explains why these objects are found by only one side, or None."""
+    """Why these objects are found by only one side, or None."""
+    if ours == theirs | {""}:
+        return "Orthanc joins all people without a Patient ID; PS3.4 C.2.2.1.1 requires that key"
+    if ours and ours > theirs and keys.get("PatientName", "").endswith("^*"):
+        return "a name may omit its empty last components (PS3.5 6.2.1.1)"
+    if "PatientBirthDate" in keys and all("" < one.PatientBirthDate < "18" for one in differing):
+        return "our own deviation: an impossible birth date counts as unknown"
     print(f"  {keys}: {ours and len(ours)} and {len(theirs)};",
           {tuple(str(one.get(key)) for key in keys if "UID" not in key) for one in differing[:5]})
     return None
