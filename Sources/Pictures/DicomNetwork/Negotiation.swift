@@ -9,7 +9,7 @@ package struct Negotiation: Sendable, Equatable {
   var maximumBytes = PDU.announcedBytes
   /// The classes for which the requester acts as the provider.
   package internal(set) var providedClasses: [String] = []
-  /// Those of them for which it also acts as the user.
+  /// The provided classes for which the requester also acts as the user.
   var usedClasses: Set<String> = []
   /// The extended negotiation of each class (PS3.7, section D.3.3.5).
   package internal(set) var options: [String: [UInt8]] = [:]

@@ -91,7 +91,8 @@ struct DicomRendering: Sendable {
     func level(_ value: Double) -> UInt16 { UInt16(min(max(value + 0.5, 0), Double(white))) }
     let middle = Double((white + 1) / 2)
     for at in stride(from: 0, to: samples.count - 2, by: 3) {
-      let (red, blue) = (Double(samples[at]), Double(samples[at + 2]))
+      let red = Double(samples[at])
+      let blue = Double(samples[at + 2])
       let luma = 0.299 * red + 0.587 * Double(samples[at + 1]) + 0.114 * blue
       samples[at] = level(luma)
       samples[at + 1] = level(middle + (blue - luma) / 1.772)

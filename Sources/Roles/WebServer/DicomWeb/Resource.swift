@@ -15,7 +15,8 @@ struct Resource: Sendable {
 
   /// The series that the path names. Throws 404 if there is none.
   func series() async throws -> [SeriesEntry] {
-    let (study, series) = (context.names[0], context.names.dropFirst().first)
+    let study = context.names[0]
+    let series = context.names.dropFirst().first
     let found = try await context.library.series(ofStudies: [study])[study]?.filter {
       series == nil || series == $0.central?.metadata?.dicom?.seriesUid
     }
@@ -91,7 +92,8 @@ struct RecentInstances {
 
   private mutating func turn() {
     guard turnsAt <= .now || newer.count >= Self.maximumCount else { return }
-    (older, newer) = (turnsAt + Self.life <= .now ? [:] : newer, [:])
+    older = turnsAt + Self.life <= .now ? [:] : newer
+    newer = [:]
     turnsAt = .now + Self.life
   }
 }

@@ -85,7 +85,8 @@ struct Retrieval {
   func metadata() async throws -> HTTPResponse {
     _ = try context.parameters(["accept", "charset"])
     try context.requireJSON()
-    let (resource, isWhole) = (Resource(context: context), context.names.count < 3)
+    let resource = Resource(context: context)
+    let isWhole = context.names.count < 3
     let ids =
       isWhole
       ? try await resource.series().compactMap(\.central?.fileID)
