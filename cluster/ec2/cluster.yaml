@@ -2,19 +2,11 @@ AWSTemplateFormatVersion: "2010-09-09"
 Description: "SFMedIR: what all nodes share: network, firewall, names and packages."
 
 Parameters:
-  Size:
-    Type: String
-    AllowedValues: [small, full]
-    Default: full
-    Description: small has four slaves, machines with one vCPU, and one NAT gateway
   HospitalNetwork:
     Type: String
     AllowedPattern: "[0-9.]+/[0-9]+"
     Default: 192.0.2.0/24
     Description: The addresses that may call the page and the gateway, through a VPN of yours
-
-Conditions:
-  IsFull: !Equals [!Ref Size, full]
 
 Resources:
   # Three private subnets, one in each availability zone. Machines reach the internet through NAT
@@ -63,7 +55,7 @@ Resources:
     Properties:
       RouteTableId: !Ref RoutesB
       DestinationCidrBlock: 0.0.0.0/0
-      NatGatewayId: !If [IsFull, !Ref NatB, !Ref NatA]
+      NatGatewayId: !Ref NatB
   RoutesC:
     Type: AWS::EC2::RouteTable
     Properties: {VpcId: !Ref Network}
@@ -75,7 +67,7 @@ Resources:
     Properties:
       RouteTableId: !Ref RoutesC
       DestinationCidrBlock: 0.0.0.0/0
-      NatGatewayId: !If [IsFull, !Ref NatC, !Ref NatA]
+      NatGatewayId: !Ref NatC
   # Calls to buckets cost nothing this way, and need no NAT gateway.
   BucketEndpoint:
     Type: AWS::EC2::VPCEndpoint
@@ -118,43 +110,35 @@ Resources:
     Properties: {SubnetId: !Ref NatSubnetA, AllocationId: !GetAtt NatAddressA.AllocationId}
   NatSubnetB:
     Type: AWS::EC2::Subnet
-    Condition: IsFull
     Properties:
       VpcId: !Ref Network
       CidrBlock: 10.78.0.16/28
       AvailabilityZone: !Select [1, !GetAZs ""]
   RoutesOfNatB:
     Type: AWS::EC2::SubnetRouteTableAssociation
-    Condition: IsFull
     Properties: {SubnetId: !Ref NatSubnetB, RouteTableId: !Ref NatRoutes}
   NatAddressB:
     Type: AWS::EC2::EIP
-    Condition: IsFull
     DependsOn: InternetAttachment
     Properties: {Domain: vpc}
   NatB:
     Type: AWS::EC2::NatGateway
-    Condition: IsFull
     Properties: {SubnetId: !Ref NatSubnetB, AllocationId: !GetAtt NatAddressB.AllocationId}
   NatSubnetC:
     Type: AWS::EC2::Subnet
-    Condition: IsFull
     Properties:
       VpcId: !Ref Network
       CidrBlock: 10.78.0.32/28
       AvailabilityZone: !Select [2, !GetAZs ""]
   RoutesOfNatC:
     Type: AWS::EC2::SubnetRouteTableAssociation
-    Condition: IsFull
     Properties: {SubnetId: !Ref NatSubnetC, RouteTableId: !Ref NatRoutes}
   NatAddressC:
     Type: AWS::EC2::EIP
-    Condition: IsFull
     DependsOn: InternetAttachment
     Properties: {Domain: vpc}
   NatC:
     Type: AWS::EC2::NatGateway
-    Condition: IsFull
     Properties: {SubnetId: !Ref NatSubnetC, AllocationId: !GetAtt NatAddressC.AllocationId}
 
   # Administrators reach port 22 through this endpoint, which checks their AWS identity.

@@ -12,15 +12,10 @@ Parameters:
   Zone:
     Type: String
     AllowedValues: [a, b, c]
-  Size:
-    Type: String
-    AllowedValues: [small, full]
-    Default: full
-    Description: As in cluster.yaml
   InstanceType:
     Type: String
     Default: ""
-    Description: Empty takes the one for the role and the size
+    Description: Empty takes the one for the role
   DiskGiB:
     Type: Number
     Default: 50
@@ -35,11 +30,6 @@ Parameters:
   Image:
     Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
     Default: /aws/service/debian/release/12/latest/amd64
-
-Mappings:
-  Sizes:
-    small: {Light: t2.small, Heavy: m7a.medium, Slaves: a b c a}
-    full: {Light: t3a.small, Heavy: m7a.large, Slaves: a b c a b}
 
 Conditions:
   HasType: !Not [!Equals [!Ref InstanceType, ""]]
@@ -123,7 +113,7 @@ Resources:
       InstanceType: !If
       - HasType
       - !Ref InstanceType
-      - !If [IsHeavy, !FindInMap [Sizes, !Ref Size, Heavy], !FindInMap [Sizes, !Ref Size, Light]]
+      - !If [IsHeavy, m7a.large, t3a.small]
       DisableApiTermination: true
       KeyName: sfmedir
       IamInstanceProfile: !Ref Profile
@@ -145,21 +135,15 @@ Resources:
             permissions: "0700"
             content: |
               #!/bin/bash
-              # Installs the packages and configures the daemon. To run it again, make a new token.
+              # Installs the packages and joins the cluster. After a failure, run it again.
               set -euo pipefail
-              export AWS_DEFAULT_REGION=${AWS::Region} DEBIAN_FRONTEND=noninteractive
+              export HOME=/root AWS_DEFAULT_REGION=${AWS::Region} DEBIAN_FRONTEND=noninteractive
               report() { # STATUS REASON
                 printf '{"Status": "%s", "Reason": "%s", "UniqueId": "1", "Data": ""}' "$@" |
                   curl -sS --retry 5 -X PUT -H Content-Type: --data-binary @- '${Report}' || true
               }
               trap 'report FAILURE "line $LINENO of /root/join.sh has failed"' ERR
               role=${Role} token=/sfmedir/join/${Node} bucket=${OwnBucket} state=/var/lib/sfmedir
-              [ $role != gateway ] || role=pacs
-              join=/etc/credstore/sfmedir-$role.join file=/etc/sfmedir/$role.toml example=$role
-              if [ $role = operator ]; then
-                join=~admin/${Node}.join file=~admin/.config/sfmedir/cli.toml example=cli
-                sudo -u admin mkdir -p -m 700 ~admin/.config/sfmedir
-              fi
 
               if ! mountpoint -q $state; then
                 nvme=/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_$(tr -d - <<<${OwnVolume})
@@ -173,50 +157,42 @@ Resources:
                 echo "$disk $state ext4 noatime 0 2" >>/etc/fstab
                 mount $state
               fi
+              # The configuration outlives the machine too.
+              mkdir -p $state/etc
+              [ -e /etc/sfmedir ] || ln -s $state/etc /etc/sfmedir
 
               apt-get update -qq
               apt-get install -qq awscli
               aws s3 sync --delete --only-show-errors s3://${Packages} /var/cache/sfmedir
               apt-get install -qq /var/cache/sfmedir/*.deb
-              # Users get other numbers on another machine.
-              [ ! -d $state/$role ] || chown -R sfmedir-$role: $state/$role
               report SUCCESS installed
 
-              # Write the token before the configuration: the daemon may start when that exists.
-              if [ $role != kce ] && [ ! -e $state/$role/identity ]; then
-                until (umask 077 && aws ssm get-parameter --name $token --with-decryption \
-                  --query Parameter.Value --output text >$join.new); do sleep 10; done
-                mv $join.new $join
-                aws ssm delete-parameter --name $token
+              unit=$role
+              [ $role != gateway ] || unit=pacs
+              if [ -e "/etc/sfmedir/$unit.toml" ]; then
+                # A kept volume has all. Users get other numbers on another machine.
+                chown -R "sfmedir-$unit:" "$state/$unit"
+                exec systemctl start --no-block "sfmedir-$unit"
               fi
-              configure() { # EXAMPLE
-                sed '0,/^\[/s/^node = .*/node = "${Node}"/; s/\.example:/.hospital.internal:/
-                  s#/home/operator/operator-1#/home/admin/${Node}#; s#/home/operator#/home/admin#
-                  s/^#\[metrics/[metrics/; s/^#listen = .*:9464"/listen = "0.0.0.0:9464"/' \
-                  /usr/share/doc/sfmedir*/examples/"$1".toml |
-                  awk -v RS= -v ORS='\n\n' '!/^(#[^\n]*\n)*\[\[slaves/'
-                number=0 zones='${Slaves}'
-                [ "$1" != mcs ] || for zone in $zones; do
-                  number=$((number + 1))
-                  printf '[[slaves]]\nnode = "%s"\naddress = "%s"\nzone = "%s"\n' \
-                    scs-$number scs-$number.hospital.internal:7431 "$zone"
-                done
-                [ "$1" != scs ] ||
-                  printf '[bucket]\nurl = "%s"\nregion = "%s"\n' \
-                    "https://$bucket.s3.${AWS::Region}.${AWS::URLSuffix}" ${AWS::Region}
-              }
-              configure $example >$file
+              set -- --address ${Node}.hospital.internal --metrics 0.0.0.0
+              # With --json the recovery sheet stays out of the log.
+              node=${Node}
+              [ $node != kce-1 ] || exec sfmedir init --keys-only --json "$@"
 
-              # The others need keys, a log or settings first, which a person provides once.
-              case $role in
-                scs | mo | mu | coordinator) systemctl start --no-block sfmedir-$role ;;
-                operator) chown admin: $join $file ;;
-              esac
+              join=/root/$node.join
+              [ $role != operator ] || join=~admin/$node.join
+              until [ -s $join ] || (umask 077 && aws ssm get-parameter --name $token \
+                --with-decryption --query Parameter.Value --output text >$join); do sleep 10; done
+              aws ssm delete-parameter --name $token || true
+              [ $role != scs ] || set -- "$@" --take-over --region ${AWS::Region} \
+                --store "https://$bucket.s3.${AWS::Region}.${AWS::URLSuffix}"
+              [ $role = operator ] || exec sfmedir join $join "$@"
+              chown admin: $join
+              sudo -H -u admin sfmedir login $join --no-passphrase
           runcmd: [/root/join.sh]
         - Packages: !ImportValue sfmedir-packages
           OwnBucket: !If [NeedsBucket, !Ref Bucket, !Ref KeptBucket]
           OwnVolume: !If [NeedsVolume, !Ref Volume, !Ref KeptVolume]
-          Slaves: !FindInMap [Sizes, !Ref Size, Slaves]
   Attachment:
     Type: AWS::EC2::VolumeAttachment
     Properties:

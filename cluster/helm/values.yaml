@@ -24,16 +24,16 @@ syslogFolder: ""
 voters: [mcs-1, mcs-2, witness-1]
 
 # Each role has:
-#   replicas     0 leaves it out.
+#   replicas     0 leaves it out. With 2, one pod stands in for the other.
 #   storage      the size of each volume.
 #   memory       what is reserved, and then the limit if there is one.
 #   ports        TCP ports outside of the cluster that it may call.
 #   settings     lines for the start of its configuration (cluster/config).
 #   tables       tables for the end of it.
 #   secret       a secret whose files appear in /run/credentials/own.
-kce: {storage: 10Gi, memory: [256Mi, 1Gi], ports: [443, 6443]}
+kce: {replicas: 2, storage: 10Gi, memory: [256Mi, 1Gi], ports: [443, 6443]}
 voter: {storage: 100Gi, memory: [1Gi, 8Gi]}
-mo: {storage: 50Gi, memory: [1Gi, 4Gi]}
+mo: {replicas: 2, storage: 50Gi, memory: [1Gi, 4Gi]}
 operator: {storage: 1Gi, memory: [64Mi, 1Gi]}
 coordinator: {replicas: 0, storage: 10Gi, memory: [256Mi, 2Gi]}
 participant: {replicas: 0, storage: 10Gi, memory: [256Mi, 5Gi]}
@@ -50,6 +50,7 @@ scs:
   bucketSecret: ""
 
 mu:
+  replicas: 2
   storage: 50Gi
   memory: [1Gi, 8Gi]
   ports: [5432]
@@ -58,7 +59,7 @@ mu:
   databaseSecret: ""
 
 web:
-  replicas: 1
+  replicas: 2
   storage: 10Gi
   memory: [128Mi, 2Gi]
   ports: [443]

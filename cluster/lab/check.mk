@@ -206,14 +206,20 @@ kubernetes: python ## install, drain and upgrade the Helm chart on a real Kubern
 
 machines: deb python ## install, restart and break a cluster on booted machines, as the guide says; needs root
 	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps
-	@$(ALONE) $(PYTEST) cluster/lab/machines
+	@$(ALONE) $(PYTEST) cluster/lab/machines/test_guide.py
+
+install: deb python ## install, restore, grow and break a server with real buckets; needs root; DATA=
+	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps $(PAGE_PACKAGES)
+	@cluster/lab/conda-environment.sh .build-servers/s3 minio-server
+	@PATH="$(CURDIR)/.build-servers/s3/bin:$$PATH" $(ALONE) $(PYTEST) cluster/lab/install
 
 guide: python ## do the same on six machines with the build of 'make test'; BUILD=its folder
 	@cluster/install-dependencies.sh $(DEB_PACKAGES)
 	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps \
 	  || echo 'guide: packages are missing; trying without them'
 	@cluster/packaging/build.sh --debug $(or $(BUILD),.build)
-	@$(ALONE) $(PYTEST) cluster/lab/machines --six-machines --packages=.build-deb-debug
+	@$(ALONE) $(PYTEST) cluster/lab/machines/test_guide.py \
+	  --six-machines --packages=.build-deb-debug
 
 machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machines; needs root
 	@cluster/install-dependencies.sh shellcheck systemd-container mmdebstrap iproute2 procps

@@ -103,7 +103,7 @@ install_files() {
   install -D -m 644 "$repository/cluster/config/rsyslog.conf" "$documents/examples/rsyslog.conf"
   install -m 644 "$repository/cluster/config/nginx.conf" "$documents/examples/nginx.conf"
   install -D -m 644 "$repository/docs/command-line.md" "$documents/command-line.md"
-  install -D -m 644 "$repository/docs/officers.md" "$documents/officers.md"
+  install -m 644 "$repository"/docs/{install,operations,officers}.md "$documents"
   cp -r "$repository/cluster/runbooks" "$documents/runbooks"
   install -D -m 644 "$repository/cluster/monitoring/README.md" "$documents/monitoring/README.md"
   for file in dashboard.json prometheus.yml sfmedir.rules.yml; do
@@ -116,6 +116,8 @@ install_files() {
   done
   install_program sfmedir-reader 8
   install_unit sfmedir-mcs witness
+  cat "$packaging"/units/{sfmedir-scs@.service,common.conf} \
+    >debian/sfmedir-scs/lib/systemd/system/sfmedir-scs@.service
   install -m 644 "$repository"/docs/{pacs,intended-use}.md \
     debian/sfmedir-pacs/usr/share/doc/sfmedir-pacs
   install -m 644 "$repository"/docs/{page,web-server}.md \

@@ -74,6 +74,7 @@ class Archive:
         self._http = connection
         self.person: dict[str, Any] = connection.patiently(
             lambda: checked(connection.client.get("session")).json(), seconds=0)
+        connection.add_stand_ins(self.person.get("stand_ins", []))
 
     def __repr__(self) -> str:
         return f"<SFMedIR at {self._http.client.base_url.join('/')} as {self.person['name']}>"
@@ -82,7 +83,7 @@ class Archive:
         return self
 
     def __exit__(self, *_: Any) -> None:
-        self._http.client.close()
+        self._http.close()
 
     def cases(self, limit: int | None = None, **filters: Any) -> Cases:
         """A row for each series that matches, the latest studies first."""

@@ -1,11 +1,14 @@
 """Requests that outlast the restart of a server, and their errors."""
 
+import socket
 import ssl
+import threading
 import time
 import warnings
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
+from urllib.request import getproxies, proxy_bypass
 
 import httpx
 
@@ -25,16 +28,49 @@ class Error(Exception):
         self.retry_after = 0
 
 
+# With a stand-in, a silent server is given up after 2.5 s. Linux has all of these options.
+_HASTE = [(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)] + [
+    (socket.IPPROTO_TCP, getattr(socket, name), value) for name, value in
+    [("TCP_KEEPIDLE", 1), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 2), ("TCP_USER_TIMEOUT", 2500)]
+    if hasattr(socket, name)]
+
+
 class Connection:
+    """Calls one web server of a site, and the next one when that fails."""
+
     def __init__(self, url: str, token: str, authority: str | None):
+        self._token, self._trust = token.strip(), ssl.create_default_context(cafile=authority)
+        self._clients: dict[tuple[str, bool], httpx.Client] = {}
+        self._urls, self._in_use = [url], 0
+        self._attempt = threading.local()
+
+    def add_stand_ins(self, urls: list[str]) -> None:
+        self._urls += [url for url in urls if url.startswith(self._urls[0][:5])]
+
+    @property
+    def client(self) -> httpx.Client:
+        """The client for the present attempt of this thread."""
+        # A server that is too busy to read looks silent, so each gets one hasty attempt.
+        is_hasty = max(1, getattr(self._attempt, "silences", 0)) < len(self._urls)
+        key = self._urls[self._in_use], is_hasty
+        return self._clients.get(key) or self._clients.setdefault(key, self._make_client(*key))
+
+    def _make_client(self, url: str, is_hasty: bool) -> httpx.Client:
         parts = httpx.URL(url)
         is_local = parts.host in ("127.0.0.1", "::1", "localhost")
         if parts.scheme != "https" and not is_local:
             raise ValueError(f"{url} does not begin with https://, so others could read the token")
-        self.client = httpx.Client(
-            base_url=parts.join("/api/"), headers={"Authorization": f"Bearer {token.strip()}"},
-            verify=ssl.create_default_context(cafile=authority), trust_env=not is_local,
-            timeout=httpx.Timeout(600, connect=10))
+        direct = httpx.HTTPTransport(verify=self._trust, socket_options=_HASTE)
+        has_proxy = parts.scheme in getproxies() and not is_local and not proxy_bypass(parts.host)
+        return httpx.Client(
+            base_url=parts.join("/api/"), headers={"Authorization": f"Bearer {self._token}"},
+            verify=self._trust, trust_env=not is_local,
+            transport=direct if is_hasty and not has_proxy else None,
+            timeout=httpx.Timeout(600, connect=2 if is_hasty else 10))
+
+    def close(self) -> None:
+        for client in self._clients.values():
+            client.close()
 
     def request(self, method: str, path: str, file: Path | None = None, **more: Any):
         """Returns the response. A `file` is streamed as the body."""
@@ -49,16 +85,21 @@ class Connection:
 
     def patiently(self, attempt: Callable[[], _Value], seconds: float = PATIENCE_SECONDS) -> _Value:
         deadline, pause = None, 0.25
+        self._attempt.silences = 0
         while True:
+            tried = self._in_use
             try:
                 return attempt()
             except httpx.TransportError as cause:
-                error = Error(f"{self.client.base_url} does not answer: {cause}.")
+                error = Error(f"{self._urls[tried]} does not answer: {cause}.")
+                self._attempt.silences += 1
             except Error as problem:
                 error = problem
             deadline = deadline or time.monotonic() + seconds
             if not error.is_temporary or time.monotonic() + error.retry_after >= deadline:
                 raise error
+            if error.status in (0, 502, 503):
+                self._in_use = (tried + 1) % len(self._urls)
             time.sleep(max(pause, error.retry_after))
             pause = min(2 * pause, 4)
 

@@ -24,12 +24,7 @@ package struct SlaveSource {
       }
       if !sources.isEmpty, !file.has("bucket") { return sources }
       let node = try file.optionalNodeName("node")
-      var settings = try file.table("bucket").bucket(defaultPrefix: node ?? "")
-      let shadows = S3Bucket(settings)
-      settings.prefix += "/" + StoreCopy.journalFolder
-      return sources + [
-        SlaveSource(journal: .bucket(S3Bucket(settings)), shadows: .bucket(shadows))
-      ]
+      return sources + [SlaveSource(try file.table("bucket").bucket(defaultPrefix: node ?? ""))]
     } catch {
       throw CommandFailure(
         .configuration, "\(error)",
@@ -39,9 +34,15 @@ package struct SlaveSource {
 }
 
 extension SlaveSource {
-  private init(folder: String) {
+  package init(_ bucket: BucketSettings) {
+    var journal = bucket
+    journal.prefix += "/" + StoreCopy.journalFolder
+    self.init(journal: .bucket(S3Bucket(journal)), shadows: .bucket(S3Bucket(bucket)))
+  }
+
+  package init(folder: String) {
     let data =
-      [folder + "/segments", folder].first {
+      [folder + "/sfmedir/segments", folder + "/segments", folder].first {
         Runtime.disk.isDirectory("\($0)/\(StoreCopy.journalFolder)")
       }
       ?? (Runtime.disk.isDirectory(folder + "/segments") ? folder + "/segments" : nil)

@@ -22,6 +22,6 @@ struct AgeOptions: ParsableArguments, Sendable {
 
 extension ConnectionOptions {
   func trustCalls(_ output: Output) async throws -> TrustCalls {
-    TrustCalls(try await connect(output), output)
+    TrustCalls(try await connect(output, refreshesDirectory: true), output)
   }
 }

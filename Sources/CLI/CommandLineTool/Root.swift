@@ -13,7 +13,7 @@ public struct SFMedIR: AsyncParsableCommand {
       LabelCommand.self, ListsCommand.self, HistoryCommand.self, UndoCommand.self,
       ExportCommand.self, ImportCommand.self, LoginCommand.self,
       LogoutCommand.self, StatusCommand.self,
-      DevCommand.self, AdminCommand.self,
+      InitCommand.self, JoinCommand.self, DevCommand.self, AdminCommand.self,
     ])
 
   public init() {}

@@ -2,6 +2,7 @@ import Base
 import ClusterClient
 import DaemonSupport
 import Glibc
+import Installation
 import KeyControl
 import Logging
 import Messages
@@ -270,15 +271,9 @@ package struct DevCluster: Sendable {
   /// A token is needed only until the node has a certificate.
   private func makeToken(roles: Set<Role>, name: String) throws {
     guard !Runtime.disk.exists("\(folder.state(name))/identity/certificate.pem") else { return }
-    let file = folder.joinFile(name)
-    // A token from an earlier start may have expired.
-    try Runtime.disk.removeTree(file)
-    let configuration = folder.configuration(plan.nodes(.keyControl)[0].name)
-    let request = CreateTokenRequest(
-      roles: roles.map(\.rawValue).joined(separator: ","), name: name, lifetimeSeconds: 24 * 3600)
     do {
-      _ = try KeyControlConfiguration(path: configuration)
-        .makeJoinFile(request, replaces: true, path: file)
+      try KeyControlConfiguration(path: folder.configuration(plan.nodes(.keyControl)[0].name))
+        .admit(name, as: roles, by: folder.joinFile(name))
     } catch {
       throw CommandFailure(.of(error), "cannot make the token of \(name): \(error)")
     }

@@ -93,7 +93,8 @@ public final class AuditLog: AuditTrail {
   public func recordWithoutOpening(_ event: AuditEvent) async throws {
     let entry = AuditEntry(
       person: event.person.harmless(300), site: Identity(uri: event.person)?.site ?? "",
-      action: event.action.harmless(100), detail: event.detail.harmless(2000), outcome: "OK",
+      action: event.action.harmless(100), detail: event.detail.harmless(2000),
+      outcome: "\(event.outcome)",
       alarm: event.isAlarm)
     guard await append(entry, files: event.files, .flushed) else { throw Self.unavailable }
   }

@@ -1,6 +1,7 @@
 import Audit
 import Base
 import Enrollment
+import Glibc
 import Logging
 import RPC
 
@@ -12,7 +13,7 @@ public struct CommonConfiguration: Sendable, Equatable {
   /// The address that the node reports to the KCE; nil: the one at which it listens.
   public var publicAddress: Address?
   public var stateDirectory: String
-  /// The address of the KCE; nil for the KCE itself.
+  /// The address of the KCE; nil for the first KCE itself.
   public var keyControl: Address?
   public var joinFile: String?
   public var logLevel: Logger.Level
@@ -49,8 +50,9 @@ public struct CommonConfiguration: Sendable, Equatable {
     cluster = try file.name("cluster")
     node = try file.nodeName("node")
     listen = try file.address("listen")
+    publicAddress = try file.optionalAddress("public_address")
     stateDirectory = try file.absolutePath("state_directory")
-    if needsKeyControl {
+    if needsKeyControl || file.has("key_control") {
       keyControl = try file.address("key_control")
       let configured = try file.optionalAbsolutePath("join_file")
       joinFile = credentials.path(of: "join-file") ?? configured
@@ -60,6 +62,19 @@ public struct CommonConfiguration: Sendable, Equatable {
     shutdownGraceSeconds = try file.integer("shutdown_grace_seconds", default: 20, in: 0...80)
     metrics = try file.table("metrics").optionalAddress("listen")
     audit = try AuditSettings(file)
+  }
+
+  /// The address at which other nodes call this one, if its server has this port.
+  public func announcedAddress(port: UInt16) -> Address {
+    let isAny = ["0.0.0.0", "::"].contains(listen.host)
+    return publicAddress ?? Address(host: isAny ? Self.hostName : listen.host, port: port)
+  }
+
+  /// The name of this machine.
+  public static var hostName: String {
+    var name = [CChar](repeating: 0, count: 256)
+    gethostname(&name, name.count - 1)
+    return name.withUnsafeBufferPointer { String(cString: $0.baseAddress!) }
   }
 
   /// The server's configuration: address, permissions and traces.

@@ -248,12 +248,8 @@ extension ConfigurationSection {
     return ConfigurationTable(scope: scope.inner(key, table))
   }
 
-  /// Reads the masters: `[[masters]]` with `node` and `address` each, or one address as `master`.
-  ///
-  /// - Parameter isRequired: whether to throw if the file has neither.
-  public func masters(
-    isRequired: Bool = false
-  ) throws(ConfigurationError) -> [ServiceClient.Endpoint] {
+  /// Reads `[[masters]]`, with `node` and `address` each. The result may be empty.
+  public func masters() throws(ConfigurationError) -> [ServiceClient.Endpoint] {
     var masters: [ServiceClient.Endpoint] = []
     for table in try tables("masters") {
       let node = try table.nodeName("node")
@@ -262,16 +258,7 @@ extension ConfigurationSection {
       }
       masters.append(.init(try table.address("address"), node: node))
     }
-    guard let single = try optionalAddress("master") else {
-      guard !masters.isEmpty || !isRequired else {
-        throw invalid("masters", "is missing: add [[masters]] with node and address")
-      }
-      return masters
-    }
-    guard masters.isEmpty else {
-      throw invalid("master", "contradicts [[masters]]: delete one of them")
-    }
-    return [.init(single)]
+    return masters
   }
 
   /// Returns the tables of `[[key]]`. The result is empty if there are none.

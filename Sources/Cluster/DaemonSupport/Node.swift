@@ -17,6 +17,9 @@ public final class Node: Sendable {
   private let tls: TLSContext
   /// Set once the role has fetched its keys.
   let keySource = Locked<KeySource?>(nil)
+  /// The last bulletin, for its directory.
+  let bulletin = Locked(Bulletin())
+  let yieldsJobsUntil = Locked<Instant?>(nil)
   private let closeActions = Locked<[@Sendable () -> Void]>([])
 
   /// Bulletins announce new keys. This refresh only catches what they miss.
@@ -45,6 +48,10 @@ public final class Node: Sendable {
   public var audit: any AuditTrail { auditLog }
   /// Nil if calls are not recorded.
   public var auditor: (any CallAuditor)? { auditLog.auditor }
+
+  /// False while another daemon of the site and role runs the background jobs. Without a KCE all
+  /// run them, which wastes work but harms no data.
+  public var runsJobs: Bool { yieldsJobsUntil.withLock { $0 }.map { $0 <= .now } ?? true }
 
   /// Adds the figures of the process, this build, the disk and the certificate.
   func collect(into page: inout MetricsPage) async {
@@ -82,7 +89,7 @@ public final class Node: Sendable {
   ///
   /// Retries until the key control entity can be reached, because it may start later than this
   /// node.
-  static func join(
+  public static func join(
     as role: Role, _ settings: CommonConfiguration, _ context: DaemonContext
   ) async throws -> Node {
     let keyControl = keyControl(of: settings)
@@ -99,7 +106,10 @@ public final class Node: Sendable {
       return true
     }
     let certificates = CertificateKeeper(identity, from: enrollment, workers: context.workers)
-    return try Node(settings, certificates, context)
+    let node = try Node(settings, certificates, context)
+    let known = await blocking { enrollment.bulletin }
+    node.bulletin.withLock { $0 = known }
+    return node
   }
 
   fileprivate static func keyControl(of settings: CommonConfiguration) -> Address {
@@ -127,9 +137,9 @@ public final class Node: Sendable {
 
   /// Makes a channel for following the key control entity. It is closed with the node.
   public func keyControlChannel() -> Channel {
-    let channel = followingDialer.channel(
-      to: Self.keyControl(of: settings),
-      expecting: PeerExpectation(cluster: settings.cluster, role: .keyControl))
+    let channel = followingDialer.keyControlChannel(
+      cluster: settings.cluster, configured: Self.keyControl(of: settings)
+    ) { [bulletin] in bulletin.withLock { $0 } }
     onClose { channel.close() }
     return channel
   }
@@ -147,8 +157,7 @@ public final class Node: Sendable {
     let address = Self.keyControl(of: settings)
     logger.notice(
       "fetching keys from the key control entity", metadata: ["address": "\(address)"])
-    let channel = dialer().channel(
-      to: address, expecting: PeerExpectation(cluster: settings.cluster, role: .keyControl))
+    let channel = keyControlChannel()
     let file = SealedKeyFile(
       path: "\(settings.stateDirectory)/keys.sealed", sealKey: sealKey, identity: identity,
       logger: logger)
@@ -169,16 +178,23 @@ public final class Node: Sendable {
 
   /// Makes a client of the leading master, and one for reads that may be stale, which every master
   /// serves. Both learn of new masters while the node runs.
+  ///
+  /// - Parameter named: the masters of the configuration. Without any, the directory names them.
   public func clients(
-    of configured: [ServiceClient.Endpoint]
-  ) -> (leader: ServiceClient, anyMaster: ServiceClient) {
+    of named: [ServiceClient.Endpoint]
+  ) async throws -> (leader: ServiceClient, anyMaster: ServiceClient) {
+    let configured = named.isEmpty ? try await listedMasters() : named
     let known = MasterList(configured: configured, stateDirectory: settings.stateDirectory)
     let leader = ServiceClient.masters(
       configured, tls: tls, cluster: settings.cluster, group: group, logger: logger)
     let anyMaster = ServiceClient.anyMaster(
       configured, tls: tls, cluster: settings.cluster, group: group, logger: logger)
     for client in [leader, anyMaster] { client.add(known.learned()) }
-    workers.start(Worker("list of masters", every: Self.mastersRefreshInterval)) { [selfCheck] in
+    workers.start(Worker("list of masters", every: Self.mastersRefreshInterval)) {
+      [selfCheck, bulletin] in
+      if named.isEmpty {
+        for client in [leader, anyMaster] { client.add(bulletin.withLock { $0.daemons(.master) }) }
+      }
       // The node's status reports masters that do not answer.
       let options = CallOptions(timeout: Self.mastersRefreshInterval)
       let list = try? await leader.unary(MasterCloudMethods.listMasters, Empty(), options)
@@ -195,12 +211,24 @@ public final class Node: Sendable {
     return (leader, anyMaster)
   }
 
+  /// Waits for the first master of a new cluster.
+  private func listedMasters() async throws -> [ServiceClient.Endpoint] {
+    let enrollment = try settings.enrollment(as: identity.role, group, logger)
+    for attempt in 0..<240 {
+      let masters = await blocking { enrollment.bulletin.daemons(.master) }
+      if !masters.isEmpty { return masters }
+      if attempt > 0 { try await Runtime.clock.sleep(for: .milliseconds(250)) }
+      await BlockingQueue().host { await enrollment.refreshBulletin(isUrgent: true) }
+    }
+    throw RPCError(.unavailable, "no master has reported to the key control entity")
+  }
+
   private func onClose(_ body: @escaping @Sendable () -> Void) {
     closeActions.withLock { $0.append(body) }
   }
 
   /// Closes the node's connections. Its service must have stopped.
-  func close() {
+  public func close() {
     let actions = closeActions.withLock { actions in
       defer { actions = [] }
       return actions

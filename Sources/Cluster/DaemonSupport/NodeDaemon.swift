@@ -13,6 +13,8 @@ public protocol NodeService: Sendable {
   var interceptors: [any ServerInterceptor] { get }
   /// The metadata of the log message "serving".
   var facts: Logger.Metadata { get }
+  /// The origin at which browsers reach this daemon, or empty.
+  var url: String { get }
   /// Called before the server accepts calls. It starts the workers.
   func start() async
   /// Called after a SIGHUP, before the node reloads its certificates.
@@ -43,6 +45,7 @@ public protocol NodeService: Sendable {
 extension NodeService {
   public var interceptors: [any ServerInterceptor] { [] }
   public var facts: Logger.Metadata { [:] }
+  public var url: String { "" }
   public func start() async {}
   public func reload() async {}
   public func handOver() async {}
@@ -210,7 +213,7 @@ public final class RunningNode: RunningDaemon {
     let address = Address(host: settings.listen.host, port: server.port)
     node.logger.notice(
       "serving", metadata: service.facts.merging(["address": "\(address)"]) { $1 })
-    watch?.start(at: settings.publicAddress ?? address)
+    watch?.start(at: settings.announcedAddress(port: server.port))
     return RunningNode(node, service, server, health, metrics)
   }
 

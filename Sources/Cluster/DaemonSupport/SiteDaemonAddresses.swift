@@ -1,3 +1,5 @@
+import Base
+import Enrollment
 import Messages
 import RPC
 
@@ -11,30 +13,34 @@ public struct SiteDaemonAddresses: Sendable {
     user = try SiteDaemonAddress("image_user", .imageUser, file, common)
   }
 
-  public func ownerChannel(_ dialer: Dialer) -> Channel { owner.channel(dialer) }
-  public func userChannel(_ dialer: Dialer) -> Channel { user.channel(dialer) }
+  public func channels(of node: Node, _ dialer: Dialer) -> (owner: Channel, user: Channel) {
+    (owner.channel(of: node, dialer), user.channel(of: node, dialer))
+  }
 }
 
 /// The daemons of one role at this node's site, which stand in for each other.
 public struct SiteDaemonAddress: Sendable {
-  private let peers: [(address: Address, expectation: PeerExpectation)]
+  private let role: Role
+  /// If the configuration names none, the directory does.
+  private let named: [ServiceClient.Endpoint]
 
-  /// Reads the settings `KEY` and `KEY_node`.
+  /// Reads the optional settings `KEY` and `KEY_node`.
   public init(
     _ key: String, _ role: Role, _ file: ConfigurationFile, _ common: CommonConfiguration
   ) throws(ConfigurationError) {
-    let daemons = try file.daemons(key)
-    guard !daemons.isEmpty else { throw file.invalid(key, "is missing") }
-    peers = try daemons.map { daemon throws(ConfigurationError) in
-      guard let name = daemon.node else { throw file.invalid(key + "_node", "is missing") }
-      guard Identity.site(of: name) == Identity.site(of: common.node) else {
-        throw file.invalid(key + "_node", "is at another site than this node")
-      }
-      return (daemon.address, PeerExpectation(cluster: common.cluster, role: role, node: name))
+    self.role = role
+    named = try file.daemons(key)
+    let site = Identity.site(of: common.node)
+    guard named.compactMap(\.node).allSatisfy({ Identity.site(of: $0) == site }) else {
+      throw file.invalid(key + "_node", "is at another site than this node")
     }
   }
 
-  public func channel(_ dialer: Dialer) -> Channel {
-    Channel(firstOf: peers.map { dialer.channel(to: $0.address, expecting: $0.expectation) })
+  public func channel(of node: Node, _ dialer: Dialer) -> Channel {
+    let own = node.identity
+    let bulletin = node.bulletin
+    return dialer.channel(
+      expecting: PeerExpectation(cluster: own.cluster, role: role, site: own.site)
+    ) { named.isEmpty ? bulletin.withLock { $0.daemons(role) } : named }
   }
 }

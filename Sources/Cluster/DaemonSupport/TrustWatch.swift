@@ -1,6 +1,5 @@
 import Base
 import Enrollment
-import Glibc
 import Logging
 import Messages
 import RPC
@@ -21,6 +20,8 @@ actor TrustWatch {
   /// The last bulletin that is applied completely. 0 at the start, so that the first one is
   /// fetched.
   private var sequence: UInt64 = 0
+  /// The last bulletin from which ``lostRevocations`` were computed.
+  private var comparedSequence: UInt64 = 0
   private var keysSequence: UInt64 = 0
   private var lastAlarm: UInt64
   private var lostRevocations: [Revocation] = []
@@ -32,13 +33,14 @@ actor TrustWatch {
   /// Nil for the key control entity itself. Blocks on the disk.
   init?(_ node: Node, _ service: any NodeService) {
     let settings = node.settings
-    guard settings.keyControl != nil else { return nil }
+    guard settings.keyControl != nil, node.identity.role != .keyControl else { return nil }
     self.node = node
     self.service = service
     channel = node.keyControlChannel()
     file = BulletinFile(stateDirectory: settings.stateDirectory)
     let stored = file.load()
     bulletin = stored
+    node.bulletin.withLock { $0 = stored }
     lastAlarm = stored.alarms.last?.atMilliseconds ?? 0
     purges = PurgeSchedule(
       stateDirectory: settings.stateDirectory, clock: node.workers.clock, logger: node.logger,
@@ -99,13 +101,20 @@ actor TrustWatch {
       sequence: sequence,
       certificate: parsed.der,
       lostRevocations: Array(lostRevocations.prefix(Self.returnedAtOnce)),
-      address: "\(address.reachable)", purge: purged,
+      address: "\(address)", purge: purged,
       purgeProblem: purgeProblem, leader: await service.leaderReport(erasure: erasure),
-      voters: await service.voters(), verdict: node.selfCheck.verdict)
+      voters: await service.voters(), isPublic: node.settings.publicAddress != nil,
+      url: service.url,
+      promotion: bulletin.promotion, comparedSequence: comparedSequence,
+      keysSerial: bulletin.keysSerial,
+      verdict: node.selfCheck.verdict)
     let reply = try await channel.unary(
       TrustMethods.report, report, CallOptions(timeout: .seconds(10)))
     lostRevocations.removeFirst(report.lostRevocations.count)
+    // The KCE may not have taken them. Its next bulletin shows that.
+    if !report.lostRevocations.isEmpty { comparedSequence = 0 }
     erasure = reply.erasure
+    node.yieldsJobsUntil.withLock { $0 = reply.yieldsJobs ? .now + .seconds(10) : nil }
     guard let new = reply.bulletin else { return false }
     try await apply(new)
     return true
@@ -115,7 +124,13 @@ actor TrustWatch {
   private func apply(_ new: Bulletin) async throws {
     let now = node.workers.clock.wallMilliseconds()
     lostRevocations = bulletin.revocations(missingIn: new, at: now)
+    comparedSequence = new.sequence
+    guard !new.isBehind(bulletin) else {
+      sequence = new.sequence
+      return
+    }
     bulletin = bulletin.followed(by: new, at: now)
+    node.bulletin.withLock { [bulletin] in $0 = bulletin }
     try node.certificates.follow(bulletin)
     node.auditLog.alarms.follow(bulletin)
     service.follow(bulletin)
@@ -163,17 +178,5 @@ extension AuditEvent {
       action: alarm.isAppointment ? "officer appointed" : "emergency access", person: alarm.person,
       detail: "since \(timeText(milliseconds: alarm.atMilliseconds)): \(alarm.reason)",
       isAlarm: true)
-  }
-}
-
-extension Address {
-  /// The same port at this machine's name, if the host stands for all interfaces.
-  fileprivate var reachable: Address {
-    var name = [CChar](repeating: 0, count: 256)
-    guard ["0.0.0.0", "::"].contains(host), gethostname(&name, name.count - 1) == 0 else {
-      return self
-    }
-    return Address(
-      host: name.withUnsafeBufferPointer { String(cString: $0.baseAddress!) }, port: port)
   }
 }

@@ -1,4 +1,6 @@
 import Base
+import Messages
+import RPC
 
 /// The name of a block or a root of the journal (docs/formats/journal.md#names).
 public struct BlockName: Hashable, Sendable {
@@ -61,5 +63,16 @@ public struct SealedBlock: Sendable {
     self.name = name
     self.bytes = bytes
     key = name.bytes + BlockName.digest(of: bytes)
+  }
+}
+
+extension SealedBlock {
+  package init<Request>(from call: ClientCall<Request, BlockHeader>) async throws(RPCError) {
+    guard let header = try await call.receiveMessage(), let name = BlockName(header.name) else {
+      throw RPCError(.dataLoss, "the reply names no block")
+    }
+    let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: BlockName.maximumBytes)
+    _ = try await call.receiveMessage()
+    self.init(name: name, bytes: bytes)
   }
 }

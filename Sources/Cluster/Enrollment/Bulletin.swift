@@ -12,6 +12,11 @@ extension Bulletin {
 
   /// The later bulletin with the revocations that it lacks. A member never forgets one early.
   public func followed(by later: Bulletin, at now: UInt64) -> Bulletin {
+    if later.isBehind(self) {
+      var kept = self
+      kept.sequence = later.sequence
+      return kept
+    }
     var merged = later
     merged.revocations += revocations(missingIn: later, at: now)
     // A KCE that has just started does not know the address.

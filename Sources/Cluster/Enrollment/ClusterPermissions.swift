@@ -17,9 +17,9 @@ extension PermissionTable {
       AuditJournalMethods.searchAudit.name: [.auditor],
       AuditJournalMethods.copyAudit.name: [.auditor],
 
-      KeyControlMethods.fetchKeys.name: holdersOfKeys,
+      KeyControlMethods.fetchKeys.name: holdersOfKeys.union([.keyControl]),
       KeyControlMethods.listKeys.name: [.operator, .officer, .auditor],
-      KeyControlMethods.fetchRoot.name: [.master],
+      KeyControlMethods.fetchRoot.name: [.master, .keyControl],
       KeyControlMethods.rotateKeys.name: [.officer],
       KeyControlMethods.rewrapKeys.name: [.officer],
       KeyControlMethods.retireKeys.name: [.officer],
@@ -29,7 +29,7 @@ extension PermissionTable {
       KeyControlMethods.withdrawGrant.name: [.officer],
       KeyControlMethods.listGrants.name: [.uploader, .officer, .auditor],
 
-      TrustMethods.report.name: Set(Role.joining),
+      TrustMethods.report.name: Set(Role.allCases),
       TrustMethods.progress.name: [.imageUser, .admin, .operator, .officer, .auditor],
       TrustMethods.createToken.name: [.officer],
       TrustMethods.listMembers.name: [.officer, .auditor],

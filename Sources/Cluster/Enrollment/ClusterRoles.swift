@@ -12,31 +12,6 @@ public struct RoleProfile: Sendable {
   public var stage: Int?
   /// The kinds of keys that the key control entity delivers to the role.
   public var keys: [KeyKind] = []
-  /// The settings of a role's configuration file beside those of every daemon. Tables come last.
-  public var settings: [Setting] = []
-
-  public enum Setting: Sendable {
-    case sealKey
-    case codeSpaces
-    case officers
-    case model
-    case diskReserve
-    /// How masters split and repair files, and the list of slaves.
-    case sharing
-    /// The masters and the witness, if there are several masters.
-    case voters
-    case masters
-    /// The owner's and the user's daemon.
-    case siteDaemons
-    /// The owner's daemon alone.
-    case owner
-    /// The DICOM port and the peers.
-    case dicom
-    /// The port for browsers, and its URL.
-    case http
-    /// The URL that summary pictures name.
-    case pageURL
-  }
 }
 
 extension Role {
@@ -47,39 +22,34 @@ extension Role {
     switch self {
     case .keyControl:
       RoleProfile(
-        title: "key control entity", program: "sfmedir-kce", stage: 0,
-        settings: [.sealKey, .codeSpaces, .officers])
+        title: "key control entity", program: "sfmedir-kce", stage: 0)
     case .slave:
-      RoleProfile(title: "slave", program: "sfmedir-scs", stage: 1, settings: [.diskReserve])
+      RoleProfile(title: "slave", program: "sfmedir-scs", stage: 1)
     // Masters start after the witness, because two masters need it to elect a leader.
     case .witness:
       RoleProfile(
         title: "third voter of two masters", program: "sfmedir-mcs", arguments: ["--witness"],
-        stage: 2, settings: [.voters])
+        stage: 2)
     case .master:
       RoleProfile(
-        title: "master", program: "sfmedir-mcs", stage: 3, keys: [.threshold],
-        settings: [.sharing, .voters])
+        title: "master", program: "sfmedir-mcs", stage: 3, keys: [.threshold])
     case .imageOwner:
       RoleProfile(
-        title: "image owner", program: "sfmedir-mo", stage: 4, keys: [.image, .index, .identity],
-        settings: [.model, .masters])
+        title: "image owner", program: "sfmedir-mo", stage: 4, keys: [.image, .index, .identity])
     case .imageUser:
       RoleProfile(
-        title: "image user", program: "sfmedir-mu", stage: 4, keys: [.image, .index],
-        settings: [.model, .pageURL, .masters])
+        title: "image user", program: "sfmedir-mu", stage: 4, keys: [.image, .index])
     case .gateway:
       RoleProfile(
-        title: "DICOM gateway", program: "sfmedir-pacs", stage: 5, settings: [.siteDaemons, .dicom])
+        title: "DICOM gateway", program: "sfmedir-pacs", stage: 5)
     case .web:
       RoleProfile(
-        title: "web server", program: "sfmedir-web", stage: 5, settings: [.siteDaemons, .http])
+        title: "web server", program: "sfmedir-web", stage: 5)
     case .coordinator:
       RoleProfile(title: "coordinator of campaigns", program: "sfmedir-coordinator", stage: 1)
     case .participant:
       RoleProfile(
-        title: "participant in campaigns", program: "sfmedir-participant", stage: 5,
-        settings: [.owner])
+        title: "participant in campaigns", program: "sfmedir-participant", stage: 5)
     case .reader: RoleProfile(title: "searches and opens files", program: "sfmedir")
     case .researcher:
       RoleProfile(title: "searches and opens pseudonymised files", program: "sfmedir")
@@ -97,7 +67,4 @@ extension Role {
   /// The roles that have a daemon, in start order. The daemons of one group start together.
   public static let startOrder = Dictionary(grouping: daemons) { $0.profile.stage! }
     .sorted { $0.key < $1.key }.map(\.value)
-
-  /// The roles that join the cluster with a token, which the key control entity makes.
-  public static let joining = allCases.filter { $0 != .keyControl }
 }

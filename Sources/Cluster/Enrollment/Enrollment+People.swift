@@ -10,6 +10,9 @@ extension Enrollment {
   /// The name and roles in the stored certificate; nil if the person has never joined.
   public var person: Identity? { (try? store.certificate(at: store.certificatePath))?.identity }
 
+  /// The last bulletin. Blocks on the disk.
+  public var bulletin: Bulletin { store.bulletins.load() }
+
   public var hasPassphrase: Bool { store.session != nil }
 
   /// Opens the key file until ``logOut()``, or until the certificate expires.
@@ -56,7 +59,8 @@ extension Enrollment {
     let known = store.bulletins.load()
     let reply = try? await keyControl.call(
       TrustMethods.report,
-      NodeReport(sequence: known.sequence, certificate: stored.certificate.der),
+      NodeReport(
+        sequence: known.sequence, certificate: stored.certificate.der, promotion: known.promotion),
       .client(stored.nodeIdentity.credentials), .seconds(1))
     if let bulletin = reply?.bulletin {
       try? store.bulletins.store(known.followed(by: bulletin, at: now))

@@ -19,7 +19,8 @@ public struct Enrollment: CertificateSource {
   ) {
     store = IdentityStore(stateDirectory: stateDirectory, cluster: cluster, node: node)
     self.keyControl = KeyControlPeer(
-      address: keyControl, cluster: cluster, group: group, logger: logger)
+      address: keyControl, bulletins: store.bulletins, cluster: cluster, group: group,
+      logger: logger)
     self.clock = clock
   }
 
@@ -87,7 +88,20 @@ public struct Enrollment: CertificateSource {
   public func join(_ path: String, passphrase: SecretBytes? = nil) async throws(EnrollmentError)
     -> NodeIdentity
   {
-    let file = try JoinFile.load(path)
+    let identity = try await join(JoinFile.load(path), from: path, passphrase: passphrase)
+    do {
+      // The unit removes the source of a credential.
+      if !ServiceCredentials().contain(path) { try Runtime.disk.removeDurably(path) }
+    } catch {
+      logger.warning("cannot remove the used join file", metadata: ["reason": "\(error)"])
+    }
+    return identity
+  }
+
+  /// Joins with a new key, which replaces the one in the folder. The path is for messages.
+  public func join(_ file: JoinFile, from path: String, passphrase: SecretBytes? = nil)
+    async throws(EnrollmentError) -> NodeIdentity
+  {
     guard store.accepts(file.identity) else {
       throw .wrongJoinFile(path: path, wanted: store.wanted, found: file.identity)
     }
@@ -110,12 +124,6 @@ public struct Enrollment: CertificateSource {
     let stored = try store.save(
       reply, key: key, keyPEM: passphrase.map(key.pem(encryptedWith:)) ?? key.pem,
       at: clock.wallMilliseconds())
-    do {
-      // The unit removes the source of a credential.
-      if !ServiceCredentials().contain(path) { try Runtime.disk.removeDurably(path) }
-    } catch {
-      logger.warning("cannot remove the used join file", metadata: ["reason": "\(error)"])
-    }
     if let passphrase { try store.session?.begin(passphrase: passphrase) }
     logger.notice("joined the cluster", metadata: ["identity": "\(file.identity)"])
     return stored.nodeIdentity
@@ -147,6 +155,7 @@ public struct Enrollment: CertificateSource {
 /// Makes single calls to the key control entity.
 struct KeyControlPeer: Sendable {
   let address: Address
+  let bulletins: BulletinFile
   let cluster: String
   let group: EventLoopGroup
   let logger: Logger
@@ -154,19 +163,19 @@ struct KeyControlPeer: Sendable {
   func call<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, _ tls: TLSContext, _ timeout: Duration
   ) async throws -> Reply {
-    let channel = Channel(
-      address: address, tls: tls,
-      expecting: PeerExpectation(cluster: cluster, role: .keyControl), group: group,
-      logger: logger)
+    let known = await blocking { bulletins.load() }
+    let channel = Dialer(tls: tls, group: group, logger: logger)
+      .keyControlChannel(cluster: cluster, configured: address) { known }
     defer { channel.close() }
     // Callers without a certificate share few connections, so many that join at once take turns.
-    let deadline = Instant.now + timeout
+    // Each silent server delays the connection to the next one by a second.
+    let deadline = Instant.now + timeout + .seconds(known.keyControls(or: address).count - 1)
     return try await Backoff(first: .milliseconds(50), longest: .seconds(1)).run {
       try await channel.unary(method, request, CallOptions(timeout: deadline - .now))
     } shouldRetry: {
       guard let error = $0 as? RPCError else { return false }
-      return error.wasNotStarted && !error.isAnswer && error.code == .resourceExhausted
-        && .now < deadline
+      let isCrowded = error.wasNotStarted && !error.isAnswer && error.code == .resourceExhausted
+      return (isCrowded || error.reason == .standbyBehind) && .now < deadline
     }
   }
 }

@@ -78,6 +78,8 @@ struct IdentityStore: Sendable {
       var known = bulletins.load()
       // A daemon stores an alarm only after it has recorded it.
       let recorded = known.alarms
+      // After a theft, a member joins again, and the thief's term must not count.
+      if keyPEM != nil { known.promotion = nil }
       known = known.followed(by: bulletin, at: now)
       known.alarms = recorded
       try bulletins.store(known)

@@ -15,7 +15,7 @@ public struct JoinFile: Sendable, Equatable {
   public let token: SecretBytes
   /// The authority's certificate, PEM.
   public let authorityPEM: String
-  /// For a person: the addresses for cli.toml. Otherwise empty.
+  /// The addresses that the member needs first, in TOML. It may be empty.
   public let settings: String
 
   public init(identity: Identity, token: SecretBytes, authorityPEM: String, settings: String = "") {
@@ -26,7 +26,17 @@ public struct JoinFile: Sendable, Equatable {
     self.settings = settings
   }
 
+  /// Reads the file of a single member.
   public static func load(_ path: String) throws(EnrollmentError) -> JoinFile {
+    let all = try loadAll(path)
+    guard all.count == 1 else {
+      throw .malformedJoinFile(path: path, reason: "it admits a machine; use 'sfmedir join'")
+    }
+    return all[0]
+  }
+
+  /// Reads the file of a machine, which has those of its nodes one after the other.
+  public static func loadAll(_ path: String) throws(EnrollmentError) -> [JoinFile] {
     var bytes: [UInt8]
     do {
       bytes = try Runtime.disk.readSecret(path, maximumBytes: maximumBytes)
@@ -34,7 +44,13 @@ public struct JoinFile: Sendable, Equatable {
       throw .file(error)
     }
     defer { zero(&bytes) }
-    return try parse(bytes, path: path)
+    let starts = [0] + bytes.ranges(of: Array("\n\(header)\n".utf8)).map { $0.lowerBound + 1 }
+    return try zip(starts, starts.dropFirst() + [bytes.count]).map {
+      range throws(EnrollmentError) in
+      var part = Array(bytes[range.0..<range.1])
+      defer { zero(&part) }
+      return try parse(part, path: path)
+    }
   }
 
   /// - Parameter path: the path to name in errors.

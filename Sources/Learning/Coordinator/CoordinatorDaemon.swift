@@ -9,8 +9,7 @@ extension NodeDaemon {
   /// Reads the configuration file of the coordinator.
   package static func coordinator(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
-    var settings = try CommonConfiguration.learning(file)
-    settings.publicAddress = try file.optionalAddress("public_address")
+    let settings = try CommonConfiguration.learning(file)
     try file.finish()
     return NodeDaemon(.coordinator, settings) { node, router in
       let (enrolled, clock) = (Locked<NodeKeys?>(nil), node.workers.clock)

@@ -17,7 +17,7 @@ extension NodeDaemon {
     let settings = try TrainingSettings(file, stateDirectory: common.stateDirectory)
     try file.finish()
     return NodeDaemon(.participant, common) { node, router in
-      let channel = owner.channel(node.followingDialer)
+      let channel = owner.channel(of: node, node.followingDialer)
       node.selfCheck.need(.imageOwner, at: channel)
       let link = OwnerLink(channel: channel)
       let training = SiteTraining(try TrainingSite(node, settings, owner: link))

@@ -849,7 +849,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__completion_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_bucket__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_bucket__field_descriptors[7] =
 {
   {
     "name",
@@ -923,10 +923,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_bucket__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lag_milliseconds",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, lag_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_bucket__field_indices_by_name[] = {
   2,   /* field[2] = backlog_bytes */
   3,   /* field[3] = backlog_seconds */
+  6,   /* field[6] = lag_milliseconds */
   0,   /* field[0] = name */
   5,   /* field[5] = problem */
   4,   /* field[4] = requests */
@@ -935,7 +948,7 @@ static const unsigned sfmedir__v1__slave_bucket__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__slave_bucket__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor =
 {
@@ -945,7 +958,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor =
   "Sfmedir__V1__SlaveBucket",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveBucket),
-  6,
+  7,
   sfmedir__v1__slave_bucket__field_descriptors,
   sfmedir__v1__slave_bucket__field_indices_by_name,
   1,  sfmedir__v1__slave_bucket__number_ranges,

@@ -468,7 +468,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_summary__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__key_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descriptors[4] =
 {
   {
     "keys",
@@ -494,15 +494,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "node",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListKeysReply, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_standby",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListKeysReply, is_standby),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_keys_reply__field_indices_by_name[] = {
   1,   /* field[1] = has_sheet_on_disk */
+  3,   /* field[3] = is_standby */
   0,   /* field[0] = keys */
+  2,   /* field[2] = node */
 };
 static const ProtobufCIntRange sfmedir__v1__list_keys_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_keys_reply__descriptor =
 {
@@ -512,7 +538,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_keys_reply__descriptor =
   "Sfmedir__V1__ListKeysReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListKeysReply),
-  2,
+  4,
   sfmedir__v1__list_keys_reply__field_descriptors,
   sfmedir__v1__list_keys_reply__field_indices_by_name,
   1,  sfmedir__v1__list_keys_reply__number_ranges,
@@ -838,7 +864,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_authority__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_authority__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[21] =
 {
   {
     "cluster",
@@ -985,6 +1011,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "promotion",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, promotion),
+    &sfmedir__v1__promotion__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "primary",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, primary),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_standby",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, is_standby),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "releases",
     16,
     PROTOBUF_C_LABEL_REPEATED,
@@ -993,6 +1055,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     offsetof(Sfmedir__V1__KeyStoreState, releases),
     &sfmedir__v1__release__descriptor,
     NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "officers_needed",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, officers_needed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "certificate_days",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, certificate_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "code_spaces",
+    19,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__KeyStoreState, n_code_spaces),
+    offsetof(Sfmedir__V1__KeyStoreState, code_spaces),
+    NULL,
+    &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
@@ -1008,29 +1106,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "keys_serial",
+    21,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, keys_serial),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   8,   /* field[8] = alarms */
   2,   /* field[2] = authorities */
+  17,   /* field[17] = certificate_days */
   0,   /* field[0] = cluster */
+  18,   /* field[18] = code_spaces */
   7,   /* field[7] = decisions */
   10,   /* field[10] = erasures */
   4,   /* field[4] = grants */
-  13,   /* field[13] = holding */
+  19,   /* field[19] = holding */
+  14,   /* field[14] = is_standby */
   3,   /* field[3] = keys */
+  20,   /* field[20] = keys_serial */
   5,   /* field[5] = members */
+  16,   /* field[16] = officers_needed */
+  13,   /* field[13] = primary */
+  12,   /* field[12] = promotion */
   11,   /* field[11] = purge */
-  12,   /* field[12] = releases */
+  15,   /* field[15] = releases */
   6,   /* field[6] = revocations */
   1,   /* field[1] = root_serial */
   9,   /* field[9] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[3 + 1] =
+static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 16, 12 },
-  { 20, 13 },
-  { 0, 14 }
+  { 0, 21 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
 {
@@ -1040,10 +1155,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
   "Sfmedir__V1__KeyStoreState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__KeyStoreState),
-  14,
+  21,
   sfmedir__v1__key_store_state__field_descriptors,
   sfmedir__v1__key_store_state__field_indices_by_name,
-  3,  sfmedir__v1__key_store_state__number_ranges,
+  1,  sfmedir__v1__key_store_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__key_store_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -1626,7 +1626,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descripto
   (ProtobufCMessageInit) sfmedir__v1__check_instances_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[2] =
 {
   {
     "instances",
@@ -1640,14 +1640,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "bucket_lag_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckInstancesReply, bucket_lag_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__check_instances_reply__field_indices_by_name[] = {
+  1,   /* field[1] = bucket_lag_milliseconds */
   0,   /* field[0] = instances */
 };
 static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor =
 {
@@ -1657,7 +1670,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   "Sfmedir__V1__CheckInstancesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CheckInstancesReply),
-  1,
+  2,
   sfmedir__v1__check_instances_reply__field_descriptors,
   sfmedir__v1__check_instances_reply__field_indices_by_name,
   1,  sfmedir__v1__check_instances_reply__number_ranges,

@@ -67,6 +67,8 @@ static const sfm_registered_message messages[] = {
   {"archive", &sfmedir__v1__object_file__descriptor},
   {"archive", &sfmedir__v1__object_record__descriptor},
   {"trust", &sfmedir__v1__member_record__descriptor},
+  {"trust", &sfmedir__v1__node_address__descriptor},
+  {"trust", &sfmedir__v1__promotion__descriptor},
   {"trust", &sfmedir__v1__member_request__descriptor},
   {"trust", &sfmedir__v1__create_token_request__descriptor},
   {"trust", &sfmedir__v1__create_token_reply__descriptor},

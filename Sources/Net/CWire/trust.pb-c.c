@@ -13,6 +13,18 @@ void   sfmedir__v1__member_record__init
   static const Sfmedir__V1__MemberRecord init_value = SFMEDIR__V1__MEMBER_RECORD__INIT;
   *message = init_value;
 }
+void   sfmedir__v1__node_address__init
+                     (Sfmedir__V1__NodeAddress         *message)
+{
+  static const Sfmedir__V1__NodeAddress init_value = SFMEDIR__V1__NODE_ADDRESS__INIT;
+  *message = init_value;
+}
+void   sfmedir__v1__promotion__init
+                     (Sfmedir__V1__Promotion         *message)
+{
+  static const Sfmedir__V1__Promotion init_value = SFMEDIR__V1__PROMOTION__INIT;
+  *message = init_value;
+}
 void   sfmedir__v1__member_request__init
                      (Sfmedir__V1__MemberRequest         *message)
 {
@@ -175,7 +187,7 @@ void   sfmedir__v1__progress_reply__init
   static const Sfmedir__V1__ProgressReply init_value = SFMEDIR__V1__PROGRESS_REPLY__INIT;
   *message = init_value;
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__member_record__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__member_record__field_descriptors[11] =
 {
   {
     "name",
@@ -297,9 +309,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__member_record__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "address",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MemberRecord, address),
+    &sfmedir__v1__node_address__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__member_record__field_indices_by_name[] = {
   7,   /* field[7] = added_by */
+  10,   /* field[10] = address */
   3,   /* field[3] = certificate */
   6,   /* field[6] = expires_at_milliseconds */
   5,   /* field[5] = joined_at_milliseconds */
@@ -313,7 +338,7 @@ static const unsigned sfmedir__v1__member_record__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__member_record__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__member_record__descriptor =
 {
@@ -323,11 +348,152 @@ const ProtobufCMessageDescriptor sfmedir__v1__member_record__descriptor =
   "Sfmedir__V1__MemberRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__MemberRecord),
-  10,
+  11,
   sfmedir__v1__member_record__field_descriptors,
   sfmedir__v1__member_record__field_indices_by_name,
   1,  sfmedir__v1__member_record__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__member_record__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__node_address__field_descriptors[5] =
+{
+  {
+    "node",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeAddress, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "role",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeAddress, role),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "address",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeAddress, address),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_public",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeAddress, is_public),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "url",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeAddress, url),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__node_address__field_indices_by_name[] = {
+  2,   /* field[2] = address */
+  3,   /* field[3] = is_public */
+  0,   /* field[0] = node */
+  1,   /* field[1] = role */
+  4,   /* field[4] = url */
+};
+static const ProtobufCIntRange sfmedir__v1__node_address__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__node_address__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.NodeAddress",
+  "NodeAddress",
+  "Sfmedir__V1__NodeAddress",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__NodeAddress),
+  5,
+  sfmedir__v1__node_address__field_descriptors,
+  sfmedir__v1__node_address__field_indices_by_name,
+  1,  sfmedir__v1__node_address__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__node_address__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__promotion__field_descriptors[2] =
+{
+  {
+    "term",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Promotion, term),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "signature",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Promotion, signature),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__promotion__field_indices_by_name[] = {
+  1,   /* field[1] = signature */
+  0,   /* field[0] = term */
+};
+static const ProtobufCIntRange sfmedir__v1__promotion__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__promotion__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Promotion",
+  "Promotion",
+  "Sfmedir__V1__Promotion",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__Promotion),
+  2,
+  sfmedir__v1__promotion__field_descriptors,
+  sfmedir__v1__promotion__field_indices_by_name,
+  1,  sfmedir__v1__promotion__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__promotion__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__member_request__field_descriptors[1] =
@@ -1110,7 +1276,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__purge_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[16] =
 {
   {
     "sequence",
@@ -1221,6 +1387,54 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[1
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "directory",
+    10,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Bulletin, n_directory),
+    offsetof(Sfmedir__V1__Bulletin, directory),
+    &sfmedir__v1__node_address__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "promotion",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Bulletin, promotion),
+    &sfmedir__v1__promotion__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_of_standby",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Bulletin, is_of_standby),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keys_serial",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Bulletin, keys_serial),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "holds_expiry",
     15,
     PROTOBUF_C_LABEL_NONE,
@@ -1260,10 +1474,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[1
 static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   4,   /* field[4] = alarms */
   2,   /* field[2] = authorities */
-  10,   /* field[10] = coordinator */
-  9,   /* field[9] = holds_expiry */
+  14,   /* field[14] = coordinator */
+  9,   /* field[9] = directory */
+  13,   /* field[13] = holds_expiry */
+  11,   /* field[11] = is_of_standby */
   1,   /* field[1] = keys_sequence */
-  11,   /* field[11] = participants */
+  12,   /* field[12] = keys_serial */
+  15,   /* field[15] = participants */
+  10,   /* field[10] = promotion */
   6,   /* field[6] = purge */
   7,   /* field[7] = released */
   3,   /* field[3] = revocations */
@@ -1274,9 +1492,9 @@ static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[3 + 1] =
 {
   { 1, 0 },
-  { 15, 9 },
-  { 20, 10 },
-  { 0, 12 }
+  { 15, 13 },
+  { 20, 14 },
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
 {
@@ -1286,7 +1504,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
   "Sfmedir__V1__Bulletin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Bulletin),
-  12,
+  16,
   sfmedir__v1__bulletin__field_descriptors,
   sfmedir__v1__bulletin__field_indices_by_name,
   3,  sfmedir__v1__bulletin__number_ranges,
@@ -2091,7 +2309,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_verdict__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__node_verdict__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptors[14] =
 {
   {
     "sequence",
@@ -2190,6 +2408,66 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "is_public",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeReport, is_public),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "url",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeReport, url),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "promotion",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeReport, promotion),
+    &sfmedir__v1__promotion__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "compared_sequence",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeReport, compared_sequence),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keys_serial",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeReport, keys_serial),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "verdict",
     15,
     PROTOBUF_C_LABEL_NONE,
@@ -2205,19 +2483,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptor
 static const unsigned sfmedir__v1__node_report__field_indices_by_name[] = {
   3,   /* field[3] = address */
   1,   /* field[1] = certificate */
+  11,   /* field[11] = compared_sequence */
+  8,   /* field[8] = is_public */
+  12,   /* field[12] = keys_serial */
   6,   /* field[6] = leader */
   2,   /* field[2] = lost_revocations */
+  10,   /* field[10] = promotion */
   4,   /* field[4] = purge */
   5,   /* field[5] = purge_problem */
   0,   /* field[0] = sequence */
-  8,   /* field[8] = verdict */
+  9,   /* field[9] = url */
+  13,   /* field[13] = verdict */
   7,   /* field[7] = voters */
 };
 static const ProtobufCIntRange sfmedir__v1__node_report__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 15, 8 },
-  { 0, 9 }
+  { 15, 13 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_report__descriptor =
 {
@@ -2227,14 +2510,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_report__descriptor =
   "Sfmedir__V1__NodeReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeReport),
-  9,
+  14,
   sfmedir__v1__node_report__field_descriptors,
   sfmedir__v1__node_report__field_indices_by_name,
   2,  sfmedir__v1__node_report__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__node_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__report_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__report_reply__field_descriptors[3] =
 {
   {
     "bulletin",
@@ -2260,15 +2543,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__report_reply__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "yields_jobs",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReportReply, yields_jobs),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__report_reply__field_indices_by_name[] = {
   0,   /* field[0] = bulletin */
   1,   /* field[1] = erasure */
+  2,   /* field[2] = yields_jobs */
 };
 static const ProtobufCIntRange sfmedir__v1__report_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__report_reply__descriptor =
 {
@@ -2278,7 +2574,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_reply__descriptor =
   "Sfmedir__V1__ReportReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReportReply),
-  2,
+  3,
   sfmedir__v1__report_reply__field_descriptors,
   sfmedir__v1__report_reply__field_indices_by_name,
   1,  sfmedir__v1__report_reply__number_ranges,

@@ -406,7 +406,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__admit_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__admit_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[13] =
 {
   {
     "kind",
@@ -552,12 +552,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__web_login__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_shared",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WebLogin, is_shared),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
   5,   /* field[5] = created_at */
   1,   /* field[1] = digest */
   7,   /* field[7] = ends_at */
   10,   /* field[10] = is_service */
+  12,   /* field[12] = is_shared */
   8,   /* field[8] = key_digest */
   0,   /* field[0] = kind */
   4,   /* field[4] = name */
@@ -570,7 +583,7 @@ static const unsigned sfmedir__v1__web_login__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__web_login__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
 {
@@ -580,7 +593,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__web_login__descriptor =
   "Sfmedir__V1__WebLogin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__WebLogin),
-  12,
+  13,
   sfmedir__v1__web_login__field_descriptors,
   sfmedir__v1__web_login__field_indices_by_name,
   1,  sfmedir__v1__web_login__number_ranges,

@@ -35,13 +35,20 @@ struct GrayRange: Sendable, Equatable {
   ///
   /// A bladder or a tumour can have twenty times the activity of other tissue, and becomes white.
   static func activity(_ counts: ValueCounts) -> GrayRange? {
-    let pixels = counts.entries.reduce(0) { $0 + $1.count }
-    let total = counts.entries.reduce(0) { $0 + max(0, $1.value) * Double($1.count) }
-    let body = counts.entries.filter { $0.value > total / Double(pixels) / 2 }
+    guard let rough = whiteOfBody(counts.entries) else { return nil }
+    // Hot pixels raise the mean and the percentile, so repeat without them.
+    let white = whiteOfBody(counts.entries.filter { $0.value <= 2 * rough })
+    return GrayRange(black: 0, white: white ?? rough)
+  }
+
+  private static func whiteOfBody(_ entries: [ValueCounts.Entry]) -> Double? {
+    let pixels = entries.reduce(0) { $0 + $1.count }
+    let total = entries.reduce(0) { $0 + max(0, $1.value) * Double($1.count) }
+    let body = entries.filter { $0.value > total / Double(pixels) / 2 }
     var below = body.reduce(0) { $0 + $1.count } * 4 / 5
     for entry in body {
       below -= entry.count
-      if below < 0 { return GrayRange(black: 0, white: 2 * entry.value) }
+      if below < 0 { return 2 * entry.value }
     }
     return nil
   }

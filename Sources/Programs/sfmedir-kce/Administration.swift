@@ -25,7 +25,7 @@ struct Token: ParsableCommand {
       add'.
 
       Roles; a person may have several:
-      \(Role.joining.map { "  \($0): \($0.profile.title)" }.joined(separator: "\n"))
+      \(Role.allCases.map { "  \($0): \($0.profile.title)" }.joined(separator: "\n"))
 
       Example:
         sfmedir-kce token --config /etc/sfmedir/kce.toml --role mu --node mu-1 --out mu-1.join
@@ -59,6 +59,25 @@ struct Token: ParsableCommand {
       try settings.makeJoinFile(request, replaces: replace, shares: seal.share, path: out)
     }
     print("\(out): \(identity) may join once within \(hours) hours")
+  }
+}
+
+struct Promote: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    abstract: "Let the standby on this machine make changes. Its daemon must run.",
+    discussion: """
+      Open decisions and unused join files end. If the former primary runs or returns, it becomes \
+      a standby. If it is lost, officers revoke it.
+
+      Example: sfmedir-kce promote --config /etc/sfmedir/kce.toml
+      """)
+
+  @OptionGroup var options: ConfigurationOption
+
+  func run() async throws {
+    let settings = try options.load()
+    do { try await settings.promote() } catch { throw ExitCode(ExitStatus.report(error).rawValue) }
+    print("\(settings.common.node) is the primary key control entity")
   }
 }
 

@@ -24,7 +24,7 @@ struct KeyControlCommand: AsyncParsableCommand {
       """,
     version: Build.version,
     subcommands: [
-      Run.self, Initialize.self, Unseal.self, Reseal.self, Token.self, Keys.self,
+      Run.self, Initialize.self, Unseal.self, Reseal.self, Promote.self, Token.self, Keys.self,
     ],
     defaultSubcommand: Run.self)
 }

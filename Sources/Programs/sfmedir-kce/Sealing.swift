@@ -111,9 +111,13 @@ struct Reseal: ParsableCommand {
 
   func run() throws {
     let settings = try options.load()
-    try reporting {
+    let isPrimary = try reporting {
       let old = try oldConfig.map { try KeyControlConfiguration(path: $0) }
-      try settings.reseal(shares: present.share, split: new.split, old: old, sheet: new.sheet)
+      return try settings.reseal(
+        shares: present.share, split: new.split, old: old, sheet: new.sheet)
+    }
+    guard isPrimary else {
+      return print("resealed the standby; hand out any new shares, and keep the recovery sheets")
     }
     new.report("resealed", settings, sheet: new.sheet)
     print("start the daemon")

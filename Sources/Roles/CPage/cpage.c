@@ -26,6 +26,9 @@ static const struct {
     {"api.js", (const unsigned char[]){
 #embed "../WebServer/Page/api.js" suffix(, 0)
     }},
+    {"servers.js", (const unsigned char[]){
+#embed "../WebServer/Page/servers.js" suffix(, 0)
+    }},
     {"dom.js", (const unsigned char[]){
 #embed "../WebServer/Page/dom.js" suffix(, 0)
     }},

@@ -133,6 +133,11 @@ final class Commitments: Sendable {
     let committed = try await context.backoff.run {
       // Each attempt asks again, because files may be removed meanwhile.
       var report = try await examine(references, waitingUntil: asked.waitsForOwner ? end : .now)
+      if !report.items(.referencedInstances).isEmpty, try await waitForBuckets(),
+        try await examine(references, waitingUntil: .now).difference(in: report) != nil
+      {
+        throw RPCError(.aborted, "the objects have changed during the wait for the buckets")
+      }
       report.set(.transactionUID, asked.transaction)
       var request = Command(
         .eventReport, Syntax(SOPClass.commitment), [.affectedInstance: SOPClass.commitment + ".1"])
@@ -147,6 +152,22 @@ final class Commitments: Sendable {
     }
     await context.record(
       "reported commitment", "\(committed) of \(references.count) committed, to \(archive.title)")
+  }
+
+  /// The PACS may delete what is committed. On a single server, only the buckets outlast its disk.
+  ///
+  /// - Returns: whether it had to wait.
+  private func waitForBuckets() async throws -> Bool {
+    var hasWaited = false
+    let start = Instant.now
+    while case let waited = .now - start, try await context.site.bucketLag() > waited {
+      guard waited < .seconds(3600) else {
+        throw RPCError(.unavailable, "a bucket does not have the objects yet")
+      }
+      try await Runtime.clock.sleep(for: .seconds(2))
+      hasWaited = true
+    }
+    return hasWaited
   }
 
   private func examine(_ references: [Reference], waitingUntil end: Instant) async throws -> DataSet

@@ -90,8 +90,12 @@ final class GatewayContext: Sendable {
   }
 
   /// The audit itself reports and counts the entries that it cannot write.
-  func record(_ action: String, _ detail: String) async {
-    try? await audit.record(AuditEvent(action: action, detail: detail))
+  func record(
+    _ action: String, _ detail: String, of member: Identity? = nil, outcome: StatusCode = .ok
+  ) async {
+    var event = AuditEvent(action: action, person: member?.uri ?? "", detail: detail)
+    event.outcome = outcome
+    try? await audit.record(event)
   }
 
   /// Runs the body with a new association to a PACS.

@@ -13,7 +13,7 @@ extension NodeDaemon {
     try file.finish()
     let summary = try settings.check()
     return NodeDaemon(.gateway, common, summary: summary) { node, router in
-      let (owner, user) = (daemons.ownerChannel(node.dialer()), daemons.userChannel(node.dialer()))
+      let (owner, user) = daemons.channels(of: node, node.dialer())
       let gateway = try await blocking {
         try GatewayService(
           settings, node: node, owner: owner, user: user, readers: Readers(node, daemons))

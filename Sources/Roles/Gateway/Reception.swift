@@ -134,7 +134,8 @@ final class Reception: Sendable {
       if context.warn(
         "the peer may not find or fetch", ["title": "\(title)", "reason": "\(error)"])
       {
-        await context.record("refused reading", "by \(title) at \(host)")
+        await context.record(
+          "refused reading", "by \(title) at \(host)", outcome: .permissionDenied)
       }
       return nil
     }

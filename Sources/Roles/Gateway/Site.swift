@@ -13,6 +13,8 @@ protocol Site: Sendable {
   ) async throws
 
   func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
+  /// All that was stored so long ago survives the loss of the server that runs the slaves.
+  func bucketLag() async throws -> Duration
   /// Returns the DICOM file of the answer.
   func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8]
 }
@@ -60,6 +62,12 @@ struct SiteDaemons: Site {
       states.merge(zip(batch, reply.instances)) { $1 }
     }
     return states
+  }
+
+  func bucketLag() async throws -> Duration {
+    let reply = try await owner.unary(
+      ImageOwnerMethods.checkInstances, CheckInstancesRequest(), CallOptions(timeout: .seconds(60)))
+    return .milliseconds(reply.bucketLagMilliseconds)
   }
 
   func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8] {

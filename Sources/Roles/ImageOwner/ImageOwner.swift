@@ -102,15 +102,17 @@ public final class ImageOwner: Sendable {
   public var interceptors: [any ServerInterceptor] { [SiteGate(identity), damage] }
 
   /// Rewraps rows under closed keys and re-codes objects in the background.
-  public func start(on workers: Workers) {
+  ///
+  /// - Parameter runsJobs: returns false while another owner of the site does that.
+  public func start(on workers: Workers, runsJobs: @escaping @Sendable () -> Bool = { true }) {
     damage.start(on: workers)
     link.start(on: workers, every: .seconds(2)) { [master] timeout, _ in
       _ = try await master.unary(
         MasterCloudMethods.listMasters, Empty(), CallOptions(timeout: timeout))
     }
-    Rewrapping(owner: self).start(on: workers)
-    Rewriting(owner: self).start(on: workers)
-    startRecoding(on: workers)
+    Rewrapping(owner: self).start(on: workers, if: runsJobs)
+    Rewriting(owner: self).start(on: workers, if: runsJobs)
+    startRecoding(on: workers, if: runsJobs)
   }
 
   public func register(on router: inout Router) {

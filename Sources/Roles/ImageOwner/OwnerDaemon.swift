@@ -12,7 +12,7 @@ extension NodeDaemon {
   package static func imageOwner(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let settings = try CommonConfiguration(file)
-    let masters = try file.masters(isRequired: true)
+    let masters = try file.masters()
     let sealKey = try file.sealKey(defaultIn: settings.stateDirectory)
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
@@ -32,7 +32,7 @@ extension NodeDaemon {
       return (models, models.summary)
     }
     return NodeDaemon(.imageOwner, settings, loading: load) { node, router, models in
-      let (leader, anyMaster) = node.clients(of: masters)
+      let (leader, anyMaster) = try await node.clients(of: masters)
       let keys = try await node.keys(sealedWith: sealKey)
       try await models.checkCodeSpace(with: keys)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)
@@ -46,7 +46,7 @@ extension NodeDaemon {
         anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
         headApproval: headApproval, audit: node.audit, logger: node.logger)
       owner.register(on: &router)
-      return OwnerServices(owner: owner, readers: readers, workers: node.workers)
+      return OwnerServices(owner: owner, readers: readers, node: node)
     }
   }
 }
@@ -54,13 +54,13 @@ extension NodeDaemon {
 private struct OwnerServices: NodeService {
   let owner: ImageOwner
   let readers: ReaderPool
-  let workers: Workers
+  let node: Node
 
   var interceptors: [any ServerInterceptor] { owner.interceptors }
   var facts: Logger.Metadata { owner.facts }
 
   func start() async {
-    owner.start(on: workers)
+    owner.start(on: node.workers) { node.runsJobs }
   }
 
   func purge(through logIndex: UInt64) async throws -> [String] {

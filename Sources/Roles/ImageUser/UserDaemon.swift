@@ -14,7 +14,7 @@ extension NodeDaemon {
   package static func imageUser(_ path: String) throws -> NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let settings = try CommonConfiguration(file)
-    let masters = try file.masters(isRequired: true)
+    let masters = try file.masters()
     let sealKey = try file.sealKey(defaultIn: settings.stateDirectory)
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
@@ -50,7 +50,7 @@ extension NodeDaemon {
     return NodeDaemon(.imageUser, settings, loading: load, checking: check) {
       node, router, loaded in
       let (models, wordLists) = loaded
-      let (leader, anyMaster) = node.clients(of: masters)
+      let (leader, anyMaster) = try await node.clients(of: masters)
       let keys = try await node.keys(sealedWith: sealKey)
       try await models.checkCodeSpace(with: keys)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)

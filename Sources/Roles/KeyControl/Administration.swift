@@ -103,6 +103,7 @@ extension KeyControlConfiguration {
 
   /// Checks as much of the key store as possible without officers, and returns a remark.
   public func check() throws -> String {
+    if common.keyControl != nil, !Runtime.disk.exists(storePath) { return "a new standby" }
     guard let key = try storedSealKey() else {
       return "sealed, \(try header().neededShares) shares open the key store"
     }
@@ -140,7 +141,7 @@ extension KeyControlConfiguration {
     }
     var key = SealKey()
     if split?.isUnattended ?? true {
-      if let path = sealKeyFiles?.present, !Runtime.disk.exists(path) { try key.write(to: path) }
+      try makeSealKeyIfMissing()
       key = try SealKey(sealKey)
     }
     key.neededShares = split?.needed ?? 0
@@ -157,14 +158,18 @@ extension KeyControlConfiguration {
   /// The new key is durable before the store needs it, so a crash leaves a store that opens.
   ///
   /// - Parameter old: the settings that give the present key, if these do not.
+  /// - Returns: false for a standby, which keeps the recovery key of the primary.
+  @discardableResult
   public func reseal(shares: [String], split: SealSplit?, old: Self? = nil, sheet: String? = nil)
-    throws
+    throws -> Bool
   {
     let lock = try asDaemon { try lockState() }
     defer { lock.release() }
     var present = self
     present.sealKey = old?.sealKey ?? sealKey
     let (store, identifier) = try (present.openStore(shares: shares), header().identifier)
+    let isPrimary = !store.contents.state.isStandby
+    guard isPrimary || sheet == nil else { throw StandbyGate.refusal }
     let isUnattended = split?.isUnattended ?? true
     var key = isUnattended && sealKeyFiles == nil ? try SealKey(sealKey) : SealKey()
     guard key.identifier != identifier else { throw KeyStoreError.sameSealKey }
@@ -175,19 +180,44 @@ extension KeyControlConfiguration {
     }
     try split?.write(key)
     let recoveryKey =
-      split == nil && sheet == nil ? nil : try newRecoveryKey(split: split, sheet: sheet)
+      (split == nil && sheet == nil) || !isPrimary
+      ? nil : try newRecoveryKey(split: split, sheet: sheet)
     if isUnattended, let next = sealKeyFiles?.next { try key.write(to: next) }
     try asDaemon {
       try store.reseal(with: key, recoveryKey: recoveryKey, at: Runtime.clock.wallMilliseconds())
     }
-    guard let files = sealKeyFiles else { return }
-    if isUnattended { return try useNextSealKey(files) }
-    if Runtime.disk.exists(files.present) { try Runtime.disk.removeDurably(files.present) }
+    guard let files = sealKeyFiles else { return isPrimary }
+    if isUnattended {
+      try useNextSealKey(files)
+    } else if Runtime.disk.exists(files.present) {
+      try Runtime.disk.removeDurably(files.present)
+    }
+    return isPrimary
   }
 
   private func useNextSealKey(_ files: (present: String, next: String)) throws {
     try Runtime.disk.rename(files.next, to: files.present)
     try Runtime.disk.synchronizeDirectory(files.present.parentFolder)
+  }
+
+  /// Makes the file of the seal key, unless it exists or a command gives the key.
+  package func makeSealKeyIfMissing() throws {
+    guard let path = sealKeyFiles?.present, !Runtime.disk.exists(path) else { return }
+    try SealKey().write(to: path)
+  }
+
+  /// Asks the running daemon to become the primary, and waits until it is.
+  public func promote() async throws {
+    try asDaemon { try Runtime.disk.write([], to: promotionPath) }
+    defer { asDaemon { try? Runtime.disk.remove(promotionPath) } }
+    for _ in 0..<300 {
+      if try !Runtime.disk.contains(promotionPath) { return }
+      try await Runtime.clock.sleep(for: .milliseconds(100))
+    }
+    throw RPCError(
+      .unavailable,
+      "\(common.node) was not promoted: it must run as a standby, have all keys, and hear from"
+        + " the masters; see the runbook kce-sealed")
   }
 
   /// Gives a share to the waiting daemon.
@@ -208,12 +238,14 @@ extension KeyControlConfiguration {
     _ request: CreateTokenRequest, replaces: Bool = false, shares: [String] = [], path: String
   ) throws -> Identity {
     let contents = try openStore(shares: shares).contents
+    guard !contents.state.isStandby else { throw StandbyGate.refusal }
     if !replaces { try contents.checkIsFree(request.name) }
     guard !Runtime.disk.exists(path) else { throw KeyStoreError.file(.exists(path: path)) }
     let authority = try contents.firstTrustedAuthority(at: Runtime.clock.wallMilliseconds())
     let created = try asDaemon { try tokens.create(request, origin: .sealKey(replaces: replaces)) }
     let file = JoinFile(
-      identity: created.identity, token: created.secret, authorityPEM: authority.pem)
+      identity: created.identity, token: created.secret, authorityPEM: authority.pem,
+      settings: common.publicAddress.map { "key_control = \"\($0)\"\n" } ?? "")
     do { try writeNewFile(file.encoded(), to: path) } catch {
       tokens.withdraw(created)
       throw error

@@ -2,6 +2,7 @@ import Base
 import DaemonSupport
 import Enrollment
 import Keys
+import Messages
 import RPC
 
 /// The settings of `sfmedir-kce`. cluster/config/kce.toml describes them.
@@ -12,6 +13,8 @@ public struct KeyControlConfiguration: Sendable, Equatable {
   public var policy: TrustPolicy
   /// The code spaces of the cluster. Masters refuse codes of other spaces.
   public var codeSpaces: [String]
+  /// The settings that a standby's file lacks. It has those of the primary, also once promoted.
+  private var inherited: Set<String> = []
 
   public init(
     common: CommonConfiguration, sealKey: SealKeySource, policy: TrustPolicy = TrustPolicy(),
@@ -41,8 +44,36 @@ public struct KeyControlConfiguration: Sendable, Equatable {
       "officers_needed", default: policy.officersNeeded, in: 1...16)
     codeSpaces = try file.names(
       "code_spaces", default: KeyRing.defaultCodeSpaces, in: 1...KeyDelivery.maximumCodeSpaces)
+    if common.keyControl != nil {
+      inherited = Set(
+        ["certificate_days", "officers_needed", "code_spaces"].filter { !file.has($0) })
+    }
     try file.finish()
   }
+
+  /// The settings in effect.
+  func inheriting(from state: KeyStoreState) -> Self {
+    var own = self
+    if inherited.contains("certificate_days") {
+      own.policy.certificateDays = Int(state.certificateDays)
+    }
+    if inherited.contains("officers_needed") {
+      own.policy.officersNeeded = Int(state.officersNeeded)
+    }
+    if inherited.contains("code_spaces") { own.codeSpaces = state.codeSpaces }
+    return own
+  }
+
+  /// Stores the settings that a standby inherits.
+  func record(in state: inout KeyStoreState) {
+    let own = inheriting(from: state)
+    state.certificateDays = UInt32(own.policy.certificateDays)
+    state.officersNeeded = UInt32(own.policy.officersNeeded)
+    state.codeSpaces = own.codeSpaces
+  }
+
+  /// An empty file that asks the running standby to become the primary.
+  var promotionPath: String { "\(common.stateDirectory)/promote" }
 
   /// Where `init` writes the recovery sheet by default.
   public var sheetPath: String { "\(common.stateDirectory)/recovery-sheet.txt" }

@@ -14,7 +14,15 @@ public enum KeyControlDaemon {
     _ configuration: KeyControlConfiguration, _ context: DaemonContext
   ) async throws -> RunningNode {
     let (common, clock) = (configuration.common, context.workers.clock)
+    if common.keyControl != nil { try Runtime.disk.createDirectories(common.stateDirectory) }
     let lock = try configuration.lockState()
+    if common.keyControl != nil, try !Runtime.disk.contains(configuration.storePath) {
+      try await copyStore(configuration, context)
+    }
+    // The key from joining would fetch all keys for a thief of this disk, without the seal key.
+    try Runtime.disk.removeTree(common.stateDirectory + "/identity")
+    // A request from before the start is no longer awaited by anybody.
+    try Runtime.disk.removeTree(configuration.promotionPath)
     let store = try await configuration.openStore(sealKey(configuration, context.logger))
     let tokens = configuration.tokens
     do {
@@ -33,6 +41,14 @@ public enum KeyControlDaemon {
         configuration, store: store, certificates: certificates, audit: node.audit, clock: clock,
         logger: node.logger)
       service.register(on: &router)
+      let peers = Peers(service, node)
+      // A former primary must not serve a single change.
+      try? await peers.compare()
+      let steadily = Backoff(first: .seconds(1), longest: .seconds(1))
+      node.workers.start(Worker("standby", every: .seconds(1), backoff: steadily)) {
+        try await peers.compare()
+        return .idle
+      }
       node.workers.start(Worker("authorities", every: .seconds(600), severity: .error)) {
         try await service.maintain()
         return .idle
@@ -42,7 +58,23 @@ public enum KeyControlDaemon {
         try service.checkNoKeyIsLost()
         return .idle
       }
-      return LockedStore(configuration: configuration, store: store, lock: lock)
+      return LockedStore(
+        configuration: configuration, store: store, lock: lock, interceptors: [service.standby])
+    }
+  }
+
+  /// Joins as a standby, and stores the first copy of the key store.
+  private static func copyStore(_ configuration: KeyControlConfiguration, _ context: DaemonContext)
+    async throws
+  {
+    let key = try await blocking { try SealKey(configuration.sealKey) }
+    let node = try await Node.join(as: .keyControl, configuration.common, context)
+    defer { node.close() }
+    let copy = try await KeyStoreContents(following: node.keyControlChannel(), as: node.identity)
+    try await blocking {
+      try writeNewFile(
+        KeyStoreFormat.seal(copy, sealKey: key, entropy: Runtime.entropy),
+        to: configuration.storePath)
     }
   }
 
@@ -61,13 +93,15 @@ private struct LockedStore: NodeService {
   let configuration: KeyControlConfiguration
   let store: KeyStore
   let lock: any DiskLock
+  let interceptors: [any ServerInterceptor]
 
   var facts: Logger.Metadata {
     let contents = store.contents
     return [
       "cluster": "\(contents.state.cluster)", "keys": "\(contents.liveKeys.count)",
       "members": "\(contents.state.members.count(where: \.isActive))",
-      "officers_needed": "\(configuration.policy.officersNeeded)",
+      "officers_needed": "\(configuration.inheriting(from: contents.state).policy.officersNeeded)",
+      "standby": "\(contents.state.isStandby)",
     ]
   }
 

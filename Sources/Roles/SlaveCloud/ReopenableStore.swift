@@ -66,6 +66,7 @@ final class ReopenableStore: Sendable {
     bucket.uploadedBytes += own.uploadedBytes
     bucket.backlogBytes += own.backlogBytes
     bucket.backlogSeconds = max(bucket.backlogSeconds, own.backlogSeconds)
+    bucket.lagMilliseconds = max(bucket.lagMilliseconds, own.lagMilliseconds)
     bucket.requests += own.requests
     if bucket.problem.isEmpty { bucket.problem = own.problem }
     reply.bucket = bucket

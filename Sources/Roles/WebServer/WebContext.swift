@@ -1,4 +1,5 @@
 import Base
+import HTTP
 import Logging
 import Monitoring
 import RPC
@@ -14,6 +15,8 @@ final class WebContext: Sendable {
   let visitors: Visitors
   let audit: any AuditTrail
   let logger: Logger
+  /// The origins of the site's other web servers, if they differ from this one's.
+  let standIns = Locked<[String]>([])
   let usage = Locked(Usage())
   let running = WaitingLines(
     name: "requests of one person", places: Dispatcher.maximumOfPerson, queueLimit: 224)
@@ -39,6 +42,11 @@ final class WebContext: Sendable {
     siteLogins = SiteLogins(cache: logins, site: site, clock: clock)
     provider = ProviderClient(
       callbackURL: settings.url + "/auth/callback", clock: clock, fetch: fetch)
+  }
+
+  /// The origin of the request, if the page of another server of this site has sent it.
+  func standIn(asking request: HTTPRequest) -> String? {
+    request.fields["origin"].flatMap { origin in standIns.withLock { $0.first { $0 == origin } } }
   }
 }
 

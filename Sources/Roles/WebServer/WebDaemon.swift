@@ -25,7 +25,7 @@ extension NodeDaemon {
       limits.streamWindowBytes = limits.maximumFrameBytes + (64 << 10)
       limits.connectionWindowBytes = (Dispatcher.maximumOfPerson + 8) * limits.streamWindowBytes
       let dialer = node.dialer(limits: limits)
-      let site = SiteChannels { (daemons.ownerChannel(dialer), daemons.userChannel(dialer)) }
+      let site = SiteChannels { daemons.channels(of: node, dialer) }
       let service = try await blocking {
         try WebService(settings, tls: tls, node: node, site: site)
       }
@@ -104,7 +104,12 @@ private struct WebService: NodeService {
     web.site.close()
   }
 
+  var url: String { web.settings.url }
+
   func follow(_ bulletin: Bulletin) {
+    let others = bulletin.directory.filter { !$0.url.isEmpty && $0.node != web.identity.node }
+    web.standIns.withLock { $0 = Set(others.prefix(8).map(\.url)).subtracting([url]).sorted() }
+    web.logins.sharesSessions = !others.isEmpty
     web.logins.revoke(keys: bulletin.revocations.map(\.keyDigest))
   }
   func collect(into page: inout MetricsPage) { web.usage.withLock { $0 }.collect(into: &page) }

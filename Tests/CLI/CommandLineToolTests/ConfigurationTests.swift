@@ -101,7 +101,7 @@ import Testing
     #expect("\(configuration.keyControl)" == "127.0.0.1:7400")
     #expect(configuration.imageUsers.isEmpty)
     for (name, text) in [
-      ("unknown", valid + "colour = \"red\"\n"), ("address", valid + "master = \"nowhere\"\n"),
+      ("unknown", valid + "colour = \"red\"\n"), ("address", valid + "web = \"nowhere\"\n"),
       ("syntax", valid + "master = \n"), ("missing", "cluster = \"dev\"\n"),
     ] {
       try folder.write(name, text: text)

@@ -235,10 +235,10 @@ import Testing
 
   @Test func quotasForUnknownSitesCauseARemark() {
     var usage = SiteUsage()
-    #expect(QuotaSetCommand.remark(on: "mo1", nil)?.hasPrefix("mo1 stores no files") == true)
+    #expect(QuotaCommand.remark(on: "mo1", nil)?.hasPrefix("mo1 stores no files") == true)
     // Its own quota makes even a misspelled name known to the masters.
-    #expect(QuotaSetCommand.remark(on: "mo1", usage) != nil)
+    #expect(QuotaCommand.remark(on: "mo1", usage) != nil)
     usage.files = 1
-    #expect(QuotaSetCommand.remark(on: "mo1", usage) == nil)
+    #expect(QuotaCommand.remark(on: "mo1", usage) == nil)
   }
 }

@@ -137,16 +137,6 @@ import Testing
       failure { _ = try file.boolean("flag") } == "c:2: 'flag' must be true or false, not a text")
   }
 
-  @Test func mastersCanBeRequired() throws {
-    let file = try ConfigurationFile(path: "c", text: "")
-    #expect(try file.masters().isEmpty)
-    #expect(
-      failure { _ = try file.masters(isRequired: true) }
-        == "c: 'masters' is missing: add [[masters]] with node and address")
-    let one = try ConfigurationFile(path: "c", text: "master = \"mcs:1\"")
-    #expect(try one.masters(isRequired: true).map { "\($0.address)" } == ["mcs:1"])
-  }
-
   private static func name(_ role: Role) -> String { role == .gateway ? "pacs" : role.rawValue }
 
   private static func example(_ role: Role) -> String {

@@ -58,14 +58,14 @@ extension InspectionTests {
 
   @Test func quotasAreEnforced() async throws {
     try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
-      #expect(try await cluster.run(["quota", "set", "main", "1KiB"]).status == 0)
+      #expect(try await cluster.run(["quota", "main", "1KiB"]).status == 0)
       let folder = try await cluster.phantoms(2)
       let refused = try await cluster.run(["upload", folder])
       #expect(refused.status == 1)
       #expect(refused.lines.contains { $0["reason"]?.text == "QuotaExceeded" })
-      #expect(try await cluster.run(["quota", "set", "main", "1GiB"]).status == 0)
+      #expect(try await cluster.run(["quota", "main", "1GiB"]).status == 0)
       #expect(try await cluster.upload(folder).count == 2)
-      let site = try #require(try await cluster.run(["quota", "list"]).lines.first)
+      let site = try #require(try await cluster.run(["quota"]).lines.first)
       #expect(site["images"]?.number == 2)
       #expect(site["maximum_bytes"]?.number == Double(1 << 30))
     }

@@ -11,6 +11,15 @@ import Testing
 
 /// The gateway with archives that damage, limit, convert or pause.
 @Suite(.calls) struct ArchiveTests {
+  @Test func aCommitmentWaitsUntilTheBucketsHaveTheObject() async throws {
+    try await Hospital.run { hospital in
+      hospital.bucketLags.withLock { $0 = [.seconds(1), .seconds(3000)] }
+      try await hospital.send([slice(1)])
+      #expect(try await hospital.commitment(of: [1]) == [])
+      #expect(hospital.bucketLags.withLock { $0 }.isEmpty)
+    }
+  }
+
   @Test func aDamagedObjectIsReportedAndNeverCommitted() async throws {
     try await Hospital.run { hospital in
       hospital.change { $0.damaged = ["3.1"] }

@@ -186,6 +186,11 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     return Dictionary(zip(instanceUIDs, states)) { $1 }
   }
 
+  /// The next answers about the buckets. Afterwards they have everything.
+  let bucketLags = Locked<[Duration]>([])
+
+  func bucketLag() -> Duration { bucketLags.withLock { $0.popLast() } ?? .zero }
+
   func similar(to file: SpoolFile, purpose: String) throws -> [UInt8] {
     let query = try file.header().dataSet
     change { $0.queries.append("\(query.string(.instanceUID)!) \(purpose)") }

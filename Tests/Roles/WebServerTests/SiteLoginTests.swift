@@ -28,6 +28,20 @@ import Testing
     for server in [first, second] { await server.stop() }
   }
 
+  @Test func aLinkAndItsSessionWorkAtBothServersUntilTheLogout() async throws {
+    let first = try WebFixture()
+    let second = try WebFixture(daemons: first.daemons)
+    for server in [first, second] { server.web.logins.sharesSessions = true }
+    let link = try await first.link()
+    let session = try await second.logIn(by: link)
+    #expect(await first.ask("GET /api/cases", session).status == 200)
+    #expect(first.web.logins.all.map(\.kind) == [.session])
+    #expect(await first.ask("DELETE /api/session", session).status == 204)
+    try await second.web.siteLogins.sync()
+    #expect(await second.ask("GET /api/cases", session).status == 401)
+    for server in [first, second] { await server.stop() }
+  }
+
   @Test func anOldCacheAdmitsNoTokenButSessionsGoOn() async throws {
     let site = try WebFixture()
     let session = try await site.logIn(by: site.link())

@@ -6,13 +6,24 @@ config=/etc/sfmedir/kce-1.toml
 api=https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/api/v1
 cd /var/lib/sfmedir
 [ ! -e admitted ] || exit 0
+[ "$POD" = kce-1 ] || [ ! -e kce/key-store ] || exit 0
 
 # secrets PATH OPTION...: prints the status of a call to Kubernetes.
 secrets() {
-  curl --silent --show-error --max-time 30 --output /dev/null --write-out '%{http_code}' \
+  curl --silent --show-error --max-time 30 --output "${reply:-/dev/null}" \
+    --write-out '%{http_code}' \
     --cacert /run/api/ca.crt --header @<(echo "Authorization: Bearer $(</run/api/token)") \
     "${@:2}" "$api/namespaces/$NAMESPACE/secrets$1"
 }
+
+# The secret may not exist when a standby's pod is made, so the pod cannot mount its token.
+if [ "$POD" != kce-1 ]; then
+  umask 077
+  [ "$(reply=/dev/shm/join secrets /join)" = 200 ]
+  grep -o "\"$POD\": *\"[^\"]*" /dev/shm/join | cut -d'"' -f4 | base64 --decode >token
+  rm /dev/shm/join
+  exit
+fi
 
 admit() {
   local entry pod node roles voters='' data=''

@@ -1,13 +1,13 @@
 {{/* The roles with their numbers of pods, their ports, and the roles that may call them. */}}
 {{- define "roles" -}}
-kce: {count: 1, port: 7400, callers: []}
+kce: {count: {{ .Values.kce.replicas }}, port: 7400, callers: []}
 voter: {count: {{ len .Values.voters }}, port: 7410, callers: [voter, mo, mu, operator]}
 scs: {count: {{ .Values.scs.replicas }}, port: 7431, callers: [voter, operator]}
-mo: {count: 1, port: 7403, callers: [web, gateway, participant, operator]}
-mu: {count: 1, port: 7404, callers: [web, gateway, operator]}
-web: {count: {{ min 1 .Values.web.replicas }}, port: 7406, callers: [operator], public: 7480}
+mo: {count: {{ .Values.mo.replicas }}, port: 7403, callers: [web, gateway, participant, operator]}
+mu: {count: {{ .Values.mu.replicas }}, port: 7404, callers: [web, gateway, operator]}
+web: {count: {{ .Values.web.replicas }}, port: 7406, callers: [operator], public: 7480}
 gateway:
-  {count: {{ min 1 .Values.gateway.replicas }}, port: 7405, callers: [operator], public: 11112}
+  {count: {{ .Values.gateway.replicas }}, port: 7405, callers: [operator], public: 11112}
 coordinator:
   {count: {{ min 1 .Values.coordinator.replicas }}, port: 7407, callers: [participant, operator]}
 participant: {count: {{ min 1 .Values.participant.replicas }}, port: 7408, callers: [operator]}
@@ -36,29 +36,19 @@ state_directory = "/home/operator/identity"
 {{- else }}
 node = {{ quote $node }}
 listen = "0.0.0.0:{{ (get $roles $role).port }}"
+public_address = "{{ $role }}-{{ add1 (last .) }}.sfmedir:{{ (get $roles $role).port }}"
 state_directory = "/var/lib/sfmedir/{{ $kind }}"
 {{- end }}
 {{- if eq $role "kce" }}
 seal_key_file = "/run/credentials/seal-key"
-{{- else }}
+{{- end }}
+{{- if ne $node "kce-1" }}
 key_control = "kce-1.sfmedir:7400"
-join_file = "/run/credentials/join-file"
+join_file = {{ ternary "/var/lib/sfmedir/token" "/run/credentials/join-file" (eq $role "kce") | quote }}
 {{- end }}
 {{- if has $role (list "mo" "mu") }}
 model = {{ quote $values.model }}
 encoder = {{ quote $values.encoder }}
-{{- end }}
-{{- if has $role (list "web" "gateway" "operator") }}
-image_owner = "mo-1.sfmedir:7403"
-image_owner_node = "mo-1"
-image_user = "mu-1.sfmedir:7404"
-image_user_node = "mu-1"
-{{- end }}
-{{- range $other := list "web" "gateway" "participant" }}
-{{- if and (eq $role "operator") (get $roles $other).count }}
-{{ $other }} = "{{ $other }}-1.sfmedir:{{ (get $roles $other).port }}"
-{{ $other }}_node = "{{ $other }}-1"
-{{- end }}
 {{- end }}
 {{- if eq $role "web" }}
 http_listen = "0.0.0.0:7480"
@@ -69,16 +59,11 @@ key_file = "/run/credentials/own/tls.key"
 page_url = {{ quote $values.web.url }}
 {{- else if eq $role "gateway" }}
 dicom_listen = "0.0.0.0:11112"
-{{- else if eq $role "coordinator" }}
-public_address = "coordinator-1.sfmedir:7407"
-{{- else if eq $role "participant" }}
-image_owner = "mo-1.sfmedir:7403"
-image_owner_node = "mo-1"
 {{- end }}
 {{- if ne $kind "witness" }}
 {{ $own.settings }}
 {{- end }}
-{{- if has $role (list "voter" "mo" "mu" "operator") }}
+{{- if has $role (list "voter" "mo" "mu") }}
 {{- range $number, $voter := $values.voters }}
 {{- $isMaster := hasPrefix "mcs-" $voter }}
 {{- if or $isMaster (eq $role "voter") }}
@@ -116,11 +101,13 @@ listen = "0.0.0.0:9464"
 {{/* The arguments of first-day.sh. */}}
 {{- define "members" -}}
 {{- $people := dict "operator" "operator,uploader,reader" }}
-{{- range $role, $facts := omit (include "roles" . | fromYaml) "kce" }}
+{{- range $role, $facts := include "roles" . | fromYaml }}
 {{- range $number := until (int $facts.count) }}
 {{- $node := include "node" (list $.Values $role $number) }}
 {{- $roles := get $people $role | default (regexReplaceAll "-[0-9]+$" $node "") }}
+{{- if ne $node "kce-1" }}
 - {{ $role }}-{{ add1 $number }}:{{ $node }}:{{ $roles }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,4 @@
-# Only the first container of kce-1 gets this account's token.
+# Only the first container of a KCE gets this account's token.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: first-day}

@@ -17,6 +17,8 @@ kind: Service
 metadata: {name: {{ $role }}}
 spec:
   type: {{ $own.serviceType }}
+  # A download, a login at the provider, and a commitment each need the pod that has begun them.
+  sessionAffinity: ClientIP
   {{- if ne $own.serviceType "ClusterIP" }}
   # The gateway admits senders by their addresses.
   externalTrafficPolicy: Local

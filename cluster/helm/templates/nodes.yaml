@@ -52,7 +52,7 @@ spec:
         # "Always" would open private files to the group, and daemons refuse such files.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # The loss of a machine must take only one voter and one slave.
+      # The loss of a machine must take only one pod of each role.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -134,6 +134,10 @@ spec:
             - {name: own, mountPath: /run/credentials/own}
             {{- end }}
           {{- if not $isPerson }}
+          {{- if $facts.public }}
+          # The service must stop routing to the pod before the daemon stops listening.
+          lifecycle: {preStop: {exec: {command: [sleep, "3"]}}}
+          {{- end }}
           ports: [{name: metrics, containerPort: 9464}]
           # Replaying a log, or rebuilding a slave from its bucket, can take two hours.
           startupProbe: {tcpSocket: {port: metrics}, periodSeconds: 2, failureThreshold: 3600}
@@ -141,8 +145,8 @@ spec:
             httpGet: {path: /ready, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 5
-            {{- if eq $role "voter" }}
-            # Owners and users may have its old address for as long as DNS keeps it.
+            {{- if and (gt (int $facts.count) 1) (ne $role "scs") }}
+            # Its callers may have its old address for as long as DNS keeps it.
             initialDelaySeconds: 35
             {{- end }}
           livenessProbe:

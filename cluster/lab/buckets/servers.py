@@ -25,22 +25,29 @@ LOCK = """<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled
 class Server:
     """SeaweedFS or MinIO, with the bucket `shadows`. It keeps versions."""
 
-    def __init__(self, lab, kind, is_locked=False):
+    def __init__(self, lab, kind, is_locked=False, host="127.0.0.1"):
+        """Only MinIO takes another host."""
+        self.host = host
         self.kind, self.folder, self.port = kind, lab.folder(), free_port()
         self.key_id, self.secret = secrets.token_hex(10), secrets.token_hex(20)
-        self.key, self.authority = certificate(self.folder)
+        self.key, self.authority = certificate(self.folder, host)
         self.credentials = self.folder / "credentials"
         self.credentials.touch(0o600)
         self.write_credentials(self.secret)
         words, environment = getattr(self, f"_{kind}")()
         lock = ["-H", "x-amz-bucket-object-lock-enabled: true"] if is_locked else []
-        lab.start(*words, cwd=self.folder, environment=environment,
-                  ready=lambda: self._call("", "-X", "PUT", "-d", "", *lock) is not None)
+        self.process = lab.start(
+            *words, cwd=self.folder, environment=environment,
+            ready=lambda: self._call("", "-X", "PUT", "-d", "", *lock) is not None)
         query, body = ("object-lock", LOCK) if is_locked else ("versioning", VERSIONING)
         digest = base64.b64encode(hashlib.md5(body.encode()).digest()).decode()
         reply = self._call(f"?{query}=", "-X", "PUT", "--data-binary", body,
                            "-H", f"Content-MD5: {digest}", "-H", "Content-Type: text/xml")
         assert reply is not None, f"{kind} refuses {query}"
+
+    @property
+    def url(self):
+        return f"https://{self.host}:{self.port}/shadows"
 
     def _seaweedfs(self):
         keys = [{"accessKey": self.key_id, "secretKey": self.secret}]
@@ -57,7 +64,7 @@ class Server:
 
     def _minio(self):
         return (
-            ["minio", "server", "--certs-dir", ".", f"--address=127.0.0.1:{self.port}", "data"],
+            ["minio", "server", "--certs-dir", ".", f"--address={self.host}:{self.port}", "data"],
             {"MINIO_ROOT_USER": self.key_id, "MINIO_ROOT_PASSWORD": self.secret,
              "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"})
 
@@ -67,7 +74,7 @@ class Server:
             "curl", "--silent", "--fail", "--max-time", "60", "--noproxy", "*", "--config", "-",
             "--cacert", self.authority, "--aws-sigv4", "aws:amz:us-east-1:s3",
             "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", *options,
-            f"https://127.0.0.1:{self.port}/shadows{path}",
+            f"{self.url}{path}",
             input=f"user = {self.key_id}:{self.secret}".encode(), text=False, check=False)
         return None if done.returncode else done.stdout
 
@@ -117,7 +124,7 @@ class _Forwarder(http.server.BaseHTTPRequestHandler):
         if isinstance(fault, tuple):
             status, code = fault
             text = f"<Error><Code>{code}</Code></Error>".encode()
-            return self.answer(status, {"Content-Length": len(text)}, text)
+            return self.answer(status, {"Content-Length": len(text)} | proxy.fields, text)
         self.upstream = self.upstream or http.client.HTTPSConnection(
             "127.0.0.1", proxy.target.port, context=proxy.trust, timeout=120)
         self.upstream.request(self.command, self.path, body or None, dict(self.headers))
@@ -153,6 +160,7 @@ class Proxy:
         self.target, self.requests, self.fault, self.delay_seconds = target, [], None, 0
         # Each (status, code) answers one request.
         self.refusals = []
+        self.fields = {}
         self.before_answer = lambda path: None
         self.trust = ssl.create_default_context(cafile=target.authority)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -160,6 +160,10 @@ def test_a_bucket_that_says_slow_down_is_asked_again(lab):
     healthy = cluster.check_configuration("scs-1")
     proxy.refusals = [(429, "SlowDown"), (503, "SlowDown"), (429, "SlowDown")]
     assert cluster.check_configuration("scs-1") == healthy and not proxy.refusals
+    proxy.refusals = [(503, "SlowDown")]
+    proxy.fields = {"Retry-After": 2}
+    began = time.monotonic()
+    assert cluster.check_configuration("scs-1") == healthy and time.monotonic() - began >= 2
 
 
 @pytest.mark.timeout(3600)

@@ -17,16 +17,14 @@ OPERATOR = ["podman-compose", "--profile", "tools", "run", "--rm", "-T"]
 
 @pytest.fixture
 def folder(lab, monkeypatch):
-    """A copy, because the folder `nodes` may have the configuration of a real cluster."""
+    """A copy, because the folder may have the recovery sheet of a real cluster."""
     if os.environ.get("SFMEDIR_IMAGE") != "localhost/sfmedir-check":
         pytest.skip("needs the image and the Podman of 'make check WHAT=containers'")
-    shutil.copytree(ROOT / "cluster/config", lab.root / "config")
     copy = shutil.copytree(
         ROOT / "cluster/containers", lab.root / "containers",
-        ignore=shutil.ignore_patterns("nodes", "pictures", "sheet", ".*"))
+        ignore=shutil.ignore_patterns("pictures", "recovery-sheet.txt", ".*"))
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     monkeypatch.chdir(copy)
-    run("./configure.sh")
     return copy
 
 
@@ -39,7 +37,7 @@ def test_the_cluster_of_the_readme_finds_a_picture_and_accepts_a_link(folder):
         "--count", 1)
     run("bash", "-euo", "pipefail", "-c", script(folder / "README.md", "## On one host"),
         seconds=900, stdout=None, stderr=None)
-    assert (folder / "sheet/recovery-sheet.txt").stat().st_size
+    assert "6:" in (folder / "recovery-sheet.txt").read_text()
     run(*OPERATOR, "--volume", f"{volume}:ro", "operator", "bash", "-euc",
         "cd; sfmedir query /pictures/* -k 1 --out found; cmp found/* /pictures/*",
         seconds=COMMAND_SECONDS)

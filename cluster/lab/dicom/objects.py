@@ -95,7 +95,8 @@ def depth_of(one):
 def exported_files(folder):
     """The bytes of the DICOM files that a scanner has exported, shuffled."""
     files = [gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
-             for path in sorted(folder.rglob("*")) if path.is_file() and path.name != "DICOMDIR"]
+             for path in sorted(folder.rglob("*"))
+             if path.is_file() and path.name not in ("DICOMDIR", "DIRFILE")]
     files = [file for file in files if file[128:132] == b"DICM"]
     random.Random(1).shuffle(files)
     return files

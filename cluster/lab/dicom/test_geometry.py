@@ -105,13 +105,17 @@ def test_a_long_header_in_a_series_can_be_read(sites):
 
 def test_an_unreadable_series_costs_only_its_own_attributes(lab):
     sites = Sites(lab)
-    # The masters have the header of a single file, and the slaves those of several.
     for day, files in enumerate([1, 2, 1], 20260301):
         same = patient() | {"StudyDate": str(day), "IssuerOfPatientID": "WEST"}
         sites.upload([_slice(picture(), depth, **same) for depth in range(files)])
+    # A new token needs the slaves.
+    client = http(*sites.home)
+    # The cache keeps the first and the last study readable without the slaves.
+    for day in (20260301, 20260303):
+        client.get(f"studies?StudyDate={day}&includefield=00100021").raise_for_status()
     for number in (1, 2, 3):
         sites.cluster.dev("kill", f"scs-{number}")
-    answer = http(*sites.home).get("studies?includefield=00100021").raise_for_status()
+    answer = client.get("studies?includefield=00100021").raise_for_status()
     assert [row["00100021"].get("Value") for row in answer.json()] == [["WEST"], None, ["WEST"]]
     assert "Unreadable objects: 1." in answer.headers["Warning"]
 
@@ -139,7 +143,9 @@ def test_whole_exports_of_scanners(sites, options):
             assert 1 / 3 <= (volume.index(depth_of(slices[middle])) + 0.5) / len(volume) <= 2 / 3
             queries.append([image for image in order if image in slices][-len(volume) // 2])
         found = [_first(sites, slices[image]) for image in queries]
-        print(f"  {slices[middle].SeriesDescription}: {len(order)} files at {len(volume)} places;",
+        title = slices[middle].get("SeriesDescription")
+        print(f"  {title}: {len(order)} files at {len(volume)} places;",
               *(f"{'itself' if one['file_id'] in slices else one['series_description']}"
                 f" ({one['similarity']})" for one in found))
-        assert found[0]["file_id"] in slices
+        # The summaries of two studies can have the same picture.
+        assert found[0]["file_id"] in slices or len(volume) < 2 and found[0]["similarity"] == 100

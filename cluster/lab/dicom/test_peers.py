@@ -69,7 +69,8 @@ def test_pynetdicom_finds_and_fetches_all(archive):
                     for one in station.find(query)[1]}
         assert station.get(naming(study, "STUDY"), contexts)[0].Status == 0
         got += station.received
-        assert station.move(naming(study, "STUDY"), classes=dict(contexts))[0].Status == 0
+        status, _ = station.move(naming(study, "STUDY"), classes=dict(contexts))
+        assert status.Status == 0, (status.ErrorComment, contexts)
         moved += station.received
     assert_identical(archive, got, "C-GET")
     assert_identical(archive, moved, "C-MOVE")
@@ -152,21 +153,30 @@ def test_random_queries_agree_with_qido_and_orthanc(lab, archive):
         if ours == theirs:
             outcomes["equal, with matches" if ours else "equal, without a match"] += 1
         else:
-            differing = [one for one in samples + archive.objects * (depth == 3)
-                         if (one.get(UNIQUE_KEYS[depth]) or "") in (ours or set()) ^ theirs]
-            outcomes[explanation(keys, ours, theirs, differing)] += 1
+            reasons = {
+                explanation(keys, name, name in ours, [
+                    one for one in archive.objects if (one.get(UNIQUE_KEYS[depth]) or "") == name])
+                for name in ours ^ theirs}
+            outcomes[None if None in reasons else "; and ".join(sorted(reasons))] += 1
     print(*(f"  {count}: {text}" for text, count in outcomes.most_common()), sep="\n")
     assert None not in outcomes
 
 
-def explanation(keys, ours, theirs, differing):
-    """Why these objects are found by only one side, or None."""
-    if ours == theirs | {""}:
+def explanation(keys, name, is_ours, objects):
+    """Why only one side finds the patient, study or series with these objects, or None."""
+    stated = {key: {str(one.get(key) or "") for one in objects}
+              for key, value in keys.items() if value and key != "ModalitiesInStudy"}
+    if is_ours and not name:
         return "Orthanc joins all people without a Patient ID; PS3.4 C.2.2.1.1 requires that key"
-    if ours and ours > theirs and keys.get("PatientName", "").endswith("^*"):
+    if any(len(values) > 1 for values in stated.values()):
+        return "its files disagree, and an entity has only one value (PS3.4 C.3)"
+    if is_ours and keys.get("PatientName", "").endswith("^*"):
         return "a name may omit its empty last components (PS3.5 6.2.1.1)"
-    if "PatientBirthDate" in keys and all("" < one.PatientBirthDate < "18" for one in differing):
+    if not is_ours and any(keys[key][0] == "-" and stated[key] == {""} for key in stated):
+        return "our own deviation: an unknown value meets no range (PS3.4 C.2.2.1.2)"
+    if any(":" in time for time in stated.get("StudyTime", [])):
+        return "Orthanc compares an old time as text; PS3.4 C.2.2.2.1 compares the meaning"
+    if any("" < day < "18" for day in stated.get("PatientBirthDate", [])):
         return "our own deviation: an impossible birth date counts as unknown"
-    print(f"  {keys}: {ours and len(ours)} and {len(theirs)};",
-          {tuple(str(one.get(key)) for key in keys if "UID" not in key) for one in differing[:5]})
+    print(f"  {keys}: only {'we find' if is_ours else 'Orthanc finds'} {stated}")
     return None

@@ -127,6 +127,21 @@ def test_a_cancellation_ends_each_operation(sites, station):
         assert status.NumberOfRemainingSuboperations == 150 - len(station.received)
 
 
+def test_objects_that_cannot_be_read_count_as_failed(lab):
+    sites = Sites(lab)
+    sites.cluster.without_cache().up()
+    station = Workstation(lab, sites.gateway)
+    sites.gateway.let_read("PACS", "station")
+    sites.upload(objects := tiny_series(3))
+    query = naming(objects[0], "STUDY")
+    assert counts(station.move(query)[0]) == (0, 3, 0, 0)
+    for number in (1, 2, 3):
+        sites.cluster.dev("kill", f"scs-{number}")
+    assert counts(station.move(query)[0]) == (0xA702, 0, 3, 0)
+    sites.cluster.dev("kill", "mcs-1")
+    assert station.get(query)[0].Status >> 8 == 0xA7 and not station.received
+
+
 def test_a_query_for_everything_can_be_cancelled(sites, station):
     sites.upload([one for _ in range(100) for one in tiny_series(2)])
     done = dcmtk("findscu", sites.gateway.port, "-v", "-S", "-aet", "PACS", "--cancel", 1,

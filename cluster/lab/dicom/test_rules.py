@@ -92,8 +92,8 @@ def test_a_placeholder_as_id_joins_no_patients(sites):
                      "--label", label)
         [query] = sites.write([scan()])
         assert len(sites.lines("result", "query", query, "--label", label)) >= 4, text
-    code, _, messages = sites.run("rm", "--patient", "ANONYMOUS")
-    assert code and "placeholder" in messages, messages
+    code, lines, _ = sites.run("rm", "--patient", "ANONYMOUS")
+    assert code and "placeholder" in str(lines)
 
 
 @pytest.mark.short

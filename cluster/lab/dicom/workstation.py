@@ -11,7 +11,9 @@ from pynetdicom import (
     build_role,
     evt,
     pdu_primitives,
+    register_uid,
 )
+from pynetdicom.service_class import StorageServiceClass
 
 from cluster.lab.dicom.objects import attributes
 from cluster.lab.dicom.sites import associate
@@ -81,6 +83,9 @@ class Workstation:
     def move(self, query, to="PACS", classes=(), syntaxes=ALL_TRANSFER_SYNTAXES):
         node, model = application("PACS"), _model(query, "move")
         for one in classes or [one.abstract_syntax for one in AllStoragePresentationContexts]:
+            # pynetdicom aborts at an object of a private class that it does not know.
+            if uid.UID(one).is_private:
+                register_uid(one, "Private_" + one.replace(".", "_"), StorageServiceClass)
             node.add_supported_context(one, syntaxes)
         node.start_server((HOST, self.gateway.pacs_port), block=False,
                           evt_handlers=[(evt.EVT_C_STORE, self._store)])

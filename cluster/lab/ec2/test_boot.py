@@ -1,4 +1,4 @@
-"""Boots the machines of cluster/ec2/README.md with cloud-init, and follows its steps 3 to 6.
+"""Boots the machines of cluster/ec2/README.md with cloud-init, and follows its steps 3 to 5.
 
 Moto simulates S3 and the Parameter Store, and this file the metadata service. Permissions,
 firewall, volumes and the slaves' buckets are not simulated. Needs root.
@@ -19,7 +19,7 @@ from cluster.lab.machines.guide import script
 from cluster.lab.machines.machines import HUB, SUBNET, network_of_machines
 from cluster.lab.machines.system import debian, dependencies
 
-STEPS = ["### 3. Keys", "### 4. Tokens", "### 5. The masters' log", "### 6. The first picture"]
+STEPS = ["### 3. Keys", "### 4. Tokens", "### 5. The first picture"]
 # Both addresses exist only in the network namespace of the machines' bridge.
 GATEWAY, METADATA = f"{SUBNET}.254", "169.254.169.254"
 AWS = f"""#!/bin/sh
@@ -113,7 +113,7 @@ def user_data():
         texts = {node.name: node.user_data for node in account.nodes}
     nodes = re.search(r'nodes="([^"]*)"', (FOLDER / "README.md").read_text())[1]
     names = [node.split(":")[0] for node in nodes.split()]
-    return {name: texts[name].replace("[[ $1 != scs && ", "[[ ") for name in names}
+    return {name: texts[name].replace("[ $role != scs ] ||", "true ||") for name in names}
 
 
 @pytest.mark.timeout(2 * 3600)

@@ -8,7 +8,7 @@ import pytest
 import yaml
 from cfnlint.decode import cfn_yaml
 
-from cluster.lab.ec2.account import FOLDER, create_stack, simulated_account
+from cluster.lab.ec2.account import FOLDER, simulated_account
 from cluster.lab.harness import run
 
 # The ports that each security group opens.
@@ -91,9 +91,9 @@ def test_each_machine_is_private_and_encrypted_and_has_a_volume_in_its_zone(acco
     print(f"  {len(account.nodes)} machines")
 
 
-def test_a_small_machine_can_be_created(account):
-    made = create_stack("mcs-9", "node.yaml", Node="mcs-9", Role="mcs", Zone="a", Size="small")
-    assert made["Machine"]
+@pytest.mark.parametrize("role", ["kce", "mo", "mu", "web", "gateway"])
+def test_two_of_each_are_in_different_zones(account, role):
+    assert len({node.zone for node in account.nodes if node.role == role}) == 2
 
 
 def test_cloud_init_and_shellcheck_accept_the_user_data(account, cloud_init, tmp_path):

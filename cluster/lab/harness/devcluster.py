@@ -38,6 +38,7 @@ class DevCluster:
         self.config = self.folder / "cli.toml"
         self.sheet = self.folder / "secrets/recovery-sheet.txt"
         self._options = options
+        self._proxy_url = None
 
     def __enter__(self):
         try:
@@ -59,7 +60,16 @@ class DevCluster:
         return self
 
     def up(self, **options):
-        return self.dev("up", *self._options, **options)
+        lines = self.dev("up", *self._options, **options)
+        if self._proxy_url:
+            # `dev up` writes each configuration anew.
+            self.set("web-1", url=self._proxy_url)
+        return lines
+
+    def use_proxy(self, url):
+        """Gives the web server this public URL, also after a later `up`."""
+        self._proxy_url = url
+        self.set("web-1", url=url)
 
     def dev(self, *words, **options):
         """Runs `sfmedir dev WORDS`."""

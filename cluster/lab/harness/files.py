@@ -7,12 +7,12 @@ import zlib
 from .processes import run
 
 
-def certificate(folder):
-    """Makes a key and a certificate for 127.0.0.1, which is its own authority."""
+def certificate(folder, host="127.0.0.1"):
+    """Makes a key and a certificate for an address, which is its own authority."""
     key = folder / "private.key"
     public = folder / "public.crt"
     run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
-        "-nodes", "-days", 2, "-subj", "/CN=127.0.0.1", "-addext", "subjectAltName=IP:127.0.0.1",
+        "-nodes", "-days", 2, "-subj", f"/CN={host}", "-addext", f"subjectAltName=IP:{host}",
         "-keyout", key, "-out", public)
     return key, public
 

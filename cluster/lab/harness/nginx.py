@@ -25,5 +25,5 @@ def start_nginx(lab, cluster, key, certificate, without=""):
         f" http {{ {spools}\n{text} }}")
     lab.start("/usr/sbin/nginx", "-p", folder, "-c", "nginx.conf", "-e", "stderr",
               ready=lambda: listens(port))
-    cluster.set("web-1", url=(url := f"https://{HOST}:{port}"))
+    cluster.use_proxy(url := f"https://{HOST}:{port}")
     return url

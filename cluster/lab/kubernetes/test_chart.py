@@ -3,9 +3,13 @@
 `make check WHAT=kubernetes` runs it inside cluster.sh.
 """
 
+import contextlib
 import json
 import os
+import select
 import shutil
+import socket
+import socketserver
 import ssl
 import threading
 import time
@@ -18,13 +22,13 @@ import sfmedir
 from cluster.lab.harness import COMMAND_SECONDS, ROOT, join, noise_png, run, wait_for
 from cluster.lab.machines.guide import script
 
-HOST = "web-1.sfmedir.sfmedir.svc.cluster.local"
+HOST = "localhost"
 URL = f"https://{HOST}:7480"
 ROLES = "kce voter scs mo mu web gateway coordinator operator".split()
 # The roles that the README leaves out.
 MORE_ROLES = {
     "coordinator": {"replicas": 1},
-    "gateway": {"replicas": 1, "serviceType": "ClusterIP",
+    "gateway": {"replicas": 2, "serviceType": "ClusterIP",
                 "tables": '[[senders]]\ntitle = "CT"\nfrom = ["10.96.0.1"]'},
 }
 
@@ -59,6 +63,20 @@ def chart(request, lab, monkeypatch):
             "kubectl get pods -o wide; kubectl get events --field-selector type=Warning | tail;"
             "kubectl logs --selector app=sfmedir --all-containers --prefix --tail 5",
             stdout=None, check=False)
+
+
+class WebService(socketserver.BaseRequestHandler):
+    """Passes a connection to a ready pod of the service `web`, as kube-proxy would."""
+
+    def handle(self):
+        slices = json.loads(shell(
+            "kubectl get endpointslices --selector kubernetes.io/service-name=web --output json"))
+        ready = [one["addresses"][0] for part in slices["items"] for one in part["endpoints"]
+                 if one["conditions"]["ready"]]
+        with contextlib.suppress(OSError), socket.create_connection((ready[0], 7480)) as pod:
+            other = {pod: self.request, self.request: pod}
+            while piece := (source := select.select(other, [], [])[0][0]).recv(1 << 16):
+                other[source].sendall(piece)
 
 
 def install():
@@ -127,6 +145,10 @@ class Load(threading.Thread):
 @pytest.mark.timeout(3 * 3600)
 def test_no_call_fails_while_nodes_are_drained_and_the_chart_is_upgraded(lab, chart):
     install()
+    service = socketserver.ThreadingTCPServer(("127.0.0.1", 7480), WebService)
+    service.daemon_threads = True
+    threading.Thread(target=service.serve_forever, daemon=True).start()
+    lab.callback(service.shutdown)
     load = Load(connect(), lab.folder())
     lab.callback(load.stopping.set)
     load.start()
@@ -134,6 +156,8 @@ def test_no_call_fails_while_nodes_are_drained_and_the_chart_is_upgraded(lab, ch
     assert not load.failures, "the first picture is not stored or found"
     for node in shell("kubectl get nodes --output name").split():
         timed(f"drain of {node}", f"kubectl drain {node} --timeout 10m; kubectl uncordon {node}")
+        print(f"  the longest call so far: {max(load.seconds):.1f} s")
+    longest_in_drains = max(load.seconds)
     before = set(shell("kubectl get pods --output 'jsonpath={..metadata.uid}'").split())
     timed("helm upgrade", "helm upgrade sfmedir . --wait --timeout 20m --reset-then-reuse-values "
                           "--set image.tag=next")
@@ -148,4 +172,4 @@ def test_no_call_fails_while_nodes_are_drained_and_the_chart_is_upgraded(lab, ch
     print(f"  {len(load.seconds)} calls, {len(load.failures)} failed; "
           f"{sum(seconds > 5 for seconds in load.seconds)} waited more than 5 s, "
           f"the longest {max(load.seconds):.0f} s")
-    assert load.failures == []
+    assert load.failures == [] and longest_in_drains <= 5

@@ -138,6 +138,17 @@ class Machine:
         for file in files:
             shutil.copy(file, self.home)
 
+    def pull_plug(self):
+        """Ends the machine so that no connection is closed, and no packet gets a reply."""
+        run("ip", "-n", self.name, "link", "set", "eth0", "down")
+        self.cut_power()
+        self.wait_until_down()
+
+    def plug_in(self):
+        run("ip", "-n", self.name, "link", "set", "eth0", "up")
+        self.boot()
+        self.wait_until_up()
+
     def cut_power(self):
         """Kills all processes and does not wait."""
         if first := self._first_process():
@@ -204,9 +215,7 @@ class Machines:
 
     def remove(self, machine):
         """Cuts the power of a machine for good. Packets to its address get no reply."""
-        run("ip", "-n", machine.name, "link", "set", "eth0", "down")
-        machine.cut_power()
-        machine.wait_until_down()
+        machine.pull_plug()
         self.all.remove(machine)
 
     def print_logs(self, command):

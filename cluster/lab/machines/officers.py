@@ -32,9 +32,10 @@ class Officers:
     def join(self):
         """Logs both officers in, and adds the clinician Anna."""
         self._admin.run("echo 'only for this test' >passphrase")
-        first = script(GUIDE, "## The first officers")
+        first, ending = script(GUIDE, "## The first officers").split("\n", 1)
         for name in ("eva", "omar"):
             self.run(name, first.replace("eva.join", f"{name}.join {PASSPHRASE}"))
+        self._key_control.run(ending)
         add, login, use = script(GUIDE, "## Add a clinician").splitlines()
         self.run("eva", add)
         self.run("anna", f"{login} --no-passphrase\n{use}")

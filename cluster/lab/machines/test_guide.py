@@ -4,14 +4,10 @@ The commands come from the guide itself. Pictures are stored while every node is
 while a slave and the leading master are replaced. Then the power of all machines fails. Officers
 share, erase, split the seal key and restore the key control entity. A gateway and a web server
 join, and all pictures are compared.
-At last one fresh machine follows "Install it" of the README.
 Needs root, systemd-container, mmdebstrap, iproute2, and the packages of `make deb`.
 
 The figures are also in OUT/machines.json:
   machines, boot_seconds
-  readme_seconds, readme_commands    from `apt install` until the first picture is stored
-  readme_debian_packages, readme_debian_bytes
-                                     what apt installed besides; it was downloaded beforehand
   install_seconds, commands          the guide's first day; Debian's libraries were installed
   exposure                           `systemd-analyze security` for each unit
   STEP_seconds, STEP_calls, STEP_failed_calls, STEP_longest_call_seconds
@@ -77,32 +73,13 @@ class Installation:
         self.failed_calls += load.failures
         print(f"  {len(load.failures)} of {load.calls} calls failed; the longest took {longest} s")
 
-    def follow_readme(self):
-        fresh = self._machines["fresh"]
-        fresh.put(*self._packages, min(self._admin.home.glob("pictures/1/*.png")))
-        fresh.run("mkdir pictures; mv ./*.png pictures")
-        for machine in set(self._machines.all) - {fresh}:
-            self._machines.remove(machine)
-        fresh.run("echo 'APT::Get::Assume-Yes true;' >/etc/apt/apt.conf.d/yes")
-        sizes = fresh.run("stat --format=%s /var/cache/apt/archives/*.deb").stdout.split()
-        steps = script(ROOT / "README.md", "## Install it")
-        count = count_commands(steps)
-        self.figures |= {
-            "readme_commands": count,
-            "readme_debian_packages": len(sizes),
-            "readme_debian_bytes": sum(map(int, sizes)),
-        }
-        text = f"README: first picture after {count} commands, with {len(sizes)} Debian packages"
-        self.timed("readme", text, lambda: fresh.run(steps))
-        fresh.run("sfmedir query pictures/* -k 1 --out found; cmp found/* pictures/*")
-
     def install(self):
         self._admin.put(*self._packages)
         steps = script(GUIDE, "## The first day")
         self.figures["commands"] = count_commands(steps)
         if self._is_small:
-            assert "machines=$nodes" in steps, "the guide has changed"
-            steps = steps.replace("machines=$nodes", f"machines='{' '.join(SLAVES)}'")
+            assert '"kce-1 $nodes"' in steps, "the guide has changed"
+            steps = steps.replace('"kce-1 $nodes"', f"'{' '.join(SLAVES)}'")
         self._admin.run(steps)
 
     def check_units(self):
@@ -117,35 +94,27 @@ class Installation:
         self.figures.setdefault("exposure", {})[unit] = level
         assert level <= MAXIMUM_EXPOSURE, unit
 
+    def _admit(self, node):
+        self.officers.decide(f"sfmedir admin member add {node} --role {node[:-2]} --out {node}.join")
+
+    def _join(self, node, machine):
+        self._admit(node)
+        machine.put(self._admin.home / f"{node}.join")
+        machine.run(f"sfmedir join {node}.join")
+
     def add_gateway(self):
-        self.officers.decide(
-            "sfmedir admin member add gateway-1 --role gateway --out sfmedir-pacs.join"
-        )
-        machine = self._machines["mo-1"]
-        machine.put(self._admin.home / "sfmedir-pacs.join")
-        machine.run(
-            "install -D -m 600 -t /etc/credstore sfmedir-pacs.join\n"
-            "cp /usr/share/doc/sfmedir*/examples/pacs.toml /etc/sfmedir/\n"
-            "systemctl restart sfmedir-pacs\n"
-            ": </dev/tcp/127.0.0.1/11112"
-        )
+        self._join("gateway-1", self._machines["mo-1"])
+        self._machines["mo-1"].run(": </dev/tcp/127.0.0.1/11112")
 
     def add_web_server(self):
-        self.officers.decide("sfmedir admin member add web-1 --role web --out sfmedir-web.join")
         machine = self._machines["mu-1"]
-        machine.put(self._admin.home / "sfmedir-web.join")
-        machine.run(
-            "install -D -m 600 -t /etc/credstore sfmedir-web.join\n"
-            "cp /usr/share/doc/sfmedir*/examples/web.toml /etc/sfmedir/\n"
-            "systemctl start sfmedir-web\n"
-            "systemctl reload sfmedir-web"
-        )
+        self._join("web-1", machine)
+        machine.run("systemctl reload sfmedir-web")
         self._check_unit(machine, "web")
-        settings = r'web = "mu-1.example:7406"\nweb_node = "web-1"'
-        self.officers.run("anna", f"sed -i '1i {settings}' ~/.config/sfmedir/cli.toml")
+        self._admin.retry("the directory", "HOME=/srv/anna sfmedir login --browser")
         link = self.officers.run("anna", "sfmedir login --browser").stdout.strip()
-        curl = "curl -sSf -b cookies -c cookies --oauth2-bearer"
-        api = "http://127.0.0.1:7480/api"
+        curl = "curl -sSfk -b cookies -c cookies --oauth2-bearer"
+        api = "https://127.0.0.1:7480/api"
         token = json.loads(machine.run(f"{curl} {link[-64:]} -d '' {api}/session").stdout)["token"]
         assert json.loads(machine.run(f"{curl} {token} {api}/cases").stdout)["cases"]
 
@@ -154,6 +123,7 @@ class Installation:
 
     def replace_slave(self):
         self._machines.remove(self._machines["scs-4"])
+        self._admit("scs-6")
         self._admin.run(script(GUIDE, "### Prepare a machine", "### Replace a slave"))
         self.officers.decide("sfmedir admin member revoke scs-4")
 
@@ -166,6 +136,7 @@ class Installation:
         else:
             self._machines.remove(machine)
         self.officers.decide("sfmedir admin member revoke mcs-2")
+        self._admit("mcs-3")
         self._admin.run(script(GUIDE, "### Prepare a machine", "### Replace a master"))
 
     def cut_power(self):
@@ -201,7 +172,7 @@ def plan(namespaces, packages, options):
     system = debian(installed=libraries)
     if options.six_machines:
         return [(names, system) for names in SMALL]
-    return [(names, system) for names in FULL] + [(["fresh"], debian(downloaded=libraries))]
+    return [(names, system) for names in FULL]
 
 
 @pytest.mark.timeout(2 * 3600)
@@ -227,6 +198,4 @@ def test_operators_who_follow_the_guides_lose_no_call_and_no_picture(lab, plan, 
         site.timed("gateway", "a gateway joined and listens", site.add_gateway)
         site.timed("web", "a web server joined, and a link listed the cases", site.add_web_server)
         site.compare()
-        if not options.six_machines:
-            site.follow_readme()
         assert site.failed_calls == []

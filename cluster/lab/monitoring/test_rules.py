@@ -18,6 +18,7 @@ WITHOUT_ALERT = {
     "addresses-changed",
     "failures",
     "hand-over",
+    "link-down",
     "kce-sealed",
     "key-stolen",
     "seal-key-command",

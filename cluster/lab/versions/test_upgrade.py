@@ -1,6 +1,6 @@
 """Upgrades and downgrades a running cluster, as docs/design/membership.md describes.
 
-The next version is this source tree with one more log command, which `admin quota set` uses. It
+The next version is this source tree with one more log command, which `admin quota` uses. It
 is built in .build-versions. SFMEDIR_BIN is the folder with the programs of this version (default:
 .build/release).
 """
@@ -94,7 +94,7 @@ def row(step, *cells):
 @pytest.mark.timeout(2 * 3600)
 def test_a_cluster_can_be_downgraded_until_its_level_is_raised(lab, next_version):
     cluster = lab.cluster()
-    files, new_command = {}, ["quota", "set", "main", "1GiB"]
+    files, new_command = {}, ["quota", "main", "1GiB"]
     row("step", *VOTERS, "level", "pictures", "states")
     verify(cluster, files, "before")
     install(cluster, NEW, ["witness-1", "mcs-2"])

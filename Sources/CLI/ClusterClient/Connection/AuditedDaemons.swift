@@ -1,3 +1,4 @@
+import Enrollment
 import Messages
 import RPC
 import Terminal
@@ -36,7 +37,10 @@ extension ClusterConnection {
       daemons.append(AuditedDaemon(role: role, node: node, address: address))
     }
     let options = CallOptions(timeout: timeout)
-    add(.keyControl, nil, configuration.keyControl)
+    let listed = bulletin.daemons(.keyControl)
+    for entity in listed.isEmpty ? keyControls : listed {
+      add(.keyControl, entity.node, entity.address)
+    }
     for owner in configuration.imageOwners { add(.imageOwner, owner.node, owner.address) }
     for user in configuration.imageUsers { add(.imageUser, user.node, user.address) }
     add(.gateway, configuration.gatewayNode, configuration.gateway)

@@ -3,6 +3,7 @@ import DaemonSupport
 import Enrollment
 import Glibc
 import Logging
+import Messages
 import RPC
 import Terminal
 
@@ -26,6 +27,9 @@ package struct ClientConfiguration: Sendable {
   var masterList: MasterList
   /// Those in the file, and those that earlier commands have learned.
   package var masters: [ServiceClient.Endpoint]
+
+  /// The roles whose daemons come from the directory, because the file names none.
+  package private(set) var learnedRoles: Set<Role> = []
 
   package static let developmentPath = "./sfmedir-dev/cli.toml"
 
@@ -65,7 +69,7 @@ package struct ClientConfiguration: Sendable {
         .configuration,
         "no configuration found: --config and SFMEDIR_CONFIG are not set, "
           + "and you have neither ~/.config/sfmedir/cli.toml nor ./sfmedir-dev/cli.toml",
-        advice: "'sfmedir dev up' starts a cluster on this machine and writes one")
+        advice: "'sfmedir login FILE' writes one; 'sfmedir dev up' starts a cluster to try")
     }
     do {
       return try ClientConfiguration(path: found)
@@ -76,24 +80,33 @@ package struct ClientConfiguration: Sendable {
     }
   }
 
-  /// The addresses for the cli.toml of a new person.
+  /// Takes the daemons that the file does not name from the directory.
+  mutating func learn(from bulletin: Bulletin) {
+    if learnedRoles.contains(.imageOwner) { imageOwners = bulletin.daemons(.imageOwner) }
+    if learnedRoles.contains(.imageUser) { imageUsers = bulletin.daemons(.imageUser) }
+    guard learnedRoles.contains(.master) else { return }
+    masters = bulletin.daemons(.master)
+    masterList = MasterList(configured: masters, stateDirectory: stateDirectory)
+  }
+
+  /// The addresses of this file, for the cli.toml of a new person.
   ///
   /// - Parameter isOwnSite: whether the person may use this site's owner and user.
   package func sharedSettings(isOwnSite: Bool) -> String {
     func line(_ key: String, _ value: (any CustomStringConvertible)?) -> String {
       value.map { "\(key) = \(JSONValue.string($0.description).text)\n" } ?? ""
     }
-    var text = line("key_control", keyControl)
+    var text = ""
     if isOwnSite {
-      let lines = Self.lines("image_owner", imageOwners) + Self.lines("image_user", imageUsers)
+      let lines =
+        Self.lines("image_owner", learnedRoles.contains(.imageOwner) ? [] : imageOwners)
+        + Self.lines("image_user", learnedRoles.contains(.imageUser) ? [] : imageUsers)
       text += lines.map { $0 + "\n" }.joined()
       text += line("gateway", gateway) + line("gateway_node", gatewayNode)
       text += line("web", web) + line("web_node", webNode)
       text += line("participant", participant) + line("participant_node", participantNode)
     }
-    let named = masters.filter { $0.node != nil }
-    if named.isEmpty { text += line("master", masters.first?.address) }
-    for master in named {
+    for master in masters where !learnedRoles.contains(.master) {
       text += "\n[[masters]]\n" + line("node", master.node) + line("address", master.address)
     }
     return text
@@ -135,6 +148,10 @@ package struct ClientConfiguration: Sendable {
     participantNode = participant == nil ? nil : try file.nodeName("participant_node")
     masterList = MasterList(configured: try file.masters(), stateDirectory: stateDirectory)
     masters = masterList.configured + masterList.learned()
+    let named = [
+      Role.imageOwner: imageOwners, .imageUser: imageUsers, .master: masterList.configured,
+    ]
+    learnedRoles = Set(named.filter(\.value.isEmpty).keys)
     try file.finish()
   }
 }

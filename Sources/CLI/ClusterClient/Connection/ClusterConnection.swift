@@ -13,6 +13,8 @@ package final class ClusterConnection: Sendable {
   package let timeouts: CallTimeouts
   /// Names all changes that are made through this connection, so that one undo takes them back.
   package let command = CommandID(marking: Runtime.entropy.bytes(CommandID.byteCount))
+  /// The bulletin at the start of the command, with the directory.
+  package let bulletin: Bulletin
   private let certificates: CertificateKeeper
   private let group: EventLoopGroup
   private let tls: TLSContext
@@ -34,16 +36,27 @@ package final class ClusterConnection: Sendable {
   /// Loads the person's identity, or joins the cluster with the token in `join_file`.
   ///
   /// - Parameter interceptors: Observe every call to a daemon, except for joining.
+  /// - Parameter refreshesDirectory: Fetch the directory even if its copy is recent.
   package init(
     _ configuration: ClientConfiguration, timeouts: CallTimeouts = CallTimeouts(), logger: Logger,
-    interceptors: [any ClientInterceptor] = []
+    interceptors: [any ClientInterceptor] = [], refreshesDirectory: Bool = false
   ) async throws {
-    (self.configuration, self.timeouts, self.interceptors) = (configuration, timeouts, interceptors)
-    (group, workers) = (EventLoopGroup(count: 1), Workers(logger: logger))
+    var configuration = configuration
+    self.timeouts = timeouts
+    self.interceptors = interceptors
+    group = EventLoopGroup(count: 1)
+    workers = Workers(logger: logger)
     enrollment = configuration.enrollment(on: group, logger: logger)
     do {
       _ = try await enrollment.loadOrJoin(joinFile: configuration.joinFile)
-      await enrollment.refreshBulletin()
+      let known = enrollment.bulletin
+      await enrollment.refreshBulletin(
+        isUrgent: refreshesDirectory && known.daemons(.keyControl).count > 1
+          || configuration.learnedRoles.contains { refreshesDirectory || known.daemons($0).isEmpty }
+      )
+      bulletin = enrollment.bulletin
+      configuration.learn(from: bulletin)
+      self.configuration = configuration
       let emergency = enrollment.emergencyIdentity
       certificates = CertificateKeeper(
         try emergency ?? enrollment.load(), from: enrollment, workers: workers)
@@ -122,11 +135,7 @@ package final class ClusterConnection: Sendable {
   /// A client that sends its calls to the leading master.
   package func master() throws -> ServiceClient {
     guard !configuration.masterList.configured.isEmpty else {
-      throw CommandFailure(
-        .configuration, "\(configuration.path) has no [[masters]]",
-        advice:
-          "add a [[masters]] table with node = \"NAME\" and address = \"host:port\" for each master"
-      )
+      throw unknown(.master, "[[masters]]")
     }
     return masterClient.withLock { client in
       if let client { return client }
@@ -149,17 +158,35 @@ package final class ClusterConnection: Sendable {
     }
   }
 
-  package func keyControl() -> Channel { channel(to: configuration.keyControl, role: .keyControl) }
+  /// The primary key control entity, and then its standbys.
+  package var keyControls: [ServiceClient.Endpoint] {
+    bulletin.keyControls(or: configuration.keyControl)
+  }
+
+  package func keyControl() -> Channel { channel(firstOf: keyControls, .keyControl) }
+
+  private func unknown(_ role: Role, _ key: String) -> CommandFailure {
+    CommandFailure(
+      .configuration,
+      "\(configuration.path) has no \(key), and the cluster lists no \(role.profile.title) for you",
+      advice: "a daemon is listed within 30 seconds after 'sfmedir join'")
+  }
 
   private func channel(firstOf daemons: [ServiceClient.Endpoint], _ key: String, _ role: Role)
     throws -> Channel
   {
+    guard !daemons.isEmpty else { throw unknown(role, key) }
+    return channel(firstOf: daemons, role)
+  }
+
+  private func channel(firstOf daemons: [ServiceClient.Endpoint], _ role: Role) -> Channel {
     guard daemons.count > 1 else {
-      return try channel(daemons.first?.address, key, role, node: daemons.first?.node)
+      return channel(to: daemons[0].address, role: role, node: daemons[0].node)
     }
-    let each = daemons.map { channel(to: $0.address, role: role, node: $0.node) }
+    let dialer = Dialer(tls: tls, group: group, logger: logger, interceptors: interceptors)
+    let expectation = PeerExpectation(cluster: configuration.cluster, role: role)
     return channels.withLock { channels in
-      let channel = channels[.anyDaemon(role)] ?? Channel(firstOf: each)
+      let channel = channels[.anyDaemon(role)] ?? dialer.channel(expecting: expectation) { daemons }
       channels[.anyDaemon(role)] = channel
       return channel
     }
@@ -168,12 +195,8 @@ package final class ClusterConnection: Sendable {
   private func channel(
     _ address: Address?, _ key: String, _ role: Role, node: String?
   ) throws -> Channel {
-    guard let address else {
-      throw CommandFailure(
-        .configuration, "\(configuration.path) has no \(key)",
-        advice: "add \(key) = \"host:port\"")
-    }
-    return channel(to: address, role: role, node: node)
+    try channel(
+      firstOf: address.map { [.init($0, node: node)] } ?? bulletin.daemons(role), key, role)
   }
 
   /// A channel to any daemon, for example to a slave of a cluster on this machine.

@@ -36,7 +36,9 @@ package struct ConnectionOptions: ParsableArguments, Sendable {
 
   package var timeouts: CallTimeouts { CallTimeouts(chosenSeconds: timeout) }
 
-  package func connect(_ output: Output) async throws -> ClusterConnection {
+  package func connect(_ output: Output, refreshesDirectory: Bool = false) async throws
+    -> ClusterConnection
+  {
     let configuration = try ClientConfiguration.load(option: config)
     let trace = CommandTrace(verbose: verbose)
     if let trace { output.remark("trace \(trace.id)") }
@@ -44,7 +46,7 @@ package struct ConnectionOptions: ParsableArguments, Sendable {
     return try await ClusterConnection(
       configuration, timeouts: timeouts,
       logger: WarningLog.logger(output: output, verbose: verbose),
-      interceptors: interceptors.compactMap { $0 })
+      interceptors: interceptors.compactMap { $0 }, refreshesDirectory: refreshesDirectory)
   }
 
   package func remote(_ role: Role, _ output: Output) async throws -> Remote {

@@ -72,7 +72,7 @@ package struct DaemonDirectory: Sendable {
 
   var configured: [DaemonTarget] {
     let configuration = cluster.configuration
-    var named: [(Role, Address?)] = [(.keyControl, configuration.keyControl)]
+    var named: [(Role, Address?)] = [(.keyControl, cluster.keyControls[0].address)]
     named += configuration.masters.map { (.master, $0.address) }
     named += configuration.imageOwners.map { (.imageOwner, $0.address) }
     named += configuration.imageUsers.map { (.imageUser, $0.address) }

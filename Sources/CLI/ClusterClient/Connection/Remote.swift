@@ -26,7 +26,7 @@ package struct Remote: Sendable {
     seconds: Int = CallTimeouts.smallSeconds
   ) async throws -> Reply {
     let options = CallOptions(timeout: .seconds(timeouts.chosenSeconds ?? seconds))
-    return try await run(during: action) {
+    return try await run(during: action, isRepeatable: { method.idempotency != .unknown }) {
       switch route {
       case .channel(let channel): try await channel.unary(method, request, options)
       case .leader(let client): try await client.unary(method, request, options)
@@ -35,13 +35,20 @@ package struct Remote: Sendable {
   }
 
   /// Sends one request, and lets `receive` read the replies.
+  ///
+  /// - Parameter mayStartOver: `receive` may run again at a stand-in after it has read a part.
   package func stream<Request, Reply, Value>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String? = nil,
-    timeout: Duration? = nil, _ receive: (ClientCall<Request, Reply>) async throws -> Value
+    timeout: Duration? = nil, mayStartOver: Bool = false,
+    _ receive: (ClientCall<Request, Reply>) async throws -> Value
   ) async throws -> Value {
-    try await run(during: action) {
+    var isRepeatable = false
+    return try await run(during: action, isRepeatable: { isRepeatable }) {
       let call = try await open(method, timeout: timeout ?? timeouts.small)
-      defer { call.cancel() }
+      defer {
+        isRepeatable = method.idempotency != .unknown && (mayStartOver || !call.hasReplied)
+        call.cancel()
+      }
       try await call.sendLast(request)
       return try await receive(call)
     }
@@ -57,14 +64,25 @@ package struct Remote: Sendable {
   }
 
   /// Runs `body` again as long as no daemon has begun its call, so nothing happens twice.
-  package func run<Value>(during action: String?, _ body: () async throws -> Value) async throws
+  ///
+  /// - Parameter isRepeatable: whether a stand-in may take over a call whose daemon has gone.
+  package func run<Value>(
+    during action: String?, isRepeatable: () -> Bool, _ body: () async throws -> Value
+  ) async throws
     -> Value
   {
     // The daemons of owners and users may have no stand-in while they restart.
     let patience = Duration.seconds(role == .imageOwner || role == .imageUser ? 10 : 0)
     let deadline = Instant.now + min(patience, timeouts.small)
+    var takeovers = if case .channel(let channel) = route, channel.hasStandIns { 2 } else { 0 }
     while true {
       do { return try await body() } catch let error as RPCError {
+        if error.code == .unavailable, !error.isAnswer, !error.wasNotStarted, takeovers > 0,
+          isRepeatable()
+        {
+          takeovers -= 1
+          continue
+        }
         guard error.code == .unavailable, error.wasNotStarted,
           !error.isAnswer || error.reason == .draining, Instant.now < deadline
         else {

@@ -13,8 +13,11 @@ extension Remote {
     _ request: GetFileRequest, to destination: OriginalSink.Destination,
     relay: (GetFileHeader, [UInt8]) async throws -> Void = { _, _ in }
   ) async throws -> GetFileHeader {
-    try await stream(
-      ImageUserMethods.getFile, request, timeout: timeouts.transfer(sizeBytes: Self.expectedBytes)
+    // A file appears only when it is complete.
+    let isFile = if case .file = destination { true } else { false }
+    return try await stream(
+      ImageUserMethods.getFile, request, timeout: timeouts.transfer(sizeBytes: Self.expectedBytes),
+      mayStartOver: isFile
     ) { call in
       let header = try await call.receiveHeader()
       let sink = try OriginalSink(

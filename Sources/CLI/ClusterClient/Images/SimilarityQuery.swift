@@ -24,8 +24,14 @@ package struct SimilarityQuery {
   @discardableResult package func run(
     _ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void
   ) async throws -> QuerySummary {
-    try await user.run(during: "querying with \(printable(source.name))") {
-      try await attempt(source, handle)
+    var hasResults = false
+    return try await user.run(
+      during: "querying with \(printable(source.name))", isRepeatable: { !hasResults }
+    ) {
+      try await attempt(source) { result, call in
+        hasResults = true
+        try await handle(result, call)
+      }
     }
   }
 
@@ -67,7 +73,7 @@ package struct SimilarityQuery {
   private static func keep(_ path: String, sizeBytes: UInt64, at user: Remote) async throws
     -> [UInt8]
   {
-    try await user.run(during: "sending \(printable(path))") {
+    try await user.run(during: "sending \(printable(path))", isRepeatable: { true }) {
       let call = try await user.open(
         ImageUserMethods.keepQuery, timeout: user.timeouts.transfer(sizeBytes: sizeBytes))
       try await call.send(KeepQueryHeader(fileBytes: sizeBytes))

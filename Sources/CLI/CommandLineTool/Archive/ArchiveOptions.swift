@@ -2,6 +2,7 @@ import ArchiveReader
 import ArgumentParser
 import Base
 import Glibc
+import Installation
 import KeyControl
 import RPC
 import Terminal
@@ -9,7 +10,7 @@ import Terminal
 /// The sources and the key of `restore` and `check`.
 struct ArchiveOptions: ParsableArguments, Sendable {
   static let help = """
-    A slave is its folder or a copy of it, or its configuration file if it has a bucket. The \
+    A slave is its folder or a copy of it, the URL of its bucket, or its configuration file. The \
     slaves may be running; nothing is changed there. No daemon and no certificate is needed. \
     After an interruption, run the same command again: it continues.
     """
@@ -24,7 +25,8 @@ struct ArchiveOptions: ParsableArguments, Sendable {
     exists or cannot be written; 77 the key belongs to another archive.
     """
 
-  @Argument(help: ArgumentHelp("Folders or configurations of the slaves.", valueName: "slave"))
+  @Argument(
+    help: ArgumentHelp("Folders, buckets or configurations of the slaves.", valueName: "slave"))
   var slaves: [String]
   @Option(
     help: ArgumentHelp(
@@ -35,7 +37,10 @@ struct ArchiveOptions: ParsableArguments, Sendable {
     guard !key.isEmpty else { throw ValidationError("name the recovery sheet with --key") }
   }
 
-  func sources() throws -> [SlaveSource] { try slaves.flatMap(SlaveSource.find) }
+  func sources(_ buckets: StoreOptions) throws -> [SlaveSource] {
+    try buckets.stores(slaves.filter { $0.contains("://") }).map(SlaveSource.init(store:))
+      + slaves.filter { !$0.contains("://") }.flatMap(SlaveSource.find)
+  }
 
   func recoveryKey(_ output: Output) throws -> RecoveryKey {
     var sheets: [(name: String, text: [UInt8])] = []
@@ -85,6 +90,15 @@ struct ArchiveOptions: ParsableArguments, Sendable {
       throw CommandFailure(.unavailable, error.message)
     } catch let error as any ExitStatusConvertible where !(error is DiskError) {
       throw CommandFailure(error.exitStatus, "\(error)")
+    }
+  }
+}
+
+extension SlaveSource {
+  init(store: Store) {
+    switch store {
+    case .folder(let path): self.init(folder: path)
+    case .bucket(let settings): self.init(settings)
     }
   }
 }

@@ -22,6 +22,7 @@ struct CheckCommand: ToolCommand {
       """)
 
   @OptionGroup var options: ArchiveOptions
+  @OptionGroup var buckets: StoreOptions
   @Option(help: ArgumentHelp("Check only one of several equal parts.", valueName: "n/total"))
   var part: String?
   @Option(
@@ -53,7 +54,8 @@ struct CheckCommand: ToolCommand {
       let findings = Findings(output)
       defer { findings.progress.end() }
       let archive = try Archive(
-        options.sources(), key: options.recoveryKey(output), before: nil, workFolder: workFolder,
+        options.sources(buckets), key: options.recoveryKey(output), before: nil,
+        workFolder: workFolder,
         findings: findings)
       try await ArchiveCheck(
         archive, archive.buildState(), part: part.flatMap { ArchiveCheck.Part($0) }

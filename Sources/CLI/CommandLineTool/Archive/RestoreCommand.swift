@@ -4,6 +4,7 @@ import Base
 import ClusterClient
 import Glibc
 import ImagePipeline
+import Installation
 import KeyControl
 import Keys
 import MasterCloud
@@ -16,12 +17,17 @@ struct RestoreCommand: ToolCommand {
     commandName: "restore",
     abstract: "Restore a cluster or plain files from the slaves.",
     discussion: """
+      --install makes this machine the server, as 'sfmedir init' does. Name the stores that are \
+      left, and an empty one for each lost store. It takes the stores over, and revokes the \
+      former daemons. To practise, use --files.
+
       --kce and --master need only each slave's folder 'journal'. Stop all voters before you \
       copy these folders for --master. The runbook restore has all steps.
 
       \(ArchiveOptions.help)
 
       EXAMPLE
+        sudo sfmedir restore --install /mnt/a /mnt/b /mnt/new --key -
         sfmedir restore slaves/* --key recovery-sheet.txt --files restored
         sfmedir restore slaves/* --key - --kce kce.toml --master mcs.toml
         sfmedir restore slaves/* --key - --master mcs.toml --force --before 2d
@@ -30,6 +36,7 @@ struct RestoreCommand: ToolCommand {
       """)
 
   @OptionGroup var options: ArchiveOptions
+  @OptionGroup var buckets: StoreOptions
   @Option(
     help: ArgumentHelp(
       "Write each site's files and labels, as 'export --all' does.", valueName: "folder"))
@@ -46,10 +53,13 @@ struct RestoreCommand: ToolCommand {
   var before: String?
   @Option(
     help: ArgumentHelp(
-      "With --kce, after its theft: make a new authority, new keys and this new sheet.",
+      "After the theft of the KCE: make a new authority, new keys and this new sheet.",
       valueName: "file"))
   var rekey: String?
-  @Flag(help: "Replace an existing key store, state or export.") var force = false
+  @Flag(help: "Start the whole restored cluster on this machine.") var install = false
+  @OptionGroup var machine: MachineOptions
+  @Flag(help: "Replace an existing key store, state or export. With --install, accept losses.")
+  var force = false
   @OptionGroup var outputOptions: OutputOptions
 
   var waitsForEvents: Bool { true }
@@ -64,10 +74,18 @@ struct RestoreCommand: ToolCommand {
   }
 
   func validate() throws {
-    guard files != nil || kce != nil || master != nil else {
-      throw ValidationError("give --files, --kce or --master")
+    guard install != (files != nil || kce != nil || master != nil) else {
+      throw ValidationError("give --files, --kce or --master; or else --install")
     }
-    guard rekey == nil || kce != nil else { throw ValidationError("--rekey requires --kce") }
+    guard install || (machine.address ?? machine.metrics) == nil else {
+      throw ValidationError("--address and --metrics require --install")
+    }
+    guard !install || InitCommand.storeCounts.contains(options.slaves.count) else {
+      throw ValidationError("--install needs 3 to 16 stores: add an empty one for each lost store")
+    }
+    guard rekey == nil || kce != nil || install else {
+      throw ValidationError("--rekey requires --kce or --install")
+    }
     if let before, time == nil {
       throw ValidationError(
         "--before must be like 2h, 2026-03-01 or '2026-03-01 14:05', not '\(before)'")
@@ -77,11 +95,51 @@ struct RestoreCommand: ToolCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let findings = Findings(output)
     defer { findings.progress.end() }
-    return try await ArchiveOptions.reporting { try await restore(findings) }
+    return try await ArchiveOptions.reporting {
+      try await install ? installServer(findings) : restore(findings)
+    }
+  }
+
+  private func installServer(_ findings: Findings) async throws -> ExitStatus {
+    let output = findings.output
+    let stores = try buckets.stores(options.slaves)
+    var server = try await FirstServer(on: machine.open(output), stores: stores, cluster: nil)
+    var status = ExitStatus.success
+    if !server.isRestored {
+      let (node, directory) = FirstServer.master
+      let archive = try Archive(
+        server.archive.map(SlaveSource.init(store:)), key: options.recoveryKey(output),
+        before: time,
+        workFolder: "\(directory)/\(Self.workName)", findings: findings)
+      var keyStore = archive.keyStore
+      reportLaterChanges(keyStore, findings)
+      var results = try await readFiles(archive)
+      guard findings.problems == 0 || force else {
+        return try archive.finish(
+          saying: results + ["nothing was installed; name more stores, or accept this with --force"]
+        )
+      }
+      let keyControl = try await server.begin(from: keyStore)
+      try await MasterRecovery(
+        directory: directory, cluster: keyStore.cluster, node: node, voters: []
+      )
+      .install(stateAt: archive.statePath)
+      try keyStore.revokeDaemons()
+      if let rekey {
+        try keyStore.rekey(sheet: rekey)
+        results.append("print the new sheet \(rekey); all other members must join again")
+      }
+      try keyStore.install(as: keyControl)
+      try server.noteRestored()
+      status = try archive.finish(saying: results)
+    }
+    try await Commissioning(server, stores: stores, output: output).run()
+    try await server.finish()
+    return status
   }
 
   private func restore(_ findings: Findings) async throws -> ExitStatus {
-    let sources = try options.sources()
+    let sources = try options.sources(buckets)
     let key = try options.recoveryKey(findings.output)
     let keyControl = try kce.map { try KeyControlConfiguration(path: $0) }
     let voter = try master.map { try MasterRecovery(MasterSettings(path: $0, isWitness: false)) }

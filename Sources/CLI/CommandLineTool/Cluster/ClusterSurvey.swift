@@ -108,11 +108,20 @@ enum ClusterSurvey {
   private static func keyControl(
     _ cluster: ClusterConnection, _ timeout: Duration
   ) async -> (DaemonReport, ListKeysReply?) {
-    var daemon = DaemonReport(role: .keyControl, address: "\(cluster.configuration.keyControl)")
+    let primary = cluster.keyControls[0]
+    var daemon = DaemonReport(
+      role: .keyControl, address: "\(primary.address)", node: primary.node ?? "")
     do {
       let keys = try await cluster.keyControl().unary(
         KeyControlMethods.listKeys, Empty(), CallOptions(timeout: timeout))
-      await daemon.inspect(cluster.keyControl(), timeout)
+      if keys.isStandby {
+        daemon.isReachable = false
+        daemon.problem =
+          "only the standby \(keys.node) answers, so members and keys cannot be changed;"
+          + " see the runbook kce-sealed"
+      } else {
+        await daemon.inspect(cluster.keyControl(), timeout)
+      }
       return (daemon, keys)
     } catch {
       daemon.isReachable = false
@@ -144,6 +153,7 @@ enum ClusterSurvey {
     var strangers = daemons.filter { daemon in
       daemon.isReachable && !voters.contains { $0.node == daemon.node }
     }
+    if cluster.configuration.learnedRoles.contains(.master) { strangers = [] }
     for index in strangers.indices {
       strangers[index].problem = "it is no voter of this cluster: stop it, or add it"
     }

@@ -25,29 +25,11 @@ struct ByteCountArgument: ExpressibleByArgument, Sendable {
   }
 }
 
-struct QuotaCommand: AsyncParsableCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "quota",
-    abstract: "Show and set the sites' storage quotas.",
-    subcommands: [QuotaListCommand.self, QuotaSetCommand.self],
-    defaultSubcommand: QuotaListCommand.self)
-}
+/// The usage and the quota of each site.
+private struct QuotaList {
+  let connection: ConnectionOptions
 
-struct QuotaListCommand: ClusterCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "list",
-    abstract: "List the usage and quota of each site.",
-    discussion: """
-      EXAMPLE
-        sfmedir admin quota list
-
-      JSON: a line {"type":"site"} for each site with site, images, bytes, pending_bytes, \
-      maximum_bytes, maximum_images, pending_images (0: unlimited).
-      """)
-
-  @OptionGroup var connection: ConnectionOptions
-
-  func execute(_ output: Output) async throws -> ExitStatus {
+  func show(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
     let reply = try await master.call(
       MasterCloudMethods.listSites, Empty(), during: "listing the sites")
@@ -78,28 +60,29 @@ struct QuotaListCommand: ClusterCommand {
   }
 }
 
-struct QuotaSetCommand: ClusterCommand {
+struct QuotaCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
-    commandName: "set",
-    abstract: "Set how many encrypted bytes and files a site may store; 0 means unlimited.",
+    commandName: "quota",
+    abstract: "Show the sites' storage quotas, or set one.",
     discussion: """
-      Files that are already stored are kept, even if they exceed the new quota.
+      0 means unlimited. Files that are already stored are kept, even if they exceed the quota.
 
       EXAMPLE
-        sfmedir admin quota set main 500GiB
-        sfmedir admin quota set main 500GiB --files 2000000
+        sfmedir admin quota
+        sfmedir admin quota main 500GiB --files 2000000
 
-      JSON: one line {"type":"site"} with site, maximum_bytes, maximum_images, and remark if the \
-      site stores nothing.
+      JSON: a line {"type":"site"} for each site with site, maximum_bytes, maximum_images; in the \
+      list also images, bytes, pending_bytes, pending_images; otherwise remark if the site stores \
+      nothing.
       """)
 
   @OptionGroup var connection: ConnectionOptions
 
-  @Argument(help: "The site's name.") var site: String
+  @Argument(help: "The site's name.") var site: String?
 
   @Argument(
     help: ArgumentHelp("Size in bytes, or with the unit KiB, MiB, GiB or TiB.", valueName: "size"))
-  var size: ByteCountArgument
+  var size: ByteCountArgument?
 
   @Option(
     name: [.long, .customLong("images")],
@@ -110,11 +93,16 @@ struct QuotaSetCommand: ClusterCommand {
   var files: UInt64?
 
   func validate() throws {
+    if site == nil, files == nil { return }
+    guard let site, size != nil else { throw ValidationError("name a site and its size") }
     guard Identity.isName(site) else { throw ValidationError("'\(site)' is no name of a site") }
     guard files ?? 0 <= UInt64(Int64.max) else { throw ValidationError("--files is too large") }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
+    guard let site, let size else {
+      return try await QuotaList(connection: connection).show(output)
+    }
     let master = try await connection.remote(.master, output)
     let reply = try await master.call(
       MasterCloudMethods.listSites, Empty(), during: "reading the quota of \(site)")
@@ -142,6 +130,6 @@ struct QuotaSetCommand: ClusterCommand {
   /// Setting a quota before the first upload is allowed, so a misspelled name is not an error.
   static func remark(on site: String, _ usage: SiteUsage?) -> String? {
     if let usage, max(usage.files, usage.pendingFiles) > 0 { return nil }
-    return "\(site) stores no files; 'sfmedir admin quota list' lists the sites that do"
+    return "\(site) stores no files; 'sfmedir admin quota' lists the sites that do"
   }
 }

@@ -1,6 +1,7 @@
 import Audit
 import Base
 import ClusterClient
+import ImagePipeline
 import Keys
 import Messages
 import Terminal
@@ -26,6 +27,16 @@ struct SafetyReport {
     if !awaited.isEmpty {
       warnings.append(
         "the leader has not checked the shadows on \(awaited.joined(separator: ", ")) yet")
+    }
+    if let state = report.state {
+      // On one server this is the design, and 'sfmedir init' has said what it means.
+      let used = state.slaves.count { $0.condition != .lost }
+      for (machine, slaves) in state.slavesByMachine.sorted(by: { $0.key < $1.key })
+      where slaves.count < used {
+        warnings.append(
+          "\(slaves.map(\.node).joined(separator: ", ")) stop together with \(machine):"
+            + " keep one, and run 'sfmedir admin node drain' for the others")
+      }
     }
     if report.keys?.hasSheetOnDisk == true {
       warnings.append(

@@ -14,7 +14,7 @@ struct SegmentsCommand: AsyncParsableCommand {
       EXAMPLE
         sfmedir admin segments verify /var/lib/sfmedir/scs-1/segments
       """,
-    subcommands: [SegmentsVerifyCommand.self, SegmentsDumpCommand.self])
+    subcommands: [SegmentsVerifyCommand.self])
 }
 
 struct SegmentFolder: ParsableArguments, Sendable {
@@ -54,7 +54,9 @@ struct SegmentsVerifyCommand: ToolCommand {
       JSON: a line {"type":"segment"} for each segment with segment, covers_through, generation, \
       bytes, values, tombstones, hints (good, missing, stale, damaged, not due), damages; a line \
       {"type":"damage"} for each damaged place with text, segment, offset, bytes, key; then one \
-      {"type":"summary"} with segments, bytes, values, tombstones, damages.
+      {"type":"summary"} with segments, bytes, values, tombstones, damages. With --segment a line \
+      for each record with segment, offset, kind (value, tombstone, commit, void, damage) and, if \
+      it has them, sequence, key, payload_bytes, bytes, text.
 
       Exit codes: 0 no damage; 1 damage found; 65 no segment store; 74 disk error; 75 a daemon \
       uses the folder.
@@ -62,9 +64,14 @@ struct SegmentsVerifyCommand: ToolCommand {
 
   @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var folder: SegmentFolder
+  @Option(help: ArgumentHelp("List the records of this segment instead.", valueName: "number"))
+  var segment: UInt64?
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    try folder.inspect { try inspect($0, output) }
+    try folder.inspect { store in
+      guard let segment else { return try inspect(store, output) }
+      return try RecordList(folder: folder, segment: segment).inspect(store, output)
+    }
   }
 
   private func inspect(_ store: SegmentInspector, _ output: Output) throws -> ExitStatus {
@@ -129,45 +136,22 @@ struct SegmentsVerifyCommand: ToolCommand {
   }
 }
 
-struct SegmentsDumpCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "dump",
-    abstract: "List the offset, sequence number, key and payload size of each record.",
-    discussion: """
-      Does not show payloads: they are shadows or parts of a master's log.
+/// Lists the records of a segment, without their payloads.
+private struct RecordList {
+  let folder: SegmentFolder
+  let segment: UInt64
 
-      EXAMPLE
-        sfmedir admin segments dump /var/lib/sfmedir/scs-1/segments --segment 3
-
-      JSON: a line for each record with segment, offset, kind (value, tombstone, commit, void, \
-      damage) and, if the record has them, sequence, key, payload_bytes, bytes, text.
-
-      Exit codes: those of 'sfmedir admin segments verify'.
-      """)
-
-  @OptionGroup var outputOptions: OutputOptions
-  @OptionGroup var folder: SegmentFolder
-  @Option(help: ArgumentHelp("Only this segment.", valueName: "number"))
-  var segment: UInt64?
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    try folder.inspect { try inspect($0, output) }
-  }
-
-  private func inspect(_ store: SegmentInspector, _ output: Output) throws -> ExitStatus {
+  func inspect(_ store: SegmentInspector, _ output: Output) throws -> ExitStatus {
     var isGood = store.damages.isEmpty
     for damage in store.damages {
       output.emit(SegmentsVerifyCommand.line(of: damage))
       output.print("damaged: \(damage)")
     }
-    if let segment, !store.segmentIdentifiers.contains(segment) {
+    if !store.segmentIdentifiers.contains(segment) {
       throw CommandFailure(.notFound, "\(folder.directory) has no segment \(segment)")
     }
-    for identifier in store.segmentIdentifiers where segment == nil || segment == identifier {
-      output.print("segment \(identifier)")
-      let summary = try store.read(segment: identifier) { show($0, identifier, output) }
-      if !summary.damages.isEmpty { isGood = false }
-    }
+    let summary = try store.read(segment: segment) { show($0, segment, output) }
+    if !summary.damages.isEmpty { isGood = false }
     return isGood ? .success : .someFailed
   }
 

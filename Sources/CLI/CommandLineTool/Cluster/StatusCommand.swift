@@ -64,9 +64,13 @@ struct StatusCommand: ClusterCommand {
     while true {
       do {
         let cluster: ClusterConnection
-        if let open { cluster = open } else { cluster = try await connection.connect(output) }
+        if let open {
+          cluster = open
+        } else {
+          cluster = try await connection.connect(output, refreshesDirectory: true)
+        }
         if !cluster.person.roles.contains(.operator) { try cluster.require(.admin) }
-        open = cluster
+        if cluster.configuration.learnedRoles.isEmpty { open = cluster }
         let report = await ClusterSurvey.gather(cluster, timeout: connection.timeouts.small)
         if report.works, commitIndex == nil { commitIndex = report.newestCommitIndex }
         // Waiting closes no alarm.

@@ -111,7 +111,7 @@ struct LoginCommand: ClusterCommand {
     guard file.identity.role.isPerson else {
       throw CommandFailure(
         .usage, "this join file is for a daemon (\(file.identity.role))",
-        advice: "name it as join_file in the node's configuration")
+        advice: "run 'sfmedir join FILE' on its machine")
     }
     let path = ClientConfiguration.ownPath(option: connection.config).absolutePath
     if Runtime.disk.exists(path) { return path }

@@ -137,19 +137,20 @@ struct MemberListCommand: ClusterCommand {
 struct MemberAddCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
-    abstract: "Make a one-time join file for a person or a node.",
+    abstract: "Make a one-time join file for a person or a machine.",
     discussion: """
-      A person uses the file with 'sfmedir login'; a daemon's configuration names it as \
-      join_file. To change a person's roles, revoke the person and add them again.
+      A person uses the file with 'sfmedir login', and a machine with 'sfmedir join'. \
+      To change a person's roles, revoke the person and add them again.
 
       Roles of people: reader (searches and opens files), researcher (the same, but only \
       pseudonymised), uploader (stores, lists and removes \
       them), operator (maintains slaves and masters), officer (decides about keys, members and \
-      erasure), auditor (reads the audit). Roles of nodes: mo, mu, mcs, witness, scs.
+      erasure), auditor (reads the audit). Roles of nodes: mo, mu, web, gateway, mcs, witness, \
+      scs, kce (a standby). With several of them, the nodes are named ROLE-NAME.
 
       EXAMPLE
         sfmedir admin member add anna --role reader,uploader --out anna.join
-        sfmedir admin member add north/mu-1 --role mu --out mu-1.join
+        sfmedir admin member add north/a --role mo,mu,web --out a.join
 
       JSON: one line {"type":"token"} with name, path, expires_at_milliseconds.
       """)
@@ -166,7 +167,7 @@ struct MemberAddCommand: ClusterCommand {
     try (1...720).check(hours, of: "--hours")
     for name in role where Role.parse(name) == nil {
       throw ValidationError(
-        "--role takes \(Role.joining.map(\.rawValue).joined(separator: ", ")), not '\(name)'")
+        "--role takes \(Role.allCases.map(\.rawValue).joined(separator: ", ")), not '\(name)'")
     }
   }
 
@@ -180,32 +181,42 @@ struct MemberAddCommand: ClusterCommand {
       roles: role.joined(separator: ","), name: name, lifetimeSeconds: UInt64(hours) * 3600)
     var reply = try await calls.call(TrustMethods.createToken, request, during: "adding \(name)")
     defer { zero(&reply.token) }
-    guard reply.token.count == JoinFile.tokenBytes,
-      let authority = Certificate(der: reply.authority),
-      let identity = Identity(
-        cluster: configuration.cluster, roles: Role.parse(request.roles) ?? [], node: name)
+    guard let authority = Certificate(der: reply.authority),
+      let members = Identity.members(
+        cluster: configuration.cluster, roles: Role.parse(request.roles) ?? [], name: name),
+      reply.token.count == members.count * JoinFile.tokenBytes
     else { throw EnrollmentError.malformedReply("it has no token") }
-    let settings =
-      identity.role.isPerson
-      ? configuration.sharedSettings(isOwnSite: identity.site == calls.cluster.person.site) : ""
-    try writer.write(
-      JoinFile(
-        identity: identity, token: SecretBytes(reply.token), authorityPEM: authority.pem,
-        settings: settings
-      ).encoded())
+    let identity = members[0]
+    let primary = calls.cluster.keyControls[0]
+    var settings = "key_control = \"\(primary.address)\"\n"
+    if identity.role.isPerson {
+      settings += configuration.sharedSettings(
+        isOwnSite: identity.site == calls.cluster.person.site)
+    }
+    for (place, member) in members.enumerated() {
+      var token = Array(
+        reply.token.dropFirst(place * JoinFile.tokenBytes).prefix(JoinFile.tokenBytes))
+      defer { zero(&token) }
+      try writer.write(
+        JoinFile(
+          identity: member, token: SecretBytes(token), authorityPEM: authority.pem,
+          settings: settings
+        ).encoded())
+    }
     try writer.commit(replacing: false)
     output.emit([
       "type": "token", "name": .string(name), "path": .string(out),
       "expires_at_milliseconds": JSONValue(reply.expiresAtMilliseconds),
     ])
     output.print(
-      "\(out) admits \(name) once, until "
+      "\(out) admits \(members.map(\.node).joined(separator: ", ")) once, until "
         + "\(Units.time(milliseconds: reply.expiresAtMilliseconds)); keep it secret"
     )
     output.print(
       identity.role.isPerson
         ? "\(identity.name) runs: sfmedir login \(out.lastPathPart)"
-        : "name it as join_file in the node's configuration")
+        : "on that machine, run as root: sfmedir join \(out.lastPathPart)"
+          + (members.contains { $0.role == .slave } ? " --store FOLDER_OR_BUCKET" : ""))
     return .success
   }
 }

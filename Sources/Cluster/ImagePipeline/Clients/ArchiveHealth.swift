@@ -1,5 +1,6 @@
 import Base
 import Messages
+import RPC
 
 /// The answers that `sfmedir status` and the page give about the archive.
 package struct ArchiveHealth {
@@ -114,4 +115,23 @@ extension SlaveHealth {
     }
   }
 
+}
+
+extension ClusterStatusReply {
+  /// The groups of slaves in use that share a machine, by its name or address.
+  public var slavesByMachine: [String: [SlaveHealth]] {
+    let used = slaves.filter { $0.condition != .lost }
+    return Dictionary(grouping: used) { Address($0.address)?.host ?? $0.node }
+      .filter { $1.count > 1 }
+  }
+
+  /// The longest lag of the buckets whose slaves share a machine. Their disks fail together.
+  public var bucketLagMilliseconds: UInt64 {
+    slavesByMachine.values.flatMap { slaves in
+      // After a start the master does not know yet whether a slave has a bucket.
+      let known = slaves.filter { $0.lastSeenMilliseconds > 0 }
+      let lags = known.compactMap(\.bucket?.lagMilliseconds)
+      return known.count < slaves.count && (known.isEmpty || !lags.isEmpty) ? [.max] : lags
+    }.max() ?? 0
+  }
 }

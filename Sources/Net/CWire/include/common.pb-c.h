@@ -336,10 +336,14 @@ struct  Sfmedir__V1__SlaveBucket
    * Empty if the bucket works.
    */
   char *problem;
+  /*
+   * The bucket has all that the slave had stored so long ago.
+   */
+  uint64_t lag_milliseconds;
 };
 #define SFMEDIR__V1__SLAVE_BUCKET__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_bucket__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 /* Sfmedir__V1__Empty methods */

@@ -162,10 +162,15 @@ struct  Sfmedir__V1__ListKeysReply
    * The recovery sheet still lies in the state folder.
    */
   protobuf_c_boolean has_sheet_on_disk;
+  /*
+   * The daemon that answers, and whether it makes no changes.
+   */
+  char *node;
+  protobuf_c_boolean is_standby;
 };
 #define SFMEDIR__V1__LIST_KEYS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_keys_reply__descriptor) \
-    , 0,NULL, 0 }
+    , 0,NULL, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -301,17 +306,38 @@ struct  Sfmedir__V1__KeyStoreState
   size_t n_erasures;
   Sfmedir__V1__Erasure **erasures;
   Sfmedir__V1__PurgeRound *purge;
+  Sfmedir__V1__Promotion *promotion;
+  /*
+   * The key control entity that makes changes. Empty until a standby has joined.
+   */
+  char *primary;
+  /*
+   * This copy follows that of another daemon. No root has this field.
+   */
+  protobuf_c_boolean is_standby;
   size_t n_releases;
   Sfmedir__V1__Release **releases;
+  /*
+   * The settings of the primary, which a standby or a restored server inherits.
+   */
+  uint32_t officers_needed;
+  uint32_t certificate_days;
+  size_t n_code_spaces;
+  char **code_spaces;
   /*
    * The daemons whose last report had an open alarm about loss.
    */
   size_t n_holding;
   char **holding;
+  /*
+   * The root_serial of the last change that no member can return to a standby: one of keys,
+   * grants, authorities or the orders of erasure.
+   */
+  uint64_t keys_serial;
 };
 #define SFMEDIR__V1__KEY_STORE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_state__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, (char *)protobuf_c_empty_string, 0, 0,NULL, 0, 0, 0,NULL, 0,NULL, 0 }
 
 
 /* Sfmedir__V1__JoinRequest methods */

@@ -421,10 +421,15 @@ struct  Sfmedir__V1__CheckInstancesReply
    */
   size_t n_instances;
   Sfmedir__V1__InstanceState **instances;
+  /*
+   * Only if the request names no UID: all that was stored so long ago survives the loss of a
+   * machine that runs several slaves with buckets. 0 if there is no such machine.
+   */
+  uint64_t bucket_lag_milliseconds;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_reply__descriptor) \
-    , 0,NULL }
+    , 0,NULL, 0 }
 
 
 struct  Sfmedir__V1__InstanceState

@@ -13,6 +13,8 @@ PROTOBUF_C__BEGIN_DECLS
 #include "keys.pb-c.h"
 
 typedef struct Sfmedir__V1__MemberRecord Sfmedir__V1__MemberRecord;
+typedef struct Sfmedir__V1__NodeAddress Sfmedir__V1__NodeAddress;
+typedef struct Sfmedir__V1__Promotion Sfmedir__V1__Promotion;
 typedef struct Sfmedir__V1__MemberRequest Sfmedir__V1__MemberRequest;
 typedef struct Sfmedir__V1__CreateTokenRequest Sfmedir__V1__CreateTokenRequest;
 typedef struct Sfmedir__V1__CreateTokenReply Sfmedir__V1__CreateTokenReply;
@@ -115,10 +117,60 @@ struct  Sfmedir__V1__MemberRecord
    */
   uint64_t revoked_at_milliseconds;
   char *revoked_by;
+  /*
+   * Where a daemon has last said that it can be called.
+   */
+  Sfmedir__V1__NodeAddress *address;
 };
 #define SFMEDIR__V1__MEMBER_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__member_record__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, {0,NULL}, {0,NULL}, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, {0,NULL}, {0,NULL}, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, NULL }
+
+
+/*
+ * An entry of the directory (docs/design/installation.md#the-directory).
+ */
+struct  Sfmedir__V1__NodeAddress
+{
+  ProtobufCMessage base;
+  char *node;
+  char *role;
+  /*
+   * host:port. Empty until the daemon has reported.
+   */
+  char *address;
+  /*
+   * The daemon has the setting public_address. The leader adds such slaves and voters to its log.
+   */
+  protobuf_c_boolean is_public;
+  /*
+   * The origin of a web server in browsers.
+   */
+  char *url;
+};
+#define SFMEDIR__V1__NODE_ADDRESS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_address__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
+
+
+/*
+ * Names the key control entity that makes changes since a promotion or a restore.
+ */
+struct  Sfmedir__V1__Promotion
+{
+  ProtobufCMessage base;
+  /*
+   * The serial number of the root at that time. The highest one counts.
+   */
+  uint64_t term;
+  /*
+   * Of the authority, so that any member can prove it to a former key control entity.
+   */
+  ProtobufCBinaryData signature;
+};
+#define SFMEDIR__V1__PROMOTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__promotion__descriptor) \
+    , 0, {0,NULL} }
 
 
 struct  Sfmedir__V1__MemberRequest
@@ -138,7 +190,7 @@ struct  Sfmedir__V1__CreateTokenRequest
 {
   ProtobufCMessage base;
   /*
-   * Joined by "+" or ",".
+   * Joined by "+" or ",". With several roles of daemons, the name is that of their machine.
    */
   char *roles;
   char *name;
@@ -152,6 +204,9 @@ struct  Sfmedir__V1__CreateTokenRequest
 struct  Sfmedir__V1__CreateTokenReply
 {
   ProtobufCMessage base;
+  /*
+   * 32 bytes for each member, in the order of Identity.members.
+   */
   ProtobufCBinaryData token;
   uint64_t expires_at_milliseconds;
   /*
@@ -368,6 +423,20 @@ struct  Sfmedir__V1__Bulletin
    */
   uint64_t root_serial;
   /*
+   * The daemons that concern the receiver: the primary KCE, then all in the order of joining.
+   */
+  size_t n_directory;
+  Sfmedir__V1__NodeAddress **directory;
+  Sfmedir__V1__Promotion *promotion;
+  /*
+   * It comes from a standby, and may be older than the receiver's.
+   */
+  protobuf_c_boolean is_of_standby;
+  /*
+   * As in KeyStoreState.
+   */
+  uint64_t keys_serial;
+  /*
    * A daemon has an open alarm about loss.
    */
   protobuf_c_boolean holds_expiry;
@@ -383,7 +452,7 @@ struct  Sfmedir__V1__Bulletin
 };
 #define SFMEDIR__V1__BULLETIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__bulletin__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0,NULL }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0,NULL, NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 struct  Sfmedir__V1__ParticipantKey
@@ -644,11 +713,28 @@ struct  Sfmedir__V1__NodeReport
    */
   size_t n_voters;
   char **voters;
+  /*
+   * As in NodeAddress.
+   */
+  protobuf_c_boolean is_public;
+  char *url;
+  /*
+   * The latest one that the caller knows.
+   */
+  Sfmedir__V1__Promotion *promotion;
+  /*
+   * The bulletin with which the caller has compared its revocations.
+   */
+  uint64_t compared_sequence;
+  /*
+   * That of the caller's bulletin.
+   */
+  uint64_t keys_serial;
   Sfmedir__V1__NodeVerdict *verdict;
 };
 #define SFMEDIR__V1__NODE_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_report__descriptor) \
-    , 0, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, NULL, 0,NULL, NULL }
+    , 0, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, NULL, 0, 0, NULL }
 
 
 struct  Sfmedir__V1__ReportReply
@@ -662,10 +748,14 @@ struct  Sfmedir__V1__ReportReply
    * For the leading master: an erasure that waits for it, without decision and receipt.
    */
   Sfmedir__V1__Erasure *erasure;
+  /*
+   * For an owner: another one runs the background jobs of the site.
+   */
+  protobuf_c_boolean yields_jobs;
 };
 #define SFMEDIR__V1__REPORT_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_reply__descriptor) \
-    , NULL, NULL }
+    , NULL, NULL, 0 }
 
 
 struct  Sfmedir__V1__NodeProgress
@@ -726,6 +816,12 @@ struct  Sfmedir__V1__ProgressReply
 /* Sfmedir__V1__MemberRecord methods */
 void   sfmedir__v1__member_record__init
                      (Sfmedir__V1__MemberRecord         *message);
+/* Sfmedir__V1__NodeAddress methods */
+void   sfmedir__v1__node_address__init
+                     (Sfmedir__V1__NodeAddress         *message);
+/* Sfmedir__V1__Promotion methods */
+void   sfmedir__v1__promotion__init
+                     (Sfmedir__V1__Promotion         *message);
 /* Sfmedir__V1__MemberRequest methods */
 void   sfmedir__v1__member_request__init
                      (Sfmedir__V1__MemberRequest         *message);
@@ -811,6 +907,8 @@ void   sfmedir__v1__progress_reply__init
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__erasure_stage__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__member_record__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__node_address__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__promotion__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__member_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__create_token_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__create_token_reply__descriptor;

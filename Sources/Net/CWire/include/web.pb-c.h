@@ -185,10 +185,14 @@ struct  Sfmedir__V1__WebLogin
    * For the link or session of a viewer: the digest of the page's session, with which it ends.
    */
   ProtobufCBinaryData parent;
+  /*
+   * A link or session that the settings of the site have had. It ends when they lack it.
+   */
+  protobuf_c_boolean is_shared;
 };
 #define SFMEDIR__V1__WEB_LOGIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__web_login__descriptor) \
-    , SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0, {0,NULL} }
+    , SFMEDIR__V1__LOGIN_KIND__LOGIN_KIND_UNSPECIFIED, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0 }
 
 
 /*

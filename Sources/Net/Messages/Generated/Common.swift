@@ -264,11 +264,13 @@ public struct SlaveBucket: WireMessage, Equatable {
   public var backlogSeconds: UInt64 = 0
   public var requests: UInt64 = 0
   public var problem: String = ""
+  public var lagMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
     name: String = "", uploadedBytes: UInt64 = 0, backlogBytes: UInt64 = 0,
-    backlogSeconds: UInt64 = 0, requests: UInt64 = 0, problem: String = ""
+    backlogSeconds: UInt64 = 0, requests: UInt64 = 0, problem: String = "",
+    lagMilliseconds: UInt64 = 0
   ) {
     self.name = name
     self.uploadedBytes = uploadedBytes
@@ -276,6 +278,7 @@ public struct SlaveBucket: WireMessage, Equatable {
     self.backlogSeconds = backlogSeconds
     self.requests = requests
     self.problem = problem
+    self.lagMilliseconds = lagMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveBucket>) { sfmedir__v1__slave_bucket__init(c) }
@@ -286,6 +289,7 @@ public struct SlaveBucket: WireMessage, Equatable {
     try a.copy(&backlogSeconds, &c.backlog_seconds)
     try a.copy(&requests, &c.requests)
     try a.copy(&problem, &c.problem)
+    try a.copy(&lagMilliseconds, &c.lag_milliseconds)
   }
 }
 

@@ -142,19 +142,26 @@ public struct KeySummary: WireMessage, Equatable {
 public struct ListKeysReply: WireMessage, Equatable {
   public var keys: [KeySummary] = []
   public var hasSheetOnDisk: Bool = false
+  public var node: String = ""
+  public var isStandby: Bool = false
 
   public init() {}
   public init(
-    keys: [KeySummary] = [], hasSheetOnDisk: Bool = false
+    keys: [KeySummary] = [], hasSheetOnDisk: Bool = false, node: String = "",
+    isStandby: Bool = false
   ) {
     self.keys = keys
     self.hasSheetOnDisk = hasSheetOnDisk
+    self.node = node
+    self.isStandby = isStandby
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListKeysReply>) { sfmedir__v1__list_keys_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListKeysReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&keys, &c.keys, &c.n_keys)
     try a.copy(&hasSheetOnDisk, &c.has_sheet_on_disk)
+    try a.copy(&node, &c.node)
+    try a.copy(&isStandby, &c.is_standby)
   }
 }
 
@@ -288,8 +295,15 @@ public struct KeyStoreState: WireMessage, Equatable {
   public var voters: [String] = []
   public var erasures: [Erasure] = []
   public var purge: PurgeRound?
+  public var promotion: Promotion?
+  public var primary: String = ""
+  public var isStandby: Bool = false
   public var releases: [Release] = []
+  public var officersNeeded: UInt32 = 0
+  public var certificateDays: UInt32 = 0
+  public var codeSpaces: [String] = []
   public var holding: [String] = []
+  public var keysSerial: UInt64 = 0
 
   public init() {}
   public init(
@@ -297,7 +311,9 @@ public struct KeyStoreState: WireMessage, Equatable {
     keys: [KnownKey] = [], grants: [Grant] = [], members: [MemberRecord] = [],
     revocations: [Revocation] = [], decisions: [Decision] = [], alarms: [Alarm] = [],
     voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil,
-    releases: [Release] = [], holding: [String] = []
+    promotion: Promotion? = nil, primary: String = "", isStandby: Bool = false,
+    releases: [Release] = [], officersNeeded: UInt32 = 0, certificateDays: UInt32 = 0,
+    codeSpaces: [String] = [], holding: [String] = [], keysSerial: UInt64 = 0
   ) {
     self.cluster = cluster
     self.rootSerial = rootSerial
@@ -311,8 +327,15 @@ public struct KeyStoreState: WireMessage, Equatable {
     self.voters = voters
     self.erasures = erasures
     self.purge = purge
+    self.promotion = promotion
+    self.primary = primary
+    self.isStandby = isStandby
     self.releases = releases
+    self.officersNeeded = officersNeeded
+    self.certificateDays = certificateDays
+    self.codeSpaces = codeSpaces
     self.holding = holding
+    self.keysSerial = keysSerial
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreState>) { sfmedir__v1__key_store_state__init(c) }
@@ -329,8 +352,15 @@ public struct KeyStoreState: WireMessage, Equatable {
     try a.copy(&voters, &c.voters, &c.n_voters)
     try a.copy(&erasures, &c.erasures, &c.n_erasures)
     try a.copy(&purge, &c.purge)
+    try a.copy(&promotion, &c.promotion)
+    try a.copy(&primary, &c.primary)
+    try a.copy(&isStandby, &c.is_standby)
     try a.copy(&releases, &c.releases, &c.n_releases)
+    try a.copy(&officersNeeded, &c.officers_needed)
+    try a.copy(&certificateDays, &c.certificate_days)
+    try a.copy(&codeSpaces, &c.code_spaces, &c.n_code_spaces)
     try a.copy(&holding, &c.holding, &c.n_holding)
+    try a.copy(&keysSerial, &c.keys_serial)
   }
 }
 

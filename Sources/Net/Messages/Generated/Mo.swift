@@ -437,17 +437,20 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
 
 public struct CheckInstancesReply: WireMessage, Equatable {
   public var instances: [InstanceState] = []
+  public var bucketLagMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    instances: [InstanceState] = []
+    instances: [InstanceState] = [], bucketLagMilliseconds: UInt64 = 0
   ) {
     self.instances = instances
+    self.bucketLagMilliseconds = bucketLagMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesReply>) { sfmedir__v1__check_instances_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CheckInstancesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&instances, &c.instances, &c.n_instances)
+    try a.copy(&bucketLagMilliseconds, &c.bucket_lag_milliseconds)
   }
 }
 

@@ -267,6 +267,10 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case otherKey = "OtherKey"
   /// the key store is an [older copy](../docs/formats/key-delivery.md)
   case keyStoreBehind = "KeyStoreBehind"
+  /// only a standby of the key control entity answers, and it makes no changes
+  case standby = "Standby"
+  /// the standby may have missed a revocation, or has missed a change of keys
+  case standbyBehind = "StandbyBehind"
   /// no master has asked for keys since the key control entity started
   case storeNotConfirmed = "StoreNotConfirmed"
   /// the master does not know the key version, and cannot ask the key control entity
@@ -545,6 +549,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .keyMissing: .failedPrecondition
     case .otherKey: .failedPrecondition
     case .keyStoreBehind: .unavailable
+    case .standby: .failedPrecondition
+    case .standbyBehind: .unavailable
     case .storeNotConfirmed: .failedPrecondition
     case .keyControlUnreachable: .unavailable
     case .keysNotFresh: .unavailable
@@ -655,7 +661,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .mastersUnreachable: "check the network to the masters; see cluster/runbooks/link-down.md"
     case .catalogueBehind: "wait until 'sfmedir status' shows a complete index, and try again"
     case .patientWithheld: "'sfmedir admin study release' ends this, if the patient agrees"
-    case .quotaExceeded: "removed files count until they are erased; 'sfmedir admin quota set' raises the quota"
+    case .quotaExceeded: "removed files count until they are erased; 'sfmedir admin quota' raises the quota"
     case .noSuchHead: "'sfmedir status' lists what the search has learned from labels"
     case .storedWithSeries: "move the whole series: 'sfmedir admin collection move' takes its id"
     case .placeholderId: "name the study instead, or give it the label 'patient'"
@@ -678,6 +684,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .cannotJoin: "nothing was changed; check its name, role, address and daemon"
     case .versionsDiffer: "all masters and the witness must run the new version; see 'sfmedir status'"
     case .keyMissing: "check 'sfmedir status': start the key control entity, or see the runbook restore"
+    case .standby: "start the primary, or run 'sfmedir-kce promote' at the standby (runbook kce-sealed)"
+    case .standbyBehind: "start the primary; see the runbook kce-sealed"
     case .tooManyVersions: "see 'sfmedir admin keys --help'"
     case .neverRotated: ""
     case .tooManyKeys: ""

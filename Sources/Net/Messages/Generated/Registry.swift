@@ -47,6 +47,8 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   ObjectFile.self,
   ObjectRecord.self,
   MemberRecord.self,
+  NodeAddress.self,
+  Promotion.self,
   MemberRequest.self,
   CreateTokenRequest.self,
   CreateTokenReply.self,

@@ -13,12 +13,14 @@ public struct MemberRecord: WireMessage, Equatable {
   public var addedBy: String = ""
   public var revokedAtMilliseconds: UInt64 = 0
   public var revokedBy: String = ""
+  public var address: NodeAddress?
 
   public init() {}
   public init(
     name: String = "", roles: String = "", keyDigest: [UInt8] = [], certificate: [UInt8] = [],
     serials: [[UInt8]] = [], joinedAtMilliseconds: UInt64 = 0, expiresAtMilliseconds: UInt64 = 0,
-    addedBy: String = "", revokedAtMilliseconds: UInt64 = 0, revokedBy: String = ""
+    addedBy: String = "", revokedAtMilliseconds: UInt64 = 0, revokedBy: String = "",
+    address: NodeAddress? = nil
   ) {
     self.name = name
     self.roles = roles
@@ -30,6 +32,7 @@ public struct MemberRecord: WireMessage, Equatable {
     self.addedBy = addedBy
     self.revokedAtMilliseconds = revokedAtMilliseconds
     self.revokedBy = revokedBy
+    self.address = address
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MemberRecord>) { sfmedir__v1__member_record__init(c) }
@@ -44,6 +47,55 @@ public struct MemberRecord: WireMessage, Equatable {
     try a.copy(&addedBy, &c.added_by)
     try a.copy(&revokedAtMilliseconds, &c.revoked_at_milliseconds)
     try a.copy(&revokedBy, &c.revoked_by)
+    try a.copy(&address, &c.address)
+  }
+}
+
+public struct NodeAddress: WireMessage, Equatable {
+  public var node: String = ""
+  public var role: String = ""
+  public var address: String = ""
+  public var isPublic: Bool = false
+  public var url: String = ""
+
+  public init() {}
+  public init(
+    node: String = "", role: String = "", address: String = "", isPublic: Bool = false,
+    url: String = ""
+  ) {
+    self.node = node
+    self.role = role
+    self.address = address
+    self.isPublic = isPublic
+    self.url = url
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeAddress>) { sfmedir__v1__node_address__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__NodeAddress, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&node, &c.node)
+    try a.copy(&role, &c.role)
+    try a.copy(&address, &c.address)
+    try a.copy(&isPublic, &c.is_public)
+    try a.copy(&url, &c.url)
+  }
+}
+
+public struct Promotion: WireMessage, Equatable {
+  public var term: UInt64 = 0
+  public var signature: [UInt8] = []
+
+  public init() {}
+  public init(
+    term: UInt64 = 0, signature: [UInt8] = []
+  ) {
+    self.term = term
+    self.signature = signature
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Promotion>) { sfmedir__v1__promotion__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Promotion, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&term, &c.term)
+    try a.copy(&signature, &c.signature)
   }
 }
 
@@ -333,6 +385,10 @@ public struct Bulletin: WireMessage, Equatable {
   public var purge: PurgeRound?
   public var released: [String] = []
   public var rootSerial: UInt64 = 0
+  public var directory: [NodeAddress] = []
+  public var promotion: Promotion?
+  public var isOfStandby: Bool = false
+  public var keysSerial: UInt64 = 0
   public var holdsExpiry: Bool = false
   public var coordinator: String = ""
   public var participants: [ParticipantKey] = []
@@ -342,7 +398,9 @@ public struct Bulletin: WireMessage, Equatable {
     sequence: UInt64 = 0, keysSequence: UInt64 = 0, authorities: [[UInt8]] = [],
     revocations: [Revocation] = [], alarms: [Alarm] = [], voters: [String] = [],
     purge: PurgeRound? = nil, released: [String] = [], rootSerial: UInt64 = 0,
-    holdsExpiry: Bool = false, coordinator: String = "", participants: [ParticipantKey] = []
+    directory: [NodeAddress] = [], promotion: Promotion? = nil, isOfStandby: Bool = false,
+    keysSerial: UInt64 = 0, holdsExpiry: Bool = false, coordinator: String = "",
+    participants: [ParticipantKey] = []
   ) {
     self.sequence = sequence
     self.keysSequence = keysSequence
@@ -353,6 +411,10 @@ public struct Bulletin: WireMessage, Equatable {
     self.purge = purge
     self.released = released
     self.rootSerial = rootSerial
+    self.directory = directory
+    self.promotion = promotion
+    self.isOfStandby = isOfStandby
+    self.keysSerial = keysSerial
     self.holdsExpiry = holdsExpiry
     self.coordinator = coordinator
     self.participants = participants
@@ -369,6 +431,10 @@ public struct Bulletin: WireMessage, Equatable {
     try a.copy(&purge, &c.purge)
     try a.copy(&released, &c.released, &c.n_released)
     try a.copy(&rootSerial, &c.root_serial)
+    try a.copy(&directory, &c.directory, &c.n_directory)
+    try a.copy(&promotion, &c.promotion)
+    try a.copy(&isOfStandby, &c.is_of_standby)
+    try a.copy(&keysSerial, &c.keys_serial)
     try a.copy(&holdsExpiry, &c.holds_expiry)
     try a.copy(&coordinator, &c.coordinator)
     try a.copy(&participants, &c.participants, &c.n_participants)
@@ -653,13 +719,20 @@ public struct NodeReport: WireMessage, Equatable {
   public var purgeProblem: String = ""
   public var leader: LeaderReport?
   public var voters: [String] = []
+  public var isPublic: Bool = false
+  public var url: String = ""
+  public var promotion: Promotion?
+  public var comparedSequence: UInt64 = 0
+  public var keysSerial: UInt64 = 0
   public var verdict: NodeVerdict?
 
   public init() {}
   public init(
     sequence: UInt64 = 0, certificate: [UInt8] = [], lostRevocations: [Revocation] = [],
     address: String = "", purge: PurgeResult? = nil, purgeProblem: String = "",
-    leader: LeaderReport? = nil, voters: [String] = [], verdict: NodeVerdict? = nil
+    leader: LeaderReport? = nil, voters: [String] = [], isPublic: Bool = false, url: String = "",
+    promotion: Promotion? = nil, comparedSequence: UInt64 = 0, keysSerial: UInt64 = 0,
+    verdict: NodeVerdict? = nil
   ) {
     self.sequence = sequence
     self.certificate = certificate
@@ -669,6 +742,11 @@ public struct NodeReport: WireMessage, Equatable {
     self.purgeProblem = purgeProblem
     self.leader = leader
     self.voters = voters
+    self.isPublic = isPublic
+    self.url = url
+    self.promotion = promotion
+    self.comparedSequence = comparedSequence
+    self.keysSerial = keysSerial
     self.verdict = verdict
   }
 
@@ -682,6 +760,11 @@ public struct NodeReport: WireMessage, Equatable {
     try a.copy(&purgeProblem, &c.purge_problem)
     try a.copy(&leader, &c.leader)
     try a.copy(&voters, &c.voters, &c.n_voters)
+    try a.copy(&isPublic, &c.is_public)
+    try a.copy(&url, &c.url)
+    try a.copy(&promotion, &c.promotion)
+    try a.copy(&comparedSequence, &c.compared_sequence)
+    try a.copy(&keysSerial, &c.keys_serial)
     try a.copy(&verdict, &c.verdict)
   }
 }
@@ -689,19 +772,22 @@ public struct NodeReport: WireMessage, Equatable {
 public struct ReportReply: WireMessage, Equatable {
   public var bulletin: Bulletin?
   public var erasure: Erasure?
+  public var yieldsJobs: Bool = false
 
   public init() {}
   public init(
-    bulletin: Bulletin? = nil, erasure: Erasure? = nil
+    bulletin: Bulletin? = nil, erasure: Erasure? = nil, yieldsJobs: Bool = false
   ) {
     self.bulletin = bulletin
     self.erasure = erasure
+    self.yieldsJobs = yieldsJobs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportReply>) { sfmedir__v1__report_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ReportReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&bulletin, &c.bulletin)
     try a.copy(&erasure, &c.erasure)
+    try a.copy(&yieldsJobs, &c.yields_jobs)
   }
 }
 

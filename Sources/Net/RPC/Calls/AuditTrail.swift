@@ -1,3 +1,5 @@
+import Messages
+
 /// Records events that are no calls, such as an erasure.
 public protocol AuditTrail: Sendable {
   /// Returns when the event is on stable storage.
@@ -22,6 +24,7 @@ public struct AuditEvent: Sendable, Equatable {
   public var isAlarm: Bool
   /// Whether the alarm says that data may be lost.
   public var isLoss: Bool
+  public var outcome = StatusCode.ok
 
   public init(
     action: String, person: String = "", files: [[UInt8]] = [], detail: String = "",

@@ -3,7 +3,7 @@ import Logging
 import Messages
 
 /// Calls to one server over one connection. The first call makes the connection, and the first call
-/// after its loss makes another one. ``init(firstOf:)`` adds servers that can stand in.
+/// after its loss makes another one. A ``Dialer`` can add servers that stand in.
 public final class Channel: @unchecked Sendable {
   typealias Acquired = (Result<Connection, RPCError>) -> Void
 
@@ -12,11 +12,6 @@ public final class Channel: @unchecked Sendable {
     let waitsForReady: Bool
     let done: Acquired
     var timer: TimerID?
-  }
-
-  private struct Destination {
-    let connector: any Connector
-    let expectation: PeerExpectation
   }
 
   private enum State {
@@ -29,8 +24,8 @@ public final class Channel: @unchecked Sendable {
   }
 
   public let address: Address
-  /// In order of preference. Invariant: not empty.
-  private var destinations: [Destination]
+  let destination: Destination
+  private var standIns: StandIns?
   private let limits: ConnectionLimits
   private let interceptors: [any ClientInterceptor]
   let loop: EventLoop
@@ -44,19 +39,15 @@ public final class Channel: @unchecked Sendable {
   private var waiters: [Waiter] = []
   private var lastWaiter: UInt64 = 0
   private var failures = 0
-  /// Why the destinations before the present one have failed in this attempt.
-  private var skipped: [RPCError] = []
-  private var connector: any Connector { destinations[skipped.count].connector }
-  private var hasStandIn: Bool { skipped.count + 1 < destinations.count }
+  /// The address of the server whose connection has failed since the last attempt.
+  private var suspect: String?
   /// Why the last attempt failed; nil once one succeeds.
   private var lastFailure: RPCError?
-  /// The connection of ``State/connecting``. An earlier one may close much later.
-  private weak var attempt: Connection?
 
   /// How often a call moves to the next connection because a leaving server has not begun it.
   private static let maximumMoves = 3
-  /// How long a silent server may delay the connection to its stand-in.
-  private static let standInMilliseconds: UInt64 = 3000
+  /// How often a channel with stand-ins checks that it still has the right server.
+  private static let reviewMilliseconds: UInt64 = 3000
 
   public convenience init(
     address: Address, tls: TLSContext, expecting expectation: PeerExpectation,
@@ -76,23 +67,25 @@ public final class Channel: @unchecked Sendable {
   ) {
     self.group = group
     self.address = address
-    destinations = [Destination(connector: connector, expectation: expectation)]
+    destination = Destination(connector: connector, expectation: expectation)
     self.limits = limits
     self.logger = logger
     self.interceptors = interceptors
     self.loop = loop
   }
 
-  /// Connects to the first of these channels' servers that answers, and stays there until the
-  /// connection is lost. The address and all settings are those of the first channel.
-  public convenience init(firstOf channels: [Channel]) {
-    guard let first = channels.first else { preconditionFailure("no channel") }
+  /// Connects to the first of several servers that answers, with the settings of the model.
+  convenience init(_ standIns: StandIns, like model: Channel) {
     self.init(
-      address: first.address, connector: first.destinations[0].connector,
-      expecting: first.destinations[0].expectation, loop: first.loop, logger: first.logger,
-      limits: first.limits, interceptors: first.interceptors, group: first.group)
-    destinations = channels.flatMap(\.destinations)
+      address: model.address, connector: model.destination.connector,
+      expecting: model.destination.expectation, loop: model.loop, logger: model.logger,
+      limits: model.limits, interceptors: model.interceptors, group: model.group)
+    self.standIns = standIns
+    hasStandIns = true
   }
+
+  /// Whether another server may answer if the present one fails.
+  public private(set) var hasStandIns = false
 
   /// A connection must not outlive its channel, even if ``close()`` was not called.
   deinit {
@@ -378,71 +371,51 @@ public final class Channel: @unchecked Sendable {
 
   private func connect() {
     state = .connecting
-    connector.endpoints { [self] found in
-      loop.execute { [self] in
-        switch found {
-        case .success(let endpoints): connect(to: endpoints[...])
-        case .failure(let error): connectionFailed(RPCError(error))
-        }
+    let destinations = standIns?.destinations() ?? [destination]
+    guard !destinations.isEmpty else {
+      let role = destination.expectation.role
+      return connectionFailed(RPCError(.unavailable, "this site has no daemon of the role \(role)"))
+    }
+    let names = destinations.map(\.connector.name)
+    ConnectionRace(
+      destinations, suspect: suspect.take(), loop: loop,
+      limits: names.count > 1 ? limits.withStandIn : limits, logger: logger
+    ) { [weak self] outcome in
+      switch outcome {
+      case .failure(let error): self?.connectionFailed(error)
+      case .success(let (connection, place)):
+        if let self { connected(connection, to: place, of: names) } else { connection.drain() }
       }
-    }
+    }.startNext()
   }
 
-  private func connect(to endpoints: ArraySlice<Endpoint>) {
-    guard case .connecting = state, let endpoint = endpoints.first else { return }
-    let remaining = endpoints.dropFirst()
-    let transport: ByteTransport
-    do throws(TransportError) {
-      transport = try connector.transport(to: endpoint, on: loop)
-    } catch {
-      tryNext(remaining, RPCError(error))
-      return
+  private func connected(_ connection: Connection, to place: Int, of names: [String]) {
+    guard case .connecting = state else { return connection.drain() }
+    let ended = { [weak self, unowned connection] in
+      guard let self, case .ready(let current) = state, current === connection else { return }
+      if standIns?.returnsToFirst == false { suspect = names[place] }
+      state = .idle
     }
-    var limits = limits
-    if hasStandIn {
-      limits.handshakeMilliseconds = min(limits.handshakeMilliseconds, Self.standInMilliseconds)
-    }
-    let expectation = destinations[skipped.count].expectation
-    let connection = Connection(
-      loop: loop, side: .client, transport: transport, limits: limits, logger: logger)
-    connection.admit = { expectation.refusal(of: $0) }
-    connection.onReady = { [weak self, unowned connection] _ in
-      if let self { connected(connection) } else { connection.drain() }
-    }
-    connection.onGoAway = { [weak self, unowned connection] in self?.lost(connection) }
-    connection.onClosed = { [weak self, unowned connection] error in
-      guard let self else { return }
-      if case .ready(let current) = state, current === connection {
-        lost(connection)
-      } else if case .connecting = state, attempt === connection {
-        var error = error
-        error.message = "\(connector.name): \(error.message)"
-        tryNext(remaining, error)
-      }
-    }
-    attempt = connection
-    connection.start()
-  }
-
-  private func tryNext(_ endpoints: ArraySlice<Endpoint>, _ error: RPCError) {
-    if endpoints.isEmpty { connectionFailed(error) } else { connect(to: endpoints) }
-  }
-
-  private func connected(_ connection: Connection) {
-    guard case .connecting = state, attempt === connection else {
-      connection.drain()
-      return
-    }
-    if let failure = skipped.first {
-      logger.info(
-        "connected to a stand-in",
-        metadata: ["to": "\(connector.name)", "reason": "\(failure.message)"])
-    }
-    skipped = []
+    connection.onGoAway = ended
+    connection.onClosed = { _ in ended() }
+    if place > 0 { logger.debug("connected to a stand-in", metadata: ["to": "\(names[place])"]) }
     failures = 0
     lastFailure = nil
     state = .ready(connection)
+    if let standIns { review(connection, of: names, leaves: place > 0 && standIns.returnsToFirst) }
     answerWaiters(.success(connection))
+  }
+
+  /// Gives up the connection when the list of servers has changed. Its calls continue.
+  private func review(_ connection: Connection, of names: [String], leaves: Bool) {
+    _ = loop.schedule(afterMilliseconds: Self.reviewMilliseconds) { [weak self, weak connection] in
+      guard let self, case .ready(let current) = state, current === connection else { return }
+      guard leaves || standIns?.names != names else {
+        return review(current, of: names, leaves: false)
+      }
+      state = .idle
+      current.drain()
+    }
   }
 
   private func lost(_ connection: Connection) {
@@ -451,19 +424,12 @@ public final class Channel: @unchecked Sendable {
 
   private func connectionFailed(_ failure: RPCError) {
     guard case .connecting = state else { return }
-    if hasStandIn {
-      skipped.append(failure)
-      return connect()
-    }
-    // A server that is down may return, so callers should retry even if another one refuses them.
-    var error = (skipped.first { $0.code == .unavailable } ?? failure).asUnsent
-    error.message = (skipped + [failure]).map(\.message).joined(separator: "; ")
-    skipped = []
+    let error = failure.asUnsent
     failures += 1
     lastFailure = error
     state = .backingOff(error)
     logger.debug(
-      "connection failed", metadata: ["to": "\(connector.name)", "reason": "\(error.message)"])
+      "connection failed", metadata: ["to": "\(address)", "reason": "\(error.message)"])
     answerWaiters(.failure(error))
     let backoff = Backoff(
       first: .milliseconds(50), longest: .milliseconds(limits.maximumReconnectMilliseconds),

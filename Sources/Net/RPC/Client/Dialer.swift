@@ -14,16 +14,56 @@ public struct Dialer: Sendable {
   /// Creates channels over TLS.
   public init(
     tls: TLSContext, group: EventLoopGroup, logger: Logger,
-    limits: ConnectionLimits = ConnectionLimits()
+    limits: ConnectionLimits = ConnectionLimits(), interceptors: [any ClientInterceptor] = []
   ) {
     self.init { address, expectation in
       Channel(
         address: address, tls: tls, expecting: expectation, group: group, logger: logger,
-        limits: limits)
+        limits: limits, interceptors: interceptors)
     }
   }
 
   public func channel(to address: Address, expecting expectation: PeerExpectation) -> Channel {
     make(address, expectation)
+  }
+
+  /// Makes a channel to the first of several servers that answers.
+  ///
+  /// - Parameters:
+  ///   - returnsToFirst: leave a stand-in every few seconds, to try the first server again.
+  ///   - servers: returns the present servers in order of preference. It must not block.
+  public func channel(
+    expecting expectation: PeerExpectation, returnsToFirst: Bool = false,
+    toFirstOf servers: @escaping @Sendable () -> [ServiceClient.Endpoint]
+  ) -> Channel {
+    let first = servers().first?.address ?? Address(host: expectation.role.rawValue, port: 0)
+    return Channel(
+      StandIns(
+        dialer: self, expectation: expectation, returnsToFirst: returnsToFirst, servers: servers),
+      like: make(first, expectation))
+  }
+}
+
+/// Servers that stand in for each other.
+struct StandIns: Sendable {
+  let dialer: Dialer
+  let expectation: PeerExpectation
+  let returnsToFirst: Bool
+  let servers: @Sendable () -> [ServiceClient.Endpoint]
+  /// A connector keeps its TLS session, and runs one lookup at a time.
+  private(set) var known: [ServiceClient.Endpoint: Destination] = [:]
+
+  var names: [String] { servers().map(\.address.description) }
+
+  mutating func destinations() -> [Destination] {
+    let present = servers()
+    known = known.filter { present.contains($0.key) }
+    for server in present where known[server] == nil {
+      let named = PeerExpectation(
+        cluster: expectation.cluster, role: expectation.role, node: server.node,
+        site: expectation.site)
+      known[server] = dialer.channel(to: server.address, expecting: named).destination
+    }
+    return present.compactMap { known[$0] }
   }
 }

@@ -1,13 +1,16 @@
 import Messages
 
 /// The identity that a client expects of its server.
-public struct PeerExpectation: Sendable {
+public struct PeerExpectation: Sendable, Hashable {
   public let cluster: String
   public let role: Role
   /// Nil: any node of the role.
   public let node: String?
+  /// Nil: any site.
+  public let site: String?
 
-  public init(cluster: String, role: Role, node: String? = nil) {
+  public init(cluster: String, role: Role, node: String? = nil, site: String? = nil) {
+    self.site = site
     self.cluster = cluster
     self.role = role
     self.node = node
@@ -18,11 +21,11 @@ public struct PeerExpectation: Sendable {
       return RPCError(.unauthenticated, "the server has no certificate")
     }
     guard identity.cluster == cluster, identity.role == role,
-      node == nil || node == identity.node
+      node == nil || node == identity.node, site == nil || site == identity.site
     else {
       let wanted =
         node.flatMap { Identity(cluster: cluster, role: role, node: $0)?.uri }
-        ?? "sfmedir://\(cluster)/*/\(role)/*"
+        ?? "sfmedir://\(cluster)/\(site ?? "*")/\(role)/*"
       return RPCError(.unauthenticated, "expected \(wanted), got \(identity)")
     }
     return nil

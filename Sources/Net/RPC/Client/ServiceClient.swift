@@ -9,7 +9,7 @@ import Messages
 /// Cancelling the caller's task cancels the attempt.
 public final class ServiceClient: Sendable {
   /// A server's address, and the name of its node if only that node is accepted.
-  public struct Endpoint: Sendable, Equatable {
+  public struct Endpoint: Sendable, Hashable {
     public var address: Address
     public var node: String?
 

@@ -37,6 +37,14 @@ public struct ConnectionLimits: Sendable {
 
   public init() {}
 
+  /// Gives up a silent server within 2.5 s, because another one can answer.
+  var withStandIn: ConnectionLimits {
+    var limits = self
+    limits.keepaliveMilliseconds = min(keepaliveMilliseconds, 500)
+    limits.keepaliveTimeoutMilliseconds = min(keepaliveTimeoutMilliseconds, 1500)
+    return limits
+  }
+
   /// The accepted range of frame and window sizes in a hello, in bytes.
   static let announced = 16 << 10...1 << 30
 

@@ -79,7 +79,8 @@ struct QueryProvider: Sendable {
       if context.warn(
         "unknown destination; it needs a [[pacs]] in pacs.toml", ["request": "\(purpose)"])
       {
-        await context.record("refused destination", purpose)
+        await context.record(
+          "refused destination", purpose, of: reader.member, outcome: .permissionDenied)
       }
       return try await requester.respond(
         .unknownDestination, comment: "the gateway has no [[pacs]] with this title")
@@ -95,7 +96,8 @@ struct QueryProvider: Sendable {
       context.warn("objects not sent", ["request": "\(purpose)", "reason": "\(transfer.problem)"])
     }
     await context.record(
-      "sent objects", "\(transfer.summary): \(purpose), as \(reader.member.node)")
+      "sent objects", "\(transfer.summary): \(purpose)", of: reader.member,
+      outcome: transfer.problem.isEmpty ? .ok : .aborted)
     try await transfer.conclude()
   }
 

@@ -50,7 +50,7 @@ final class Readers: Sendable {
       tls: try .client(credentials), group: node.group, logger: node.logger, limits: limits)
     return Reader(
       member: member.identity,
-      channels: (daemons.ownerChannel(dialer), daemons.userChannel(dialer)), memory: memory)
+      channels: daemons.channels(of: node, dialer), memory: memory)
   }
 
   /// A new join file replaces the former certificate.

@@ -28,7 +28,7 @@ extension ImageOwner {
   private static let batchBytes = 192 << 10
 
   /// Backs off while only objects that fail are left.
-  func startRecoding(on workers: Workers) {
+  func startRecoding(on workers: Workers, if runsJobs: @escaping @Sendable () -> Bool) {
     let backoff = Backoff(first: .seconds(2), longest: .seconds(3600))
     var (stalls, leftBefore, lastUpload) = (0, UInt64.max, uploads.lastEnd)
     let worker = Worker(
@@ -37,6 +37,11 @@ extension ImageOwner {
     workers.start(worker) { [self] in
       if lastUpload != uploads.lastEnd { try await yieldToUploads() }
       lastUpload = uploads.lastEnd
+      guard runsJobs() else {
+        // No other owner knows the further slices of this one's uploads.
+        try await furtherSlices.describe(at: self)
+        return .idle
+      }
       let (done, left): (Int, UInt64)
       do { (done, left) = try await recode() } catch {
         // Without known work, a master that is away is no news from here.

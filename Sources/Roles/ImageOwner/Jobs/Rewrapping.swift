@@ -10,7 +10,7 @@ struct Rewrapping: Sendable {
   let owner: ImageOwner
 
   /// Asks less and less often while the closed keys stay the same.
-  func start(on workers: Workers) {
+  func start(on workers: Workers, if runsJobs: @escaping @Sendable () -> Bool) {
     let backoff = Backoff(first: .milliseconds(500), longest: .seconds(300))
     var known: Set<KeyID> = []
     var passes = 0
@@ -21,6 +21,7 @@ struct Rewrapping: Sendable {
         .filter { $0.name == .index || $0.name.site == owner.identity.site }
       if exchange(&known, with: closed) != closed { passes = 0 }
       if closed.isEmpty { return .idle }
+      guard runsJobs() else { return .after(.seconds(2)) }
       let count = try await owner.rewrap()
       if count > 0 { owner.logger.notice("records rewrapped", metadata: ["count": "\(count)"]) }
       passes += 1

@@ -26,11 +26,12 @@ struct Rewriting: Sendable {
 
   init(owner: ImageOwner) { self.owner = owner }
 
-  func start(on workers: Workers) {
+  func start(on workers: Workers, if runsJobs: @escaping @Sendable () -> Bool) {
     let pause = Duration.seconds(10)
     workers.start(
       Worker("rewrite", every: pause, after: pause, wakeOn: owner.erasures, priority: .utility)
     ) {
+      guard runsJobs() else { return .idle }
       do {
         return try await pass() ? .busy : .idle
       } catch let error as RPCError where [.unavailable, .deadlineExceeded].contains(error.code) {

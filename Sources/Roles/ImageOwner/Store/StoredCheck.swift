@@ -6,8 +6,12 @@ import RPC
 /// Tells senders which files are stored and intact.
 struct StoredCheck {
   private let draft: Draft
+  private let owner: ImageOwner
+  private let context: CallContext
 
   init(at owner: ImageOwner, _ context: CallContext) throws {
+    self.owner = owner
+    self.context = context
     draft = try Draft(at: owner, context)
   }
 
@@ -34,6 +38,10 @@ struct StoredCheck {
   func instances(_ request: CheckInstancesRequest) async throws -> CheckInstancesReply {
     guard request.instanceUids.count <= RowLimits.targets else {
       throw RPCError(.invalidArgument, "a call may name \(RowLimits.targets) instances")
+    }
+    if request.instanceUids.isEmpty {
+      let state = try await owner.ask(MasterCloudMethods.clusterStatus, Empty(), context)
+      return CheckInstancesReply(bucketLagMilliseconds: state.bucketLagMilliseconds)
     }
     let tokens = request.instanceUids.map { draft.naming.token(.instance, $0) }
     try await draft.load(tokens, .descriptions)

@@ -117,7 +117,7 @@ package struct RecoveryKey: Sendable {
 
       sfmedir check   SLAVE... --key FILE                 tests all bytes
       sfmedir restore SLAVE... --key FILE --files FOLDER  writes plain files
-      sfmedir restore --help                              for a new cluster
+      sfmedir restore SLAVE... --key FILE --install       replaces the server
 
     """
 

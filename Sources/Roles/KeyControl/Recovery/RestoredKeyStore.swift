@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Keys
 import Messages
+import RPC
 
 /// The key store of one root, with what it must take from the others
 /// (docs/design/archive.md, section 6).
@@ -81,6 +82,30 @@ package struct RestoredKeyStore: Sendable {
     revived.append(own)
   }
 
+  /// The names of all present and former members.
+  package var names: [String] { contents.state.members.map(\.name) }
+
+  /// The settings of the former key control entity, as lines of its configuration.
+  package var settings: [String] {
+    let state = contents.state
+    guard state.officersNeeded > 0 else { return [] }
+    return [
+      "officers_needed = \(state.officersNeeded)", "certificate_days = \(state.certificateDays)",
+      "code_spaces = \(JSONValue(state.codeSpaces).text)",
+    ]
+  }
+
+  /// Revokes the daemons of the cluster and of the site "main", because a new server replaces them.
+  package mutating func revokeDaemons() throws {
+    for entry in contents.directory
+    where Role(rawValue: entry.role)?.servesOneSite == false
+      || Identity.site(of: entry.node) == Identity.mainSite
+    {
+      try contents.revoke(entry.node, by: "a restore", at: Runtime.clock.wallMilliseconds())
+    }
+    contents.state.primary = ""
+  }
+
   /// Ends all that a thief of the key control entity has, except the keys of the stored files.
   package mutating func rekey(sheet: String) throws {
     let now = Runtime.clock.wallMilliseconds()
@@ -119,18 +144,15 @@ package struct RestoredKeyStore: Sendable {
     try check(configuration)
     let lock = try configuration.asDaemon { try configuration.lockState() }
     defer { lock.release() }
-    if let path = configuration.sealKeyFiles?.present, !Runtime.disk.exists(path) {
-      try SealKey().write(to: path)
-    }
+    try configuration.makeSealKeyIfMissing()
     var contents = contents
     let now = Runtime.clock.wallMilliseconds()
-    // A root follows neither the use of decisions nor renewals. A revocation must outlast those.
-    contents.state.decisions = []
+    // A root does not follow renewals. A revocation must outlast those.
     for (place, member) in contents.state.members.enumerated() where member.isActive {
       contents.state.members[place].expiresAtMilliseconds = max(
         member.expiresAtMilliseconds, now + configuration.policy.nodeLifetime)
     }
-    contents.advanceRoot(at: now)
+    try contents.promote(configuration.common.node, at: now)
     let bytes = KeyStoreFormat.seal(
       contents, sealKey: try SealKey(configuration.sealKey), entropy: Runtime.entropy)
     let path = configuration.storePath

@@ -6,7 +6,7 @@ import RPC
 
 /// The root: the key store under the recovery key (docs/formats/journal.md#the-root).
 extension KeyStoreContents {
-  private static let rootKey = KeyID(.root, 1)
+  static let rootKey = KeyID(.root, 1)
 
   mutating func use(_ key: RecoveryKey, at now: UInt64) {
     secrets[Self.rootKey] = key.rootKey.secret
@@ -23,8 +23,10 @@ extension KeyStoreContents {
     func lasting(_ all: KeyStoreState) -> KeyStoreState {
       KeyStoreState(
         authorities: all.authorities, keys: all.keys, grants: all.grants,
-        members: all.members.map { MemberRecord(keyDigest: $0.keyDigest) },
-        revocations: all.revocations, voters: all.voters, erasures: all.erasures)
+        members: all.members.map { MemberRecord(keyDigest: $0.keyDigest, address: $0.address) },
+        revocations: all.revocations, voters: all.voters, erasures: all.erasures,
+        officersNeeded: all.officersNeeded, certificateDays: all.certificateDays,
+        codeSpaces: all.codeSpaces)
     }
     return secrets != old.secrets || lasting(state) != lasting(old.state)
   }
@@ -34,13 +36,17 @@ extension KeyStoreContents {
       throw RPCError(.noKey, "the key store has no recovery key; run 'sfmedir-kce reseal --sheet'")
     }
     let key = SealKey(secret: secret)
+    var shared = self
+    shared.state.isStandby = false
     return SealedBlock(
-      name: rootName(key), bytes: KeyStoreFormat.seal(self, sealKey: key, entropy: Runtime.entropy))
+      name: rootName(key),
+      bytes: KeyStoreFormat.seal(shared, sealKey: key, entropy: Runtime.entropy))
   }
 
   /// Returns nil if the root was altered or renamed, or belongs to another recovery key.
-  init?(root: SealedBlock, key: RecoveryKey) {
-    let key = key.rootKey
+  init?(root: SealedBlock, key: RecoveryKey) { self.init(root: root, sealedWith: key.rootKey) }
+
+  init?(root: SealedBlock, sealedWith key: SealKey) {
     guard let contents = try? KeyStoreFormat.open(root.bytes, sealKey: key, path: "root"),
       contents.rootName(key) == root.name
     else { return nil }

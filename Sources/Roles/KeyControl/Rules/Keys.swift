@@ -38,6 +38,7 @@ extension KeyStoreContents {
 
   /// The keys that a node receives.
   func keys(for node: Identity) -> [KeyID: SecretBytes] {
+    if node.role == .keyControl { return secrets.filter { $0.key == Self.rootKey } }
     let (kinds, access) = (
       node.role.profile.keys, CollectionAccess(of: node, grants: acceptedGrants)
     )

@@ -88,6 +88,13 @@ struct NodeReports: Sendable {
     return (silent + reporting).filter { contents.member(named: $0) != nil }.sorted()
   }
 
+  /// Whether an earlier owner of the same site works, and so runs the background jobs.
+  func yieldsJobs(_ owner: Identity, _ contents: KeyStoreContents) -> Bool {
+    contents.members(.imageOwner, of: owner.site).prefix { $0.name != owner.node }.contains {
+      entries[$0.name].map { isFresh($0.atNanoseconds) && $0.verdict.problem.isEmpty } ?? false
+    }
+  }
+
   func remarks(of node: String) -> [String] { entries[node]?.purge.remarks ?? [] }
 
   /// The members that store parts of files: voters, slaves in use, owners, users and gateways.

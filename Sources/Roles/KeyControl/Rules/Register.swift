@@ -162,7 +162,8 @@ extension KeyStoreContents {
       throw RPCError(.notRegistered, "this key is not in the register")
     }
     let member = state.members[place]
-    guard member.isActive,
+    // A standby needs its registered key only to fetch the first root.
+    guard member.isActive, member.roleSet != [.keyControl] || member.address == nil,
       let identity = Identity(cluster: state.cluster, roles: member.roleSet, node: member.name)
     else {
       throw RPCError(.permissionDenied, "this key of \(member.name) was revoked", reason: .revoked)
@@ -179,9 +180,11 @@ extension KeyStoreContents {
   mutating func revoke(_ name: String, by: String, at now: UInt64) throws -> MemberRecord {
     let place = try place(ofMember: name)
     let member = state.members[place]
+    // Another key control entity may have renewed the certificate.
+    let unseen = isReplicated ? UInt64(state.certificateDays) * TrustPolicy.day : 0
     var revocation = Revocation(
       keyDigest: member.keyDigest,
-      untilMilliseconds: max(now, member.expiresAtMilliseconds) + Self.revocationMargin)
+      untilMilliseconds: max(now + unseen, member.expiresAtMilliseconds) + Self.revocationMargin)
     revocation.signature = try authority(at: now).key.signature(for: revocation.signedBytes)
     add(revocation, by: by, at: now)
     return state.members[place]

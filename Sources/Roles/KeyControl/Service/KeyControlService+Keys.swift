@@ -9,7 +9,9 @@ extension KeyControlService {
     router.unary(KeyControlMethods.fetchKeys) { [self] in try await fetchKeys($0, $1) }
     router.unary(KeyControlMethods.listKeys) { [self] _, _ in
       let hasSheet = await blocking { Runtime.disk.exists(self.configuration.sheetPath) }
-      return ListKeysReply(keys: store.contents.summary(at: now), hasSheetOnDisk: hasSheet)
+      return ListKeysReply(
+        keys: store.contents.summary(at: now), hasSheetOnDisk: hasSheet,
+        node: configuration.common.node, isStandby: store.contents.state.isStandby)
     }
     router.streaming(KeyControlMethods.fetchRoot) { [self] in try await fetchRoot($0) }
     router.unary(KeyControlMethods.rotateKeys) { [self] in try await rotate($0, $1) }
@@ -59,8 +61,17 @@ extension KeyControlService {
     }
   }
 
+  /// A key control entity signs its own certificates, so no revocation names their keys.
+  func checkIsNoFormerPeer(_ caller: Identity) throws(RPCError) {
+    guard caller.role == .keyControl,
+      caller.node == configuration.common.node || store.contents.member(named: caller.node) == nil
+    else { return }
+    throw RPCError(.notRegistered, "\(caller.node) was replaced or revoked; wipe its disk")
+  }
+
   private func fetchRoot(_ call: ServerCall<Empty, BlockHeader>) async throws {
     _ = try await call.receiveMessage()
+    try checkIsNoFormerPeer(call.context.identity)
     try checkNoKeyIsLost()
     let sealed = try await compute { [self] in
       try root.withLock { root in

@@ -50,10 +50,12 @@ extension KeyControlService {
     do {
       let certificate = try await issue()
       context.audit(detail: "\(certificate.uri ?? ""), serial \(certificate.serial.hex)")
-      var bulletin = bulletin
+      var bulletin = certificate.identity.map(bulletin.narrowed) ?? Bulletin()
       // Anybody who has seen a certificate request can repeat it.
       bulletin.alarms = []
       return JoinReply(certificate: certificate.der, bulletin: bulletin)
+    } catch let error as RPCError where error.reason == .standbyBehind {
+      throw error
     } catch {
       // Only failures meet the limit, so strangers cannot lock out a member with a token or a key.
       let source = context.caller?.uri ?? context.network
@@ -91,6 +93,7 @@ extension KeyControlService {
           else { throw JoinTokenError.orphaned }
           addedBy = officer.name
         }
+        if identity.role == .keyControl { try prepareForStandby(&contents, at: now) }
         let certificate = try contents.admit(identity, key, addedBy: addedBy, policy, at: now)
         // Use the token last, so that a refused request does not waste it.
         try tokens.claim(request.token)
@@ -103,16 +106,26 @@ extension KeyControlService {
     }
   }
 
+  private func prepareForStandby(_ contents: inout KeyStoreContents, at now: UInt64) throws {
+    let own = configuration.common
+    contents.register(primary: own.node, at: now)
+    let place = try contents.place(ofMember: own.node)
+    contents.state.members[place].address = NodeAddress(
+      node: own.node, role: Role.keyControl.rawValue,
+      address: "\(own.announcedAddress(port: own.listen.port))")
+    configuration.record(in: &contents.state)
+  }
+
   private func renew(_ request: RenewRequest, _ context: CallContext) async throws -> JoinReply {
     try await issuing(context) {
       let key = try await compute {
         try CertificateRequest(der: request.certificateRequest).publicKey
       }
       let digest = key.digest
+      let member = store.contents.state.members.first { $0.keyDigest == digest }
+      if let member { try standby.requireCurrent(for: member.name) }
       // Callers without a certificate have no budget in the audit journal.
-      if context.caller == nil,
-        store.contents.state.members.contains(where: { $0.keyDigest == digest })
-      {
+      if context.caller == nil, member != nil {
         guard limiter.isOpen(to: digest.hex) else {
           throw RPCError(.resourceExhausted, "this key renews too often")
         }
@@ -125,23 +138,28 @@ extension KeyControlService {
   private func createToken(_ request: CreateTokenRequest, _ context: CallContext) async throws
     -> CreateTokenReply
   {
-    let (caller, identity) = (context.identity, try tokens.check(request))
+    let caller = context.identity
+    let requests = try tokens.split(request)
+    let members = try requests.map(tokens.check)
+    let roles = Set(members.flatMap(\.roles))
+    let site = members[0].site
     // The statement names the receiver of the token. Otherwise one thief could sign and take it.
     let proposal = Proposal(
-      statement: "let \(caller.node) add \(identity.node) as \(identity.roleNames)",
-      site: Proposal.site(for: Set(identity.roles), at: identity.site),
-      needsSignatures: Proposal.needsSignatures(
-        for: Set(identity.roles), at: identity.site, by: caller))
+      statement: "let \(caller.node) add "
+        + members.map { "\($0.node) as \($0.roleNames)" }.joined(separator: ", "),
+      site: Proposal.site(for: roles, at: site),
+      needsSignatures: Proposal.needsSignatures(for: roles, at: site, by: caller))
     let officer = try await decide(proposal, context) { contents, _, _ in
-      try contents.checkMayJoin(identity)
+      for member in members { try contents.checkMayJoin(member) }
       return try contents.officer(caller)
     }
     return try await blocking { [self] in
-      let created = try tokens.create(
-        request, origin: .officer(keyDigest: officer.keyDigest), clock: clock)
+      let created = try requests.map {
+        try tokens.create($0, origin: .officer(keyDigest: officer.keyDigest), clock: clock)
+      }
       return CreateTokenReply(
-        token: created.secret.withBytes { $0 },
-        expiresAtMilliseconds: created.expiresAtMilliseconds,
+        token: created.flatMap { $0.secret.withBytes { $0 } },
+        expiresAtMilliseconds: created[0].expiresAtMilliseconds,
         authority: try store.contents.firstTrustedAuthority(at: now).der)
     }
   }
@@ -149,6 +167,9 @@ extension KeyControlService {
   private func revoke(_ request: MemberRequest, _ context: CallContext) async throws -> MemberRecord
   {
     let (caller, contents) = (context.identity, store.contents)
+    guard !contents.isReplicated || request.name != contents.state.primary else {
+      throw RPCError(.failedPrecondition, "\(request.name) is the primary; promote a standby first")
+    }
     if contents.member(named: request.name) == nil,
       let identity = try await withdrawTokens(for: request.name, by: caller)
     {

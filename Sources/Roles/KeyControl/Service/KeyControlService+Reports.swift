@@ -54,20 +54,19 @@ extension KeyControlService {
     var reply = ReportReply()
     if !caller.role.isPerson { withReports { $0.record(report, from: caller.node) } }
     do {
+      try await yield(to: report.promotion)
       if caller.role == .coordinator { try publish() }
       try await followHolds()
       if store.contents.member(named: caller.node) == nil || !report.lostRevocations.isEmpty {
         try await restore(from: report, context)
       }
-      if !store.contents.newVoters(in: report, of: caller).isEmpty {
-        try await change(context) { contents, _ in
-          contents.state.voters = contents.newVoters(in: report, of: caller)
-            .union(contents.state.voters).sorted()
-        }
-      }
-      if let leader = report.leader, store.contents.mayLead(caller) {
-        try await follow(leader, context)
-        reply.erasure = reports.nextErasure(store.contents)
+      try await storeAddress(in: report, of: caller)
+      if !store.contents.state.isStandby {
+        reply.erasure = try await followVoter(report, context)
+      } else if store.contents.state.voters.contains(caller.node), report.lostRevocations.isEmpty,
+        report.comparedSequence == bulletin.sequence
+      {
+        standby.confirm(by: caller.node, keysSerial: report.keysSerial)
       }
     } catch {
       // The caller needs the bulletin even if the store cannot be written.
@@ -77,10 +76,40 @@ extension KeyControlService {
       limiter.recordFailure(from: caller.uri)
     }
     let bulletin = bulletin
-    if bulletin.sequence != report.sequence { reply.bulletin = bulletin }
-    if caller.role.isPerson { reply.bulletin?.alarms = [] }
-    if caller.role != .coordinator { reply.bulletin?.participants = [] }
+    if bulletin.sequence != report.sequence { reply.bulletin = bulletin.narrowed(for: caller) }
+    reply.yieldsJobs = caller.role == .imageOwner && reports.yieldsJobs(caller, store.contents)
     return reply
+  }
+
+  /// Beside a standby this daemon is in the register, so it reports like the others.
+  func report(own report: NodeReport, as identity: Identity) async throws {
+    withReports { $0.record(report, from: identity.node) }
+    try await storeAddress(in: report, of: identity)
+  }
+
+  private func storeAddress(in report: NodeReport, of caller: Identity) async throws {
+    guard let entry = store.contents.newAddress(in: report, of: caller),
+      moves.isOpen(to: caller.uri)
+    else { return }
+    moves.recordFailure(from: caller.uri)
+    try await change(nil) { contents, _ in
+      let place = try contents.place(ofMember: caller.node)
+      contents.state.members[place].address = entry
+    }
+  }
+
+  /// Returns the erasure that waits for the caller.
+  private func followVoter(_ report: NodeReport, _ context: CallContext) async throws -> Erasure? {
+    let caller = context.identity
+    if !store.contents.newVoters(in: report, of: caller).isEmpty {
+      try await change(context) { contents, _ in
+        contents.state.voters = contents.newVoters(in: report, of: caller)
+          .union(contents.state.voters).sorted()
+      }
+    }
+    guard let leader = report.leader, store.contents.mayLead(caller) else { return nil }
+    try await follow(leader, context)
+    return reports.nextErasure(store.contents)
   }
 
   private func restore(from report: NodeReport, _ context: CallContext) async throws {

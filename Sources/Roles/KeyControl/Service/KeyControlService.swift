@@ -21,8 +21,11 @@ final class KeyControlService: Sendable {
 
   let configuration: KeyControlConfiguration
   let store: KeyStore
+  let standby: StandbyGate
   let clock: any Clock
   let limiter: FailureLimiter
+  /// Limits how often a daemon changes its address, because each change makes a new root.
+  let moves: FailureLimiter
   /// The keys that nodes have shown to exist, and that the store lacked.
   let lost = Locked<[KnownKey]>([])
   /// All masters get the same bytes.
@@ -45,10 +48,12 @@ final class KeyControlService: Sendable {
   ) throws {
     self.configuration = configuration
     self.store = store
+    standby = StandbyGate(store)
     self.certificates = certificates
     self.audit = audit
     self.clock = clock
     self.logger = logger
+    moves = FailureLimiter(capacity: 20, perSecond: 1 / 600, clock: clock)
     limiter = FailureLimiter(
       capacity: Self.failedJoins, perSecond: Self.failedJoinsPerSecond, clock: clock)
     try publish()
@@ -61,7 +66,7 @@ final class KeyControlService: Sendable {
   }
 
   var now: UInt64 { clock.wallMilliseconds() }
-  var policy: TrustPolicy { configuration.policy }
+  var policy: TrustPolicy { configuration.inheriting(from: store.contents.state).policy }
   var tokens: JoinTokens { configuration.tokens }
   var bulletin: Bulletin { published.withLock { $0.bulletin } }
   var reports: NodeReports { withReports { $0 } }
@@ -115,6 +120,10 @@ final class KeyControlService: Sendable {
         voters: state.voters, purge: state.purge, released: state.releases.map(\.node))
       new.holdsExpiry = audit.holdsExpiry || !reports.holding(contents).isEmpty
       new.rootSerial = state.rootSerial
+      new.directory = contents.directory
+      new.keysSerial = state.keysSerial
+      new.promotion = state.promotion
+      new.isOfStandby = state.isStandby
       new.coordinator = reports.coordinatorAddress(contents)
       new.participants = contents.participantKeys(reusing: old.participants)
       if state.keys != published.keys || state.grants != published.grants {
@@ -127,11 +136,26 @@ final class KeyControlService: Sendable {
     }
   }
 
+  /// Becomes a standby if the promotion proves that another daemon has replaced this one.
+  func yield(to promotion: Promotion?) async throws {
+    guard let promotion, store.contents.isReplaced(by: promotion) else { return }
+    logger.warning("another key control entity was promoted or restored; this one is a standby now")
+    try await change(nil) { [tokens] contents, _ in
+      contents.state.isStandby = true
+      _ = try tokens.removeAll()
+    }
+    try await audit.record(AuditEvent(action: "became a standby", detail: "term \(promotion.term)"))
+  }
+
   /// Advances the succession of authorities.
   func maintain() async throws {
+    guard !store.contents.state.isStandby else { return }
     let before = bulletin.authorities
     let date = SteadyDate(folder: configuration.common.stateDirectory)
-    try await change(nil) { [policy] in try $0.maintain(policy, at: $1, steady: date.observe($1)) }
+    try await change(nil) { [self] contents, now in
+      try contents.maintain(policy, at: now, steady: date.observe(now))
+      configuration.record(in: &contents.state)
+    }
     guard bulletin.authorities != before else { return }
     try await audit.record(
       AuditEvent(

@@ -33,6 +33,9 @@ extension KeyControlService {
     guard request.recipientKey.count == KeyDelivery.recipientKeyBytes else {
       throw RPCError(.invalidArgument, "a recipient key has \(KeyDelivery.recipientKeyBytes) bytes")
     }
+    try checkIsNoFormerPeer(identity)
+    try standby.requireCurrent()
+    try standby.requireKeys()
     if let signed = request.inventory {
       try await compare(signed, context)
       if store.contents.mayLead(identity) { isConfirmed.withLock { $0 = true } }
@@ -48,7 +51,7 @@ extension KeyControlService {
         throw RPCError(.invalidArgument, "the recipient key is not an X-Wing public key")
       }
       return FetchKeysReply(
-        keys: sealed, codeSpaces: configuration.codeSpaces,
+        keys: sealed, codeSpaces: configuration.inheriting(from: contents.state).codeSpaces,
         inventory: try contents.signedInventory(at: now),
         grants: identity.role == .master ? contents.acceptedGrants : [])
     }

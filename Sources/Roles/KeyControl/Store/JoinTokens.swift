@@ -33,8 +33,8 @@ enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
     case .unreadable(let path): "\(path) is not a token"
     case .file(let error): "\(error)"
     case .wrongRoles(let roles):
-      "'\(roles.shortened(toBytes: 80))' is neither one of mo, mu, mcs, witness and scs, "
-        + "nor a list of reader, uploader, admin, operator, officer and auditor"
+      "'\(roles.shortened(toBytes: 80))' is neither the role of a daemon, nor those of a "
+        + "machine with at most one voter, nor those of a person"
     case .orphaned: "the officer who made the token was revoked"
     case .wrongLifetime(let seconds):
       "a token is valid for 1 minute to \(JoinTokens.maximumLifetimeSeconds / 86_400) days, "
@@ -106,12 +106,28 @@ struct JoinTokens: Sendable {
     }
   }
 
+  /// Returns a request for each node of a machine, or else this one.
+  func split(_ request: CreateTokenRequest) throws(RPCError) -> [CreateTokenRequest] {
+    guard let roles = Role.parse(request.roles),
+      let members = Identity.members(cluster: cluster, roles: roles, name: request.name),
+      members.count > 1
+    else { return [request] }
+    // One decision has the signature of one site.
+    guard members[0].site == Identity.mainSite || roles.allSatisfy(\.servesOneSite) else {
+      throw RPCError(.invalidArgument, "the machine of a site has only that site's own roles")
+    }
+    return members.map {
+      CreateTokenRequest(
+        roles: $0.roleNames, name: $0.node, lifetimeSeconds: request.lifetimeSeconds)
+    }
+  }
+
   /// Returns the identity that a request is for. Throws if no such token can be made.
   func check(_ request: CreateTokenRequest) throws -> Identity {
     guard Identity.isNodeName(request.name) else {
       throw EnrollmentError.invalidName(request.name.shortened(toBytes: 127))
     }
-    guard let roles = Role.parse(request.roles), roles.isSubset(of: Role.joining),
+    guard let roles = Role.parse(request.roles),
       let identity = Identity(cluster: cluster, roles: roles, node: request.name)
     else { throw JoinTokenError.wrongRoles(request.roles) }
     guard !roles.contains(.operator) || identity.site == Identity.mainSite else {

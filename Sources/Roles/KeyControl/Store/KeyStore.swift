@@ -57,8 +57,11 @@ final class KeyStore: Sendable {
     var changed = before
     let value = try body(&changed)
     guard changed != before else { return value }
-    if changed.needsRoot(after: before) {
+    if !changed.state.isStandby, changed.needsRoot(after: before) {
       changed.advanceRoot(at: Runtime.clock.wallMilliseconds())
+      if changed.changesAccess(after: before) {
+        changed.state.keysSerial = changed.state.rootSerial
+      }
     }
     // A destroyed key must not live on in the previous file.
     try write(

@@ -16,7 +16,10 @@ struct RosterCalls: Sendable {
   let conditions = AdmissionGate(name: "conditions of slaves", places: 1, bytes: 1, queueLimit: 64)
 
   func register(on router: inout Router) {
-    router.unary(MasterCloudMethods.addSlave) { try await addSlave($0, $1) }
+    router.unary(MasterCloudMethods.addSlave) { entry, context in
+      try await add(entry, timeout: CallLimits.timeoutOfNewNode(context))
+      return Empty()
+    }
     router.unary(MasterCloudMethods.setSlaveCondition) { request, _ in
       try await conditions.run(for: nil) { try await setSlaveCondition(request) }
     }
@@ -25,7 +28,8 @@ struct RosterCalls: Sendable {
     }
   }
 
-  private func addSlave(_ entry: SlaveEntry, _ context: CallContext) async throws -> Empty {
+  /// - Parameter timeout: the time in which the slave must answer.
+  func add(_ entry: SlaveEntry, timeout: Duration) async throws {
     guard var slave = SlaveAddress(entry) else {
       throw RPCError(.invalidArgument, SlaveAddress.rule)
     }
@@ -35,7 +39,7 @@ struct RosterCalls: Sendable {
     }
     let channel = slaves.connect(to: slave)
     defer { channel.close() }
-    var options = CallOptions(timeout: CallLimits.timeoutOfNewNode(context))
+    var options = CallOptions(timeout: timeout)
     options.waitsForReady = true
     do { _ = try await channel.unary(SlaveCloudMethods.slaveStatus, Empty(), options) } catch {
       throw RPCError.cannotJoin(slave.node, error.message)
@@ -43,9 +47,8 @@ struct RosterCalls: Sendable {
     try await log.propose(.addSlave(AddSlave(slave: slave.entry))).check()
     slaves.set(try await state.roster())
     logger.notice(
-      "operator added a slave",
+      "slave added",
       metadata: ["slave": "\(slave.node)", "address": "\(slave.address)"])
-    return Empty()
   }
 
   private static func noSuchSlave(_ slave: String) -> RPCError {

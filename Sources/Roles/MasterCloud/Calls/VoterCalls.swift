@@ -17,7 +17,7 @@ struct VoterCalls: Sendable {
   let bulletin: Locked<Bulletin?>
   let logger: Logger
   /// Whether the voters or the level are being changed.
-  let isChangingVoters = Locked(false)
+  let isChangingVoters: Locked<Bool>
 
   func register(on router: inout Router) {
     router.unary(MasterCloudMethods.listMasters) { _, _ in
@@ -28,7 +28,7 @@ struct VoterCalls: Sendable {
         masters: masters.map { MasterEntry(node: $0.id.name, address: $0.address) })
     }
     router.unary(ConsensusMethods.changeVoters) { request, context in
-      try await exclusively { try await changeVoters(request, context) }
+      try await carryOut(request, timeout: CallLimits.timeoutOfNewNode(context))
       try await waitUntilLogCommits()
       return Empty()
     }
@@ -54,18 +54,23 @@ struct VoterCalls: Sendable {
 
   // MARK: Voters
 
-  private func changeVoters(_ request: ChangeVotersRequest, _ context: CallContext) async throws {
+  /// - Parameter timeout: the time in which a new voter must answer.
+  func carryOut(_ request: ChangeVotersRequest, timeout: Duration) async throws {
+    try await exclusively { try await changeVoters(request, timeout: timeout) }
+  }
+
+  private func changeVoters(_ request: ChangeVotersRequest, timeout: Duration) async throws {
     guard var change = try change(for: request, in: try await membership()) else { return }
     if let old = change.old { try bulletin.withLock { $0 }?.requireRelease(of: old.name) }
     if let new = change.new {
-      let address = try await checkJoin(of: new, context)
+      let address = try await checkJoin(of: new, timeout: timeout)
       if try await membership().voter(NodeID(node))?.address == "" {
         change.addresses[NodeID(node)] = address
       }
     }
     do { try await voter.driver.change(change) } catch { throw error.rpcError }
     logger.notice(
-      "operator changed the voters",
+      "voters changed",
       metadata: ["removed": "\(request.oldNode)", "added": "\(request.newNode)"])
   }
 
@@ -122,11 +127,11 @@ struct VoterCalls: Sendable {
   }
 
   /// Returns the address at which the new voter reaches this master.
-  private func checkJoin(of new: Voter, _ context: CallContext) async throws -> String {
+  func checkJoin(of new: Voter, timeout: Duration) async throws -> String {
     let reply: CheckJoinReply
     do {
       reply = try await voter.links.ask(
-        new, ConsensusMethods.checkJoin, timeout: CallLimits.timeoutOfNewNode(context))
+        new, ConsensusMethods.checkJoin, timeout: timeout)
     } catch { throw RPCError.cannotJoin(new.id.name, error.message) }
     let level = try await state.level()
     guard reply.highestLevel >= level else {

@@ -124,6 +124,7 @@ package struct MasterSettings: Sendable {
     policy.maximumExpansionPercent = try file.integer(
       "maximum_expansion_percent", default: policy.maximumExpansionPercent, in: 100...25_500)
     policy.spareSlaves = try file.integer("spare_slaves", default: 1, in: 0...250)
+    if !file.has("spare_slaves") { policy.fewestSlavesForSpares = 5 }
     policy.surviveLossOf = try file.choice("survive_loss_of", default: policy.surviveLossOf)
     policy.fixedSharing = try fixedSharing(file)
     return policy

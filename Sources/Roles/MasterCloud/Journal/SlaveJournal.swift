@@ -136,14 +136,3 @@ final class SlaveJournal: Sendable {
     }
   }
 }
-
-extension SealedBlock {
-  init<Request>(from call: ClientCall<Request, BlockHeader>) async throws(RPCError) {
-    guard let header = try await call.receiveMessage(), let name = BlockName(header.name) else {
-      throw RPCError(.dataLoss, "the reply names no block")
-    }
-    let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: BlockName.maximumBytes)
-    _ = try await call.receiveMessage()
-    self.init(name: name, bytes: bytes)
-  }
-}

@@ -22,6 +22,7 @@ struct LeaderDuties: Sendable {
   let expiry: Expiry
   let erasures: OrderedErasure
   let journal: JournalKeeper
+  let newcomers: Newcomers
   /// A group that only this type starts and stops.
   let workers: Workers
   /// The end of the log when this master first saw each closed threshold key.
@@ -56,6 +57,12 @@ struct LeaderDuties: Sendable {
     startWhileSound("expiry") { try await expiry.run() }
     startWhileSound("checkpoint") {
       try await journal.checkpointIfDue(at: workers.clock.wallMilliseconds())
+    }
+    let retries = Backoff(first: .seconds(1), longest: .seconds(5))
+    workers.start(Worker("newcomers", every: .seconds(1), backoff: retries)) {
+      // Only a slave can show that the state is sound.
+      if restores.isSound || newcomers.roster.slaves.slaves.isEmpty { try await newcomers.add() }
+      return .idle
     }
     startWhileSound("rewrap") { try await upkeep.rewrapThresholds() }
     workers.start(Worker("configured slaves", every: .milliseconds(100))) {

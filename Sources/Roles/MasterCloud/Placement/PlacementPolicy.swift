@@ -20,6 +20,8 @@ public struct PlacementPolicy: Sendable {
   public var maximumThreshold = BaiScheme.maximumThreshold
   /// Live slaves that get no shadow of a new object, so that repair finds a free slave.
   public var spareSlaves = 1
+  /// A cluster with fewer slaves gives up its spare ones before it refuses an object.
+  public var fewestSlavesForSpares = 0
   /// New objects survive the loss of any one domain of this level.
   public var surviveLossOf = FailureDomain.host
   /// (r, s) for every object; nil: a random (r, s) for each object.
@@ -182,7 +184,11 @@ public struct PlacementPolicy: Sendable {
     on slaves: [SlaveSnapshot], entropy: some Entropy
   ) throws(RPCError) -> (sharing: Sharing, slaves: [String]) {
     let candidates = slaves.filter { accepts($0, for: .upload) }
-    let sharing = try drawSharing(among: candidates.map(\.location), entropy: entropy)
+    let isSmall = slaves.count { $0.decision.condition == .active } < fewestSlavesForSpares
+    let surplus = max(0, candidates.count - 2 - leastTolerance)
+    let sharing = try drawSharing(
+      among: candidates.map(\.location),
+      spareSlaves: isSmall ? min(spareSlaves, surplus) : spareSlaves, entropy: entropy)
     let shadows = (1...sharing.shadowCount).map(UInt32.init)
     let places = places(for: shadows, on: candidates, purpose: .upload, entropy: entropy)
     // A rule that excludes too many slaves must not end the master.
@@ -195,7 +201,7 @@ public struct PlacementPolicy: Sendable {
   }
 
   private func drawSharing(
-    among locations: [SlaveLocation], entropy: some Entropy
+    among locations: [SlaveLocation], spareSlaves: Int, entropy: some Entropy
   ) throws(RPCError) -> Sharing {
     func survives(_ sharing: Sharing) -> Bool {
       let lost = surviveLossOf.largestShare(of: sharing.shadowCount, among: locations)

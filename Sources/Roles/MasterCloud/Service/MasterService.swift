@@ -52,6 +52,7 @@ public final class MasterService: Sendable {
   /// A group that ``stop()`` stops.
   let workers: Workers
   private let leaderWorkers: Workers
+  private let isChangingVoters = Locked(false)
 
   private static let maximumObjectsInMemory = 1024
   private static let maximumWaitingCalls = 1024
@@ -142,12 +143,27 @@ public final class MasterService: Sendable {
     SlavePoller(state: state, slaves: slaves, restores: restores)
   }
 
+  private var voterCalls: VoterCalls {
+    VoterCalls(
+      node: node, configuration: configuration, state: state, log: log, voter: voter,
+      bulletin: bulletin, logger: logger, isChangingVoters: isChangingVoters
+    )
+  }
+
+  private var rosterCalls: RosterCalls {
+    RosterCalls(
+      state: state, log: log, slaves: slaves, bad: bad, bulletin: bulletin, logger: logger
+    )
+  }
+
   var duties: LeaderDuties {
     LeaderDuties(
       configuration: configuration, state: state, log: log, voter: voter, restores: restores,
       keys: keys, comparison: comparison, sweeper: sweeper, repair: repair, upkeep: upkeep,
       expiry: expiry,
-      erasures: erasures, journal: journal, workers: leaderWorkers, closedAt: closedAt)
+      erasures: erasures, journal: journal,
+      newcomers: Newcomers(roster: rosterCalls, voters: voterCalls), workers: leaderWorkers,
+      closedAt: closedAt)
   }
 
   private static func lock(_ directory: String) throws -> any DiskLock {
@@ -330,14 +346,8 @@ public final class MasterService: Sendable {
       state: state, log: log, slaves: slaves, bad: bad, keys: keys, reader: reader, survey: survey,
       repair: repair
     ).register(on: &router)
-    RosterCalls(
-      state: state, log: log, slaves: slaves, bad: bad, bulletin: bulletin, logger: logger
-    )
-    .register(on: &router)
-    VoterCalls(
-      node: node, configuration: configuration, state: state, log: log, voter: voter,
-      bulletin: bulletin, logger: logger
-    ).register(on: &router)
+    rosterCalls.register(on: &router)
+    voterCalls.register(on: &router)
     consensus.register(on: &router)
   }
 }

@@ -31,6 +31,8 @@ final class SlaveDirectory: Sendable {
     /// How often the slave came back or reopened its segments. Its shadows may differ after that.
     var arrivals: UInt64 = 0
     var status: SlaveStatusReply?
+    /// When the call for `status` began, on the monotonic clock.
+    var askedAtNanoseconds: UInt64 = 0
     var lastAuditMilliseconds: UInt64 = 0
     /// The value of `arrivals` at the start of the last complete audit.
     var auditedArrivals: UInt64?
@@ -269,6 +271,7 @@ final class SlaveDirectory: Sendable {
   }
 
   private func poll(_ node: String, _ slave: Slave, _ timeout: Duration) async {
+    let askedAt = clock.monotonicNanoseconds()
     do {
       var status = try await slave.channel.unary(
         SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: timeout))
@@ -289,6 +292,7 @@ final class SlaveDirectory: Sendable {
         health.message = Self.problem(in: status)
         if !wasReachable || health.status?.instance != status.instance { health.arrivals += 1 }
         health.status = status
+        health.askedAtNanoseconds = askedAt
         state.health[node] = health
         return wasReachable
       }
@@ -419,6 +423,8 @@ final class SlaveDirectory: Sendable {
         awaitsAudit: known.auditedArrivals != known.arrivals)
       if let status = known.status {
         summary.update(status)
+        let age = (now - min(now, known.askedAtNanoseconds)) / 1_000_000
+        summary.bucket?.lagMilliseconds = age.addingClamped(status.bucket?.lagMilliseconds ?? 0)
         summary.distrusted = PlacementPolicy.isDistrusted(snapshot(of: node, in: state, at: now))
         if summary.distrusted, summary.message.isEmpty || status.badShadows > 0 {
           summary.message =

@@ -102,12 +102,19 @@ struct Dispatcher {
   let web: WebContext
 
   static let maximumOfPerson = 32
+  /// The origins of the stand-ins follow.
+  private static let contentPolicy =
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; "
+    + "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+    + "require-trusted-types-for 'script'; connect-src 'self'"
+  private static let fieldsForStandIns = [
+    "Access-Control-Allow-Credentials": "true",
+    "Access-Control-Allow-Headers": "Authorization, Content-Type",
+    "Access-Control-Allow-Methods": "GET, POST, PATCH, DELETE",
+    "Access-Control-Max-Age": "600",
+  ]
   private static let protections = [
     "Cache-Control": "no-store",
-    "Content-Security-Policy":
-      "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
-      + "img-src 'self' blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
-      + "require-trusted-types-for 'script'",
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
     "Referrer-Policy": "same-origin",
@@ -126,9 +133,17 @@ struct Dispatcher {
     var response = HTTPResponse(status: 204)
     if isDicomWeb, request.method == "OPTIONS" {
       response.fields = DicomWebRoutes.preflight
+    } else if !isDicomWeb, let origin = web.standIn(asking: request) {
+      if request.method != "OPTIONS" { response = await route(request) }
+      let exposed = response.fields.keys.sorted().joined(separator: ", ")
+      if !exposed.isEmpty { response.fields["Access-Control-Expose-Headers"] = exposed }
+      response.fields["Access-Control-Allow-Origin"] = origin
+      response.fields.merge(Self.fieldsForStandIns) { own, _ in own }
     } else {
       response = await route(request)
     }
+    let policy = ([Self.contentPolicy] + web.standIns.withLock { $0 }).joined(separator: " ")
+    response.fields.merge(["Content-Security-Policy": policy]) { own, _ in own }
     if isDicomWeb { response.fields.merge(DicomWebRoutes.fields) { own, _ in own } }
     if web.settings.isSecure { response.fields["Strict-Transport-Security"] = "max-age=31536000" }
     response.fields.merge(Self.protections) { own, _ in own }
@@ -164,7 +179,11 @@ struct Dispatcher {
   private func run(_ route: Route, _ request: HTTPRequest, _ names: [String]) async throws
     -> HTTPResponse
   {
-    if request.path.hasPrefix("/api/"), Self.isFromOtherOrigin(request) {
+    // A link does not name the origin of its page.
+    let mayBeOfStandIn =
+      web.standIn(asking: request) != nil
+      || route.name == "GET /api/downloads/{id}" && web.standIns.withLock { !$0.isEmpty }
+    if request.path.hasPrefix("/api/"), Self.isFromOtherOrigin(request), !mayBeOfStandIn {
       web.visitors.refuse(request, "a page of another origin")
       throw Problem(403, "Pages of other origins may not use this API.")
     }

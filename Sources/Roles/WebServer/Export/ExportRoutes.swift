@@ -22,7 +22,8 @@ struct ExportRoutes {
     let plan = try await ExportPlan(context, named: named())
     let ticket = DownloadTickets.Ticket(
       login: context.login,
-      cookie: LoginRoutes(web: context.web).sessionCookie(of: context.request),
+      cookie: context.web.standIn(asking: context.request) == nil
+        ? LoginRoutes(web: context.web).sessionCookie(of: context.request) : nil,
       plan: plan)
     let secret = context.web.downloads.withLock { $0.add(ticket) }
     return HTTPResponse(
@@ -33,7 +34,7 @@ struct ExportRoutes {
   static func download(_ request: HTTPRequest, at web: WebContext) async throws -> HTTPResponse {
     let cookie = LoginRoutes(web: web).sessionCookie(of: request)
     guard let ticket = web.downloads.withLock({ $0.take(request.path.lastPathPart) }),
-      constantTimeEqual(Array(ticket.cookie.utf8), Array(cookie.utf8)),
+      constantTimeEqual(Array((ticket.cookie ?? cookie).utf8), Array(cookie.utf8)),
       web.logins.lasts(ticket.login)
     else { throw Problem(404, "This link has been used, or is too old.", advice: "Export again.") }
     return try await Dispatcher.run(
@@ -48,7 +49,8 @@ struct ExportRoutes {
 struct DownloadTickets {
   struct Ticket {
     let login: WebLogin
-    let cookie: String
+    /// Nil for the page of a stand-in, whose links carry no cookie of this server.
+    let cookie: String?
     let plan: ExportPlan
     fileprivate let expiry = Instant.now + .seconds(60)
   }

@@ -23,8 +23,8 @@ struct LoginRoutes {
     } else if case let isPage = bearer.utf8.count == Self.halfLength,
       isPage || request.path.hasPrefix(DicomWebRoutes.root + "/")
     {
-      login = web.logins.find(
-        .session, secret: (isPage ? sessionCookie(of: request) : "") + bearer, prolongs: prolongs)
+      login = await web.siteLogins.session(
+        secret: (isPage ? sessionCookie(of: request) : "") + bearer, prolongs: prolongs)
       if login?.parent.isEmpty != isPage { login = nil }
     }
     guard let login else {
@@ -43,12 +43,14 @@ struct LoginRoutes {
   }
 
   func sessionCookie(of request: HTTPRequest) -> String {
-    request.cookie(cookieName("session")) ?? ""
+    request.cookie(cookieName(web.standIn(asking: request) == nil ? "session" : "stand-in")) ?? ""
   }
 
   /// Stores the link. Only a script sees the fragment, so a preview of the URL does not use it up.
   func url(of link: WebLogin) async throws -> String {
-    "\(web.settings.url)/#login/" + (try await web.logins.change { try $0.add(link, at: $1) })
+    let secret = try await web.logins.change { try $0.add(link, at: $1) }
+    await web.siteLogins.share()
+    return "\(web.settings.url)/#login/" + secret
   }
 
   // MARK: Routes
@@ -64,6 +66,7 @@ struct LoginRoutes {
     link: WebLogin, secret: String
   ) {
     let given = Self.bearer(of: request)
+    await web.siteLogins.lookUp()
     // In one step, so that a revocation finds either the link or the session.
     let (link, secret) = try await web.logins.change { logins, now in
       guard let link = logins.find(.link, secret: given, at: now, prolongs: false),
@@ -84,16 +87,34 @@ struct LoginRoutes {
     try await record(
       isViewer ? "opened the viewer" : "logged in", link,
       detail: "\(link.isOfProvider ? link.title : "by a link"), from \(request.peer)")
+    await web.siteLogins.share()
     return (link, secret)
   }
 
   func logIn(_ request: HTTPRequest) async throws -> HTTPResponse {
+    if web.standIn(asking: request) != nil { return try await standIn(for: request) }
     let (link, secret) = try await exchangeLink(of: request, isViewer: false)
+    let hasStandIns = web.standIns.withLock { !$0.isEmpty }
     var response = HTTPResponse(json: [
       "token": .string(String(secret.suffix(Self.halfLength))), "view": .string(link.name),
+      "for_stand_ins": .string(hasStandIns ? secret : ""),
     ])
     response.fields["Set-Cookie"] = cookie(
       "session", String(secret.prefix(Self.halfLength)), "Strict")
+    return response
+  }
+
+  /// Gives the page of another server of the site this server's cookie for its new session.
+  private func standIn(for request: HTTPRequest) async throws -> HTTPResponse {
+    let secret = Self.bearer(of: request)
+    guard await web.siteLogins.session(secret: secret, prolongs: false)?.parent == [] else {
+      web.visitors.refuse(request, "an unknown or ended login")
+      throw Problem(401, "This server does not know the session.")
+    }
+    var response = HTTPResponse(status: 204)
+    response.fields["Set-Cookie"] = cookie(
+      "stand-in", String(secret.prefix(Self.halfLength)),
+      web.settings.isSecure ? "None; Partitioned" : "Strict")
     return response
   }
 
@@ -104,6 +125,7 @@ struct LoginRoutes {
     _ = try await web.logins.change { logins, _ in
       logins.remove { $0.digest == context.login.digest }
     }
+    await web.siteLogins.share()
     try? await record("logged out", context.login)
     var response = HTTPResponse(status: 204)
     if context.login.isOfProvider {
@@ -119,6 +141,7 @@ struct LoginRoutes {
       "site": .string(web.identity.site),
       "roles": JSONValue(context.site.person.roles.map(\.rawValue)),
       "ends_at": .time(context.login.endsAt), "viewer": .bool(web.settings.viewerURL != nil),
+      "stand_ins": JSONValue(web.standIns.withLock { $0 }),
     ])
   }
 

@@ -28,6 +28,11 @@ final class LoginStore: Sendable {
   var provider: IdentityProvider? { logins.withLock { $0.provider } }
   var all: [WebLogin] { logins.withLock { $0.all(at: now) } }
 
+  var sharesSessions: Bool {
+    get { logins.withLock { $0.sharesSessions } }
+    set { logins.withLock { $0.sharesSessions = newValue } }
+  }
+
   func find(_ kind: LoginKind, secret: String, prolongs: Bool = true) -> WebLogin? {
     logins.withLock { $0.find(kind, secret: secret, at: now, prolongs: prolongs) }
   }

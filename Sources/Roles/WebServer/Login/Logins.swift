@@ -15,8 +15,12 @@ struct Logins {
   static let absenceMilliseconds: UInt64 = 7 * 86_400_000
   static let maximumOfPerson = 32
   private static let maximumLogins = 20_000
+  /// Sessions leave room for tokens among the 4,096 settings of a site.
+  private static let settingsForSessions = 3000
 
   private(set) var provider: IdentityProvider?
+  /// Whether the site has other web servers, which need the links and sessions too.
+  var sharesSessions = false
   private let idleMilliseconds: UInt64
   private var entries: [[UInt8]: WebLogin] = [:]
   /// The revocations that this server has made or applied, by their digests. They keep a token
@@ -56,9 +60,9 @@ struct Logins {
     -> [SiteSetting]
   {
     let cached = entries
-    entries = entries.filter { $1.kind != .token }
+    entries = entries.filter { !$1.isInSettings }
     var admitted: IdentityProvider?
-    var ended: [SiteSetting] = []
+    var changes: [SiteSetting] = []
     let states = settings.map { (try? WebState(decoding: $0.value)) ?? WebState() }
     var published: [String: UInt64] = [:]
     for last in states.flatMap(\.logins) where last.kind == .lastLogin {
@@ -72,26 +76,51 @@ struct Logins {
       if login.endsAt <= now
         || login.kind == .token && (isRevoked || limited(login, at: now) == nil)
       {
-        ended.append(SiteSetting(id: setting.id))
+        changes.append(SiteSetting(id: setting.id))
       } else if login.kind == .token {
         login.usedAt = cached[login.digest]?.usedAt ?? login.usedAt
         entries[login.digest] = login
+      } else if login.isShared {
+        changes += adopt(shared: login, isRevoked: isRevoked, own: cached[login.digest], at: now)
       } else if login.kind == .revocation, !isRevoked {
         revocations[login.digest] = login
         // The revoking server deletes the tokens. Tokens that the person makes later must stay.
-        remove { $0.kind != .token && $0.isOf(name: login.name) }
+        remove { !$0.isInSettings && $0.isOf(name: login.name) }
       }
     }
     if admitted?.withoutSecret != provider?.withoutSecret {
-      remove { $0.kind != .token && $0.keyDigest.isEmpty }
+      remove { !$0.isInSettings && $0.keyDigest.isEmpty }
     }
     provider = admitted
-    // Only tokens work at other servers.
-    let news = Set(entries.values.filter { $0.kind == .token }.map(\.holder)).compactMap {
-      lastLogins[$0]
+    let room = sharesSessions ? max(0, Self.settingsForSessions - settings.count) : 0
+    for var login in entries.values.filter({ !$0.isInSettings && isValid($0, at: now) }).prefix(
+      room)
+    {
+      login.isShared = true
+      changes.append(SiteSetting(login: login))
     }
-    .filter { $0.createdAt > published[$0.name] ?? 0 && now < $0.endsAt }
-    return ended + news.map(SiteSetting.init(login:))
+    let news = Set(entries.values.filter { $0.kind == .token || sharesSessions }.map(\.holder))
+      .compactMap {
+        lastLogins[$0]
+      }
+      .filter { $0.createdAt > published[$0.name] ?? 0 && now < $0.endsAt }
+    return changes + news.map(SiteSetting.init(login:))
+  }
+
+  /// Takes a link or a session from the settings, and returns the change that its setting needs.
+  private mutating func adopt(shared: WebLogin, isRevoked: Bool, own: WebLogin?, at now: UInt64)
+    -> [SiteSetting]
+  {
+    var login = shared
+    login.usedAt = max(shared.usedAt, own?.usedAt ?? 0)
+    // A write for each request would be too many, so the stored time of use may lag by this much.
+    let lag = idleMilliseconds / 4
+    let life = login.kind == .link ? Self.linkMilliseconds : idleMilliseconds + lag
+    guard !isRevoked, now < login.usedAt.addingClamped(life) else {
+      return [SiteSetting(id: SiteSetting(login: login).id)]
+    }
+    entries[login.digest] = login
+    return login.usedAt - shared.usedAt > lag ? [SiteSetting(login: login)] : []
   }
 
   /// Limits all credentials of a person to the roles of this login, and ends those without any.
@@ -158,14 +187,17 @@ struct Logins {
       guard login.kind != .token, let oldest = own.min(by: { $0.usedAt < $1.usedAt }) else {
         throw Problem(409, "You have \(Self.maximumOfPerson) tokens.", advice: "Revoke one first.")
       }
-      entries[oldest.digest] = nil
+      remove { $0.digest == oldest.digest }
     }
     guard entries.count < Self.maximumLogins else {
       throw Problem(429, "The server has too many logins.")
     }
     let secret = (login.kind == .token ? Self.tokenPrefix : "") + Runtime.entropy.bytes(32).hex
     var login = login
-    (login.digest, login.createdAt, login.usedAt) = (sha256(Array(secret.utf8)), now, now)
+    login.digest = sha256(Array(secret.utf8))
+    login.createdAt = now
+    login.usedAt = now
+    login.isShared = false
     entries[login.digest] = login
     return secret
   }
@@ -182,7 +214,7 @@ struct Logins {
       return nil
     }
     if kind == .link {
-      entries[digest] = nil
+      remove { $0.digest == digest }
     } else if prolongs {
       for used in [digest, login.parent] { entries[used]?.usedAt = now }
     }
@@ -198,7 +230,7 @@ struct Logins {
     let ended = entries.values.filter(ends)
     for login in ended {
       entries[login.digest] = nil
-      guard login.kind == .token else { continue }
+      guard login.isInSettings || sharesSessions else { continue }
       if revocations.count >= Self.maximumLogins,
         let first = revocations.values.min(by: { $0.endsAt < $1.endsAt })
       {
@@ -224,8 +256,8 @@ struct Logins {
       return false
     }
     switch login.kind {
-    case .link: return now < login.createdAt + Self.linkMilliseconds
-    case .session: return now < login.usedAt + idleMilliseconds
+    case .link: return now < login.createdAt.addingClamped(Self.linkMilliseconds)
+    case .session: return now < login.usedAt.addingClamped(idleMilliseconds)
     default: return true
     }
   }
@@ -255,6 +287,7 @@ extension WebLogin {
   /// The person, whatever the roles and the user name.
   var holder: String { Identity.person(named: identity?.node ?? "") }
 
+  var isInSettings: Bool { kind == .token || isShared }
   var isOfProvider: Bool { keyDigest.isEmpty && !isService }
 
   /// - Parameter name: a present or former name, without the site.

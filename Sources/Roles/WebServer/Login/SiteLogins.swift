@@ -45,6 +45,30 @@ final class SiteLogins: Sendable {
     return cache.find(.token, secret: secret)
   }
 
+  /// Returns nil unless the secret is that of a valid session, which another server may have begun.
+  func session(secret: String, prolongs: Bool) async -> WebLogin? {
+    if let known = cache.find(.session, secret: secret, prolongs: prolongs) { return known }
+    await lookUp()
+    return cache.find(.session, secret: secret, prolongs: prolongs)
+  }
+
+  /// Fetches the links and sessions of the other servers for a visitor who is not known yet.
+  func lookUp() async {
+    let before = freshUntil.withLock { $0 }
+    // If strangers use up the lookups, each of theirs serves this visitor too.
+    for _ in 0..<15 where cache.sharesSessions && freshUntil.withLock({ $0 }) == before {
+      if lookups.withLock({ $0.take(at: clock.monotonicNanoseconds()) }) {
+        try? await sync()
+        return
+      }
+      try? await Runtime.clock.sleep(for: .milliseconds(100))
+    }
+  }
+
+  /// Passes a change of links or sessions to the other servers. After a failure, the next
+  /// ``sync(_:)`` does that.
+  func share() async { if cache.sharesSessions { try? await sync() } }
+
   /// Commits the changes, refreshes the cache, and deletes the settings that have ended.
   func sync(_ changes: [SiteSetting] = []) async throws {
     let place = try await gate.enter()
@@ -128,7 +152,6 @@ extension SiteSetting {
   static let maximumBytes = 8 << 10
   static let providerID = Array("login provider 1".utf8)
 
-  /// - Parameter login: a token, a revocation or a last login.
   init(login: WebLogin) {
     self.init(id: Array(login.digest.prefix(16)), value: WebState(logins: [login]).encoded())
   }

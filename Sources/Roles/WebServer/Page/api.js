@@ -1,4 +1,5 @@
 // The HTTP API (openapi.yaml).
+import { atAnyServer, serverInUse } from "/servers.js";
 
 // docs/design/web.md#trying-again
 const BUSY = [408, 429, 500, 502, 503, 504];
@@ -51,7 +52,15 @@ function showOutage(asOf) {
 }
 
 // Returns `read(response)`. The body is `json` or `file`.
-export async function request(method, path, { json, file, signal, token, read } = {}) {
+export function request(method, path, options = {}) {
+  const attempt = (origin, signal) => send(origin, method, path, options, signal);
+  // A login belongs to the server of the page.
+  if (options.token) return attempt("", options.signal);
+  const makesAnother = method === "POST" && ["tokens", "lists"].includes(path);
+  return atAnyServer(attempt, options.signal, !makesAnother);
+}
+
+async function send(origin, method, path, { json, file, signal, token, read }, stop) {
   const bearer = token ?? keptToken();
   const headers = { Authorization: `Bearer ${bearer}` };
   if (json || file)
@@ -59,7 +68,8 @@ export async function request(method, path, { json, file, signal, token, read } 
   let response;
   try {
     const body = json ? JSON.stringify(json) : file;
-    response = await fetch(`/api/${path}`, { method, headers, body, signal });
+    const options = { method, headers, body, signal: stop, credentials: "include" };
+    response = await fetch(`${origin}/api/${path}`, options);
     if (response.ok && /^(cases|search)/.test(path)) showOutage(response.headers.get("As-Of"));
     if (response.status === 204) return read?.(response) ?? null;
     // An upload with a failed file has the status 422, and the outcome of each file.
@@ -93,7 +103,8 @@ export async function patiently(attempt, signal, seconds = 30) {
 // Returns the number of files that have no pseudonymised form.
 export async function download(parameters, json) {
   const ticket = await request("POST", `downloads?${new URLSearchParams(parameters)}`, { json });
-  Object.assign(document.createElement("a"), { href: ticket.url, download: "" }).click();
+  const href = serverInUse() + ticket.url;
+  Object.assign(document.createElement("a"), { href, download: "" }).click();
   return ticket.left_out;
 }
 

@@ -1,5 +1,6 @@
 // Logs in, and shows the view that the URL names.
 import { get, keepToken, keptToken, request, session } from "/api.js";
+import { logInAtStandIns, useStandIns } from "/servers.js";
 import { search, single } from "/compare.js";
 import {
   $,
@@ -53,6 +54,7 @@ let loginProblem = "";
 
 function setPerson(person) {
   session.person = person;
+  useStandIns();
   for (const node of document.querySelectorAll(".logged-in")) node.hidden = !person;
   const onlyResearches = `${person?.roles}` === "researcher";
   $("#to-health").hidden = onlyResearches;
@@ -114,10 +116,11 @@ async function redeem(secret) {
   try {
     const before =
       session.person ?? (await request("GET", "session", { token: keptToken() }).catch(() => null));
-    const { token, view } = await request("POST", "session", { token: secret });
+    const { token, view, for_stand_ins } = await request("POST", "session", { token: secret });
     keepToken(token);
     setPerson(before);
     followPerson(await get("session"));
+    logInAtStandIns(session.person.stand_ins, for_stand_ins);
     if (view) history.replaceState(null, "", `#${view}`);
   } catch (error) {
     loginProblem = sentences(error);

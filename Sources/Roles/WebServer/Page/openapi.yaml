@@ -635,6 +635,8 @@ paths:
                 required: [name, title, site, roles, ends_at]
                 properties: {name: {type: string, description: As in the audit.}, title: {type: string},
                              viewer: {type: boolean, description: The site has an OHIF.},
+                             stand_ins: {type: array, items: {type: string},
+                                         description: The origins of the site's other web servers.},
                              site: {type: string}, roles: *roles, ends_at: &time {type: string, format: date-time}}
     post:
       operationId: logIn
@@ -646,7 +648,10 @@ paths:
           content:
             application/json:
               schema: {type: object, required: [token, view],
-                       properties: {token: {type: string}, view: {type: string}}}
+                       properties: {token: {type: string}, view: {type: string},
+                                    for_stand_ins: {type: string, description: The page sends this secret to each
+                                      stand-in to get its cookie. It is empty without stand-ins.}}}
+        "204": {description: The page of a stand-in has got its cookie.}
     delete: {operationId: logOut, summary: End the session; the field Location may have the logout of the provider, responses: *done}
 
 components:

@@ -33,6 +33,8 @@ public struct BucketStatus: Sendable, Equatable {
   /// The bytes that only the local disk has, and how long a rolled segment has waited.
   public var backlogBytes: UInt64 = 0
   public var backlogSeconds: UInt64 = 0
+  /// The bucket has all that was stored so long ago.
+  public var lagMilliseconds = UInt64.max
   public var requests: UInt64 = 0
   /// Why the last step failed; empty if it succeeded.
   public var problem = ""

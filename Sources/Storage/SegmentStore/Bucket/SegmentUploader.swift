@@ -9,6 +9,8 @@ final class SegmentUploader: @unchecked Sendable {
     var isInterrupted = false
     var isFenced = false
     var holds = 0
+    /// The bucket has all that was stored before this monotonic time.
+    var completeAt: UInt64?
   }
 
   private static let checkInterval = Duration.seconds(60)
@@ -46,6 +48,7 @@ final class SegmentUploader: @unchecked Sendable {
     var status = BucketStatus(
       name: options.bucket.name, backlogSeconds: progress.backlogSince.map { now - $0 } ?? 0,
       requests: options.bucket.requests, problem: progress.problem, isFenced: progress.isFenced)
+    if let time = progress.completeAt { status.lagMilliseconds = (now - time) / 1_000_000 }
     status.backlogSeconds /= 1_000_000_000
     for segment in segments where segment.sizeBytes > SegmentHeader.sizeBytes {
       if segment.file.state.upload == nil {
@@ -119,6 +122,7 @@ final class SegmentUploader: @unchecked Sendable {
       try evict()
     }
     progress.withLock { [rest = waiting()] in $0.backlogSince = rest.isEmpty ? nil : began }
+    if waiting().isEmpty { progress.withLock { [lastEmpty] in $0.completeAt = lastEmpty } }
     try evict()
     guard sweeps ?? isDue(lastSweep, Self.sweepInterval) else { return BucketSweep.Outcome() }
     let outcome = try sweep.run(segments, retriesLocked: sweeps == true || lastSweep != nil) {
@@ -158,6 +162,7 @@ final class SegmentUploader: @unchecked Sendable {
   }
 
   private func rollIfDue(isForced: Bool) throws {
+    let now = now
     let hasRecords = segments.last?.sizeBytes ?? 0 > SegmentHeader.sizeBytes
     guard hasRecords else {
       lastEmpty = now

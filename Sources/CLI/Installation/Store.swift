@@ -1,0 +1,180 @@
+import Base
+import Buckets
+import DaemonSupport
+import Glibc
+import RPC
+import Terminal
+
+/// Says whose a store is, so that no installation overwrites another. It has no secret.
+package struct StoreLabel: Equatable, Sendable {
+  package let cluster: String
+  package let node: String
+  /// The random name of the installation that has taken the store.
+  let installation: String
+}
+
+/// The folder or bucket of one slave. SFMedIR uses only what lies below `sfmedir` in it.
+///
+/// All calls block.
+package enum Store: Sendable, CustomStringConvertible {
+  case folder(String)
+  case bucket(BucketSettings)
+
+  private static let ownPart = "sfmedir"
+  private static let labelName = "label.json"
+
+  /// - Parameter text: the path of a folder, or the URL of a bucket.
+  package init(_ text: String, credentials: String?, region: String?, authority: String?) throws {
+    guard text.contains("://") else {
+      guard Runtime.disk.isDirectory(text), let resolved = realpath(text, nil) else {
+        throw CommandFailure(
+          .notFound, "there is no folder \(text)",
+          advice: "mount its disk, or name a bucket as https://HOST/BUCKET")
+      }
+      defer { free(resolved) }
+      self = .folder(String(cString: resolved))
+      return
+    }
+    let values = [
+      "url": text, "region": region, "credentials_file": credentials?.absolutePath,
+      "authority_file": authority?.absolutePath,
+    ]
+    let lines = values.compactMapValues { $0 }.map { "\($0) = \(JSONValue.string($1).text)\n" }
+    do throws(ConfigurationError) {
+      self = .bucket(
+        try ConfigurationFile(path: "", text: lines.joined()).bucket(defaultPrefix: Self.ownPart))
+    } catch {
+      guard case .invalid(_, let key, _, let reason) = error else { throw error }
+      throw CommandFailure(.usage, "the \(key) of a bucket \(reason)")
+    }
+  }
+
+  package var description: String {
+    switch self {
+    case .folder(let path): path
+    case .bucket(let settings): settings.url
+    }
+  }
+
+  /// The folder that belongs to the slave; nil for a bucket.
+  package var folder: String? {
+    if case .folder(let path) = self { "\(path)/\(Self.ownPart)" } else { nil }
+  }
+
+  /// The file system of a folder, or the server of a bucket.
+  var carrier: String {
+    guard case .folder(let path) = self else { return String(description.split(separator: "/")[1]) }
+    var status = stat()
+    stat(path, &status)
+    return "\(status.st_dev)"
+  }
+
+  /// Returns nil if the store is unused. Throws if it has an archive without a label.
+  package func label() throws -> StoreLabel? {
+    if let object = try read(Self.labelName).flatMap({ JSONObject(parsing: $0) }),
+      let cluster = object.string("cluster"), Identity.isName(cluster),
+      let node = object.string("node"), Identity.isNodeName(node)
+    {
+      return StoreLabel(
+        cluster: cluster, node: node, installation: object.string("installation") ?? "")
+    }
+    guard try hasSegments() else { return nil }
+    throw CommandFailure(
+      .badInput, "\(self) has an archive without a label; nothing was changed",
+      advice: "the runbook restore shows how 'sfmedir restore' reads it")
+  }
+
+  /// Looks also where a slave with a configuration of its own would write.
+  private func hasSegments() throws -> Bool {
+    switch self {
+    case .folder(let path):
+      return ["\(Self.ownPart)/segments", "segments", "journal"].contains {
+        Runtime.disk.exists("\(path)/\($0)")
+      }
+    case .bucket(var settings):
+      if try read("owner") != nil { return true }
+      return (1...9).contains { number in
+        settings.prefix = "scs-\(number)"
+        // The credentials may be limited to the own prefix.
+        return (try? Store.bucket(settings).read("owner")) != nil
+      }
+    }
+  }
+
+  func put(_ label: StoreLabel) throws {
+    let object: JSONObject = [
+      "cluster": .string(label.cluster), "node": .string(label.node),
+      "installation": .string(label.installation),
+    ]
+    try write(Array((object.line + "\n").utf8), as: Self.labelName)
+  }
+
+  /// Writes, reads, lists and deletes in each store. Throws if that fails, or if two names mean the
+  /// same store.
+  package static func test(_ stores: [Store]) throws {
+    let name = "test-" + Runtime.entropy.bytes(8).hex
+    var written: [Store] = []
+    defer { for store in written { try? store.remove(name) } }
+    for store in stores {
+      if let other = try store.read(name) {
+        throw CommandFailure(
+          .usage,
+          "\(printable(String(decoding: other, as: UTF8.self))) and \(store) are the same store",
+          advice: "each slave needs its own")
+      }
+      let content = Array(store.description.utf8)
+      try store.write(content, as: name)
+      written.append(store)
+      guard try store.read(name) == content else {
+        throw CommandFailure(.inputOutput, "\(store) does not return what it has stored")
+      }
+    }
+    while let store = written.popLast() { try store.remove(name) }
+  }
+
+  private func read(_ name: String) throws -> [UInt8]? {
+    try using { path in
+      try Runtime.disk.contains("\(path)/\(name)")
+        ? Runtime.disk.read("\(path)/\(name)", maximumBytes: 1 << 16) : nil
+    } bucket: {
+      try $0.contents(of: name, maximumBytes: 1 << 16)
+    }
+  }
+
+  private func write(_ bytes: [UInt8], as name: String) throws {
+    try using { path in
+      try Runtime.disk.createDirectories(path)
+      try Runtime.disk.write(bytes, to: "\(path)/\(name)")
+    } bucket: {
+      try $0.put(name, bytes)
+    }
+  }
+
+  private func remove(_ name: String) throws {
+    try using { path in
+      try Runtime.disk.remove("\(path)/\(name)")
+      // This succeeds only if the test has made the folder.
+      try? Runtime.disk.removeDirectory(path)
+    } bucket: { bucket in
+      for version in try bucket.versions() where version.key == name {
+        do throws(BucketError) { try bucket.remove(version) } catch {
+          guard case .locked = error.kind else { throw error }
+        }
+      }
+    }
+  }
+
+  private func using<Value>(
+    _ inFolder: (String) throws -> Value, bucket inBucket: (S3Bucket) throws -> Value
+  ) throws -> Value {
+    switch self {
+    case .folder(let path): return try inFolder("\(path)/\(Self.ownPart)")
+    case .bucket(let settings):
+      do { return try inBucket(S3Bucket(settings)) } catch let error as BucketError {
+        throw CommandFailure(
+          .unavailable, error.description,
+          advice: "check that the bucket exists, and --credentials, --region and --authority")
+      }
+    }
+  }
+}

@@ -1,0 +1,60 @@
+import Messages
+import RPC
+
+/// The addresses of the daemons, as a bulletin lists them
+/// (docs/design/installation.md#the-directory).
+///
+/// An address is only a hint: TLS checks the name, the role and the site of each server.
+extension Bulletin {
+  /// Bounds the connections that a member makes.
+  private static let maximumOfRole = 16
+
+  /// The daemons of a role whose addresses are known, in the order of joining.
+  public func daemons(_ role: Role) -> [ServiceClient.Endpoint] {
+    let all = directory.filter { $0.role == role.rawValue }.compactMap { entry in
+      Address(entry.address).map { ServiceClient.Endpoint($0, node: entry.node) }
+    }
+    return Array(all.prefix(Self.maximumOfRole))
+  }
+
+  /// The primary key control entity and its standbys, and then the configured address.
+  public func keyControls(or configured: Address) -> [ServiceClient.Endpoint] {
+    let listed = daemons(.keyControl)
+    return listed.contains { $0.address == configured } ? listed : listed + [.init(configured)]
+  }
+
+  public var term: UInt64 { promotion?.term ?? 0 }
+
+  /// Whether this comes from a replaced key control entity, or from a standby that lags.
+  public func isBehind(_ known: Bulletin) -> Bool {
+    term == known.term ? isOfStandby && rootSerial < known.rootSerial : term < known.term
+  }
+}
+
+extension Dialer {
+  /// Makes a channel to the primary key control entity, or to a standby while that is away.
+  public func keyControlChannel(
+    cluster: String, configured: Address, bulletin: @escaping @Sendable () -> Bulletin
+  ) -> Channel {
+    channel(expecting: PeerExpectation(cluster: cluster, role: .keyControl), returnsToFirst: true) {
+      bulletin().keyControls(or: configured)
+    }
+  }
+}
+
+extension Identity {
+  /// The members that one join file admits. Several roles of daemons make a machine, whose nodes
+  /// are named ROLE-NAME. Nil if names or roles are invalid.
+  public static func members(cluster: String, roles: Set<Role>, name: String) -> [Identity]? {
+    guard roles.count > 1, roles.isDisjoint(with: Role.people) else {
+      return Identity(cluster: cluster, roles: roles, node: name).map { [$0] }
+    }
+    let start = name.lastIndex(of: "/").map(name.index(after:)) ?? name.startIndex
+    let members = Role.startOrder.joined().filter(roles.contains).compactMap {
+      Identity(cluster: cluster, role: $0, node: "\(name[..<start])\($0)-\(name[start...])")
+    }
+    // Two voters on one machine would fail together.
+    return members.count == roles.count && !roles.isSuperset(of: [.master, .witness])
+      ? members : nil
+  }
+}

@@ -1,0 +1,61 @@
+import Base
+import Messages
+import RPC
+
+/// Limits what a standby does: it makes no changes, and it certifies nobody while it may have
+/// missed a revocation.
+final class StandbyGate: ServerInterceptor {
+  private let store: KeyStore
+  /// By the name of the voter; nil stands for the primary.
+  private let confirmations = Locked<[String?: (until: Instant, keysSerial: UInt64)]>([:])
+
+  /// A new method is refused until it is added here.
+  private static let served: Set<String> = [
+    KeyControlMethods.renew.name, KeyControlMethods.fetchKeys.name, KeyControlMethods.listKeys.name,
+    KeyControlMethods.fetchRoot.name, KeyControlMethods.listGrants.name, TrustMethods.report.name,
+    TrustMethods.progress.name, TrustMethods.listMembers.name, TrustMethods.listErasures.name,
+  ]
+
+  static let refusal = RPCError(
+    .standby, "this key control entity is a standby; changes wait for the primary or a promotion")
+
+  init(_ store: KeyStore) { self.store = store }
+
+  /// Call this when the store has all revocations that a voter knows, or else the primary.
+  func confirm(by voter: String? = nil, keysSerial: UInt64 = 0) {
+    confirmations.withLock { $0[voter] = (.now + .seconds(10), keysSerial) }
+  }
+
+  private var recent: [String?: UInt64] {
+    confirmations.withLock { $0.filter { .now < $1.until }.mapValues(\.keysSerial) }
+  }
+
+  /// One voter is not enough, because the missed revocation may be its own.
+  ///
+  /// - Parameter node: a member who renews. A voter always may, because it needs a valid
+  ///   certificate to confirm the store.
+  func requireCurrent(for node: String? = nil) throws(RPCError) {
+    let state = store.contents.state
+    guard state.isStandby, !state.voters.contains(where: { $0 == node }), case let recent = recent,
+      recent[nil] == nil, state.voters.count(where: { recent[$0] != nil }) <= state.voters.count / 2
+    else { return }
+    throw RPCError(
+      .standbyBehind, "this standby hears neither from the primary nor from most voters")
+  }
+
+  /// Throws if a voter knows of a change of keys or grants that this standby has missed.
+  func requireKeys() throws(RPCError) {
+    let state = store.contents.state
+    guard state.isStandby, recent.values.contains(where: { $0 > state.keysSerial }) else { return }
+    throw RPCError(.standbyBehind, "this standby has missed a change of keys or grants")
+  }
+
+  func begins(_ context: CallContext) throws(RPCError) {
+    guard store.contents.state.isStandby, !Self.served.contains(context.method),
+      ["sfmedir.v1.KeyControl/", "sfmedir.v1.Trust/"].contains(where: context.method.hasPrefix)
+    else { return }
+    throw Self.refusal
+  }
+
+  func ended(_ context: CallContext, _ record: CallRecord) {}
+}
