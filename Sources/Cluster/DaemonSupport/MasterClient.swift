@@ -64,6 +64,7 @@ extension ServiceClient {
     configuration.limits.keepaliveMilliseconds = min(limits.keepaliveMilliseconds, 1000)
     configuration.limits.keepaliveTimeoutMilliseconds = min(
       limits.keepaliveTimeoutMilliseconds, 1000)
+    configuration.limits.handshakeMilliseconds = min(limits.handshakeMilliseconds, 3000)
     return configuration
   }
 }

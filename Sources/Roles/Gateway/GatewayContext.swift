@@ -1,6 +1,7 @@
 import Base
 import DicomNetwork
 import Logging
+import Messages
 import RPC
 
 /// What the parts of the gateway share.

@@ -174,9 +174,11 @@ struct ClusterReport: Sendable {
     ])
     for daemon in daemons {
       let status = daemon.status
+      // The first row is that of the primary.
+      let isStandby = daemon.role == .keyControl && daemon.node != daemons[0].node
       table.add([
         daemon.role.rawValue, daemon.node.isEmpty ? "-" : daemon.node, daemon.address,
-        daemon.state + (daemon.leads ? ", leads" : ""),
+        daemon.state + (daemon.leads ? ", leads" : isStandby ? ", standby" : ""),
         status.map { String($0.modelVersion.prefix(12)) } ?? "-",
         status.map { "v\($0.imageKeyVersion)" } ?? "-",
         status.map { "v\($0.indexKeyVersion)" } ?? "-",

@@ -1,6 +1,7 @@
 import Base
 import Logging
 import Messages
+import Synchronization
 
 /// Calls to one server over one connection. The first call makes the connection, and the first call
 /// after its loss makes another one. A ``Dialer`` can add servers that stand in.
@@ -34,6 +35,8 @@ public final class Channel: @unchecked Sendable {
   /// The loop of the channel's connection. A caller that runs on it calls without changing threads.
   public var executor: any TaskExecutor { loop }
   private let logger: Logger
+  /// Set when a server has stopped answering, also between two calls. The reader clears it.
+  let wentSilent = Atomic(false)
   // The properties below are confined to the loop.
   private var state = State.idle
   private var waiters: [Waiter] = []
@@ -397,7 +400,10 @@ public final class Channel: @unchecked Sendable {
       state = .idle
     }
     connection.onGoAway = ended
-    connection.onClosed = { _ in ended() }
+    connection.onClosed = { [weak self] error in
+      if let self, error.reason == .silent { wentSilent.store(true, ordering: .relaxed) }
+      ended()
+    }
     if place > 0 { logger.debug("connected to a stand-in", metadata: ["to": "\(names[place])"]) }
     failures = 0
     lastFailure = nil

@@ -179,7 +179,15 @@ public final class ServiceClient: Sendable {
   // MARK: for the driver of calls
 
   func step(_ plan: inout CallPlan, _ event: CallPlan.Event) -> [CallPlan.Action] {
-    state.withLock { plan.step(event, now: Runtime.clock.monotonicNanoseconds(), &$0.core) }
+    state.withLock { state in
+      let now = Runtime.clock.monotonicNanoseconds()
+      // A call to a machine that is switched off would wait for the whole handshake.
+      for (endpoint, channel) in state.channels.enumerated() {
+        guard channel.wentSilent.exchange(false, ordering: .relaxed) else { continue }
+        state.core.end(state.core.balancer.begin(at: endpoint), RPCError(.silent, ""), now: now)
+      }
+      return plan.step(event, now: now, &state.core)
+    }
   }
 
   /// Notes that a call of `open` has ended.

@@ -51,6 +51,14 @@ final class SlaveDirectory: Sendable {
     /// Reads prefer other slaves before this time on the monotonic clock.
     var lateUntilNanoseconds: UInt64 = 0
 
+    /// When the oldest status call without an answer began, on the monotonic clock.
+    var unansweredSinceNanoseconds: UInt64?
+
+    /// Uploads and reads avoid such a slave long before it counts as unreachable.
+    func isOverdue(at now: UInt64) -> Bool {
+      unansweredSinceNanoseconds.map { $0 + 1_000_000_000 < now } ?? false
+    }
+
     var mark: MasterMark { status.flatMap { $0.markIsVoid ? nil : $0.mark } ?? MasterMark() }
   }
 
@@ -188,7 +196,8 @@ final class SlaveDirectory: Sendable {
     return SlaveSnapshot(
       node: node, location: state.slaves[node]?.address.location ?? SlaveLocation(host: node),
       decision: state.roster.decisions[node] ?? SlaveDecision(), isReachable: health.reachable,
-      isReadOnly: status.readOnly, isResting: now < health.restsUntilNanoseconds,
+      isReadOnly: status.readOnly,
+      isResting: now < health.restsUntilNanoseconds || health.isOverdue(at: now),
       freeBytes: status.freeBytes, reserveBytes: status.reserveBytes,
       storedBytes: status.storedBytes, shadows: status.shadows, lostShadows: bad.losses(on: node))
   }
@@ -272,6 +281,10 @@ final class SlaveDirectory: Sendable {
 
   private func poll(_ node: String, _ slave: Slave, _ timeout: Duration) async {
     let askedAt = clock.monotonicNanoseconds()
+    state.withLock { state in
+      guard state.health[node]?.unansweredSinceNanoseconds == nil else { return }
+      state.health[node]?.unansweredSinceNanoseconds = askedAt
+    }
     do {
       var status = try await slave.channel.unary(
         SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: timeout))
@@ -287,6 +300,7 @@ final class SlaveDirectory: Sendable {
         let wasReachable = health.reachable
         health.reachable = true
         health.silentSinceNanoseconds = nil
+        health.unansweredSinceNanoseconds = nil
         health.misses = 0
         health.lastSeenMilliseconds = clock.wallMilliseconds()
         health.message = Self.problem(in: status)
@@ -354,7 +368,9 @@ final class SlaveDirectory: Sendable {
 
   func isLate(_ node: String) -> Bool {
     let now = clock.monotonicNanoseconds()
-    return state.withLock { now < $0.health[node]?.lateUntilNanoseconds ?? 0 }
+    return state.withLock { state in
+      state.health[node].map { now < $0.lateUntilNanoseconds || $0.isOverdue(at: now) } ?? false
+    }
   }
 
   // MARK: Writes of shadows
