@@ -127,7 +127,7 @@ class Load(threading.Thread):
 
     def find(self, path):
         found = self.archive.search(path, k=1)
-        assert list(found["id"]) == [self.stored[path]], f"search: {found.attrs}"
+        assert list(found["file_id"]) == [self.stored[path]], f"search: {found.attrs}"
 
     def fetch(self, path):
         folder = path.with_suffix("")
