@@ -6,14 +6,14 @@ public struct SFMedIR: AsyncParsableCommand {
   public static let configuration = CommandConfiguration(
     commandName: "sfmedir",
     abstract: "Store medical images on untrusted clouds, and find similar cases.",
-    discussion: "After a disaster, use 'sfmedir restore'. For training, use sfmedir-learn.",
+    discussion: "For servers, see 'sfmedir init', 'join', 'restore'; for training, sfmedir-learn.",
     version: "sfmedir \(Build.version) (\(Build.kind))",
     subcommands: [
       UploadCommand.self, QueryCommand.self, ListCommand.self, GetCommand.self, RemoveCommand.self,
       LabelCommand.self, ListsCommand.self, HistoryCommand.self, UndoCommand.self,
       ExportCommand.self, ImportCommand.self, LoginCommand.self,
       LogoutCommand.self, StatusCommand.self,
-      InitCommand.self, JoinCommand.self, DevCommand.self, AdminCommand.self,
+      DevCommand.self, AdminCommand.self,
     ])
 
   public init() {}
@@ -40,7 +40,8 @@ struct AdminCommand: AsyncParsableCommand {
       CommandGroup(
         name: "Cluster",
         subcommands: [
-          AcknowledgeCommand.self, NodeCommand.self, WhyCommand.self, EndangeredCommand.self,
+          InitCommand.self, JoinCommand.self, AcknowledgeCommand.self, NodeCommand.self,
+          WhyCommand.self, EndangeredCommand.self,
           QuotaCommand.self,
           UpgradeCommand.self,
           SegmentsCommand.self,

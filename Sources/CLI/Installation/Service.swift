@@ -37,7 +37,8 @@ struct Service {
       throw CommandFailure(.notFound, "\(program) is not installed", advice: "install its package")
     }
     guard let folder = node.store?.folder else { return }
-    let hidden = ["/home/", "/root/", "/run/", "/tmp/", "/var/tmp/", "/dev/"]
+    // The unit hides these folders, or they do not outlast a boot.
+    let hidden = ["home", "root", "run", "tmp", "var/tmp", "dev"].map { "/\($0)/" }
     guard !hidden.contains(where: folder.hasPrefix),
       folder.allSatisfy({ $0.isLetter || $0.isNumber || "/._-".contains($0) })
     else {

@@ -22,6 +22,8 @@ package enum Store: Sendable, CustomStringConvertible {
 
   private static let ownPart = "sfmedir"
   private static let labelName = "label.json"
+  /// A slave writes this object into its bucket first.
+  private static let claimName = "owner"
 
   /// - Parameter text: the path of a folder, or the URL of a bucket.
   package init(_ text: String, credentials: String?, region: String?, authority: String?) throws {
@@ -92,11 +94,11 @@ package enum Store: Sendable, CustomStringConvertible {
         Runtime.disk.exists("\(path)/\($0)")
       }
     case .bucket(var settings):
-      if try read("owner") != nil { return true }
+      if try read(Self.claimName) != nil { return true }
       return (1...9).contains { number in
         settings.prefix = "scs-\(number)"
         // The credentials may be limited to the own prefix.
-        return (try? Store.bucket(settings).read("owner")) != nil
+        return (try? Store.bucket(settings).read(Self.claimName)) != nil
       }
     }
   }

@@ -22,6 +22,9 @@ package struct Survival {
       let carrier = group.value[0].folder == nil ? "provider" : "disk"
       lines.append("It does NOT survive the loss of the one \(carrier) that has \(names).")
     }
+    lines.append(
+      "An intruder with root on this server can read and destroy everything."
+        + (folders.count <= 1 ? " Object Lock keeps the buckets." : ""))
     self.lines =
       lines + ["While this server is down, nobody can work. 'sfmedir join' adds machines."]
   }

@@ -30,15 +30,16 @@ import Testing
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: \
     Check Watch Join
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Renew
-    mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Report
+    kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Report
     mo: PutObject Lookup ListRecords
-    mo mcs mu: FetchKeys
+    kce mo mcs mu: FetchKeys
+    kce mcs: FetchRoot
     mo: SetCodes CountCodes ListRewrites
     mo mu: MasterCloud/ListFiles FetchFiles HasFiles Commit ReadRows
     mo mu operator: ListMasters MasterCloud/CompleteID
     mo mu admin operator auditor: ClusterStatus
     mcs: CheckJoin InstallSnapshot PutShadow DeleteShadows RestoreShadows ListShadows KeepMark
-    mcs: GetShadow FetchRoot PutBlocks GetBlock ListBlocks
+    mcs: GetShadow PutBlocks GetBlock ListBlocks
     mcs witness: Exchange
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks StartScrub SlaveStatus

@@ -62,7 +62,7 @@ import Testing
   /// Everything that "main" and the cluster have.
   private func world(_ cluster: TestCluster) async throws -> [String] {
     var facts: [String] = []
-    let lists = ["grant", "keys", "member", "quota"].map { "sfmedir admin \($0) list" }
+    let lists = ["grant list", "keys list", "member list", "quota"].map { "sfmedir admin \($0)" }
     for command in lists + ["sfmedir ls --all", "sfmedir-learn campaign status"] {
       facts += try await cluster.require(["\(command) --json"])
         .split(separator: "\n").filter { !$0.contains("north") }.map(String.init)

@@ -182,7 +182,7 @@ import Testing
     let node = try Fixture.identity(.reader, "anna")
     _ = try await fixture.stranger().join(Requests.join(SecretBytes(reply.token), node))
     let changes: [@Sendable (inout CreateTokenRequest) -> Void] = [
-      { $0.roles = "kce" }, { $0.roles = "king" }, { $0.roles = "reader,mcs" },
+      { $0.roles = "mcs,witness" }, { $0.roles = "king" }, { $0.roles = "reader,mcs" },
       { $0.name = "MU 7" }, { $0.name = "" },
       { $0.lifetimeSeconds = 59 }, { $0.lifetimeSeconds = 31 * 86_400 },
       { $0.lifetimeSeconds = .max },

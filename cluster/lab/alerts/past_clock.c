@@ -1,4 +1,4 @@
-// Sets the wall clock back by $PAST_CLOCK_DAYS in a program that preloads this library. It also adds
+// Sets the wall clock back by $PAST_CLOCK_DAYS in a program that preloads this library. It adds
 // the seconds in $CLOCK_SHIFT_FILE, a binary number that may change while the program runs.
 //
 // libfaketime does not work here: Swift programs that preload it see no arguments.

@@ -179,7 +179,7 @@ class Load:
             def call(text):
                 return page.evaluate(f"import('/api.js').then((api) => api.{text})")
 
-            wish = json.dumps({"json": {"name": "load", "roles": ["reader", "uploader"], "days": 1}})
-            self._token = call(f"request('POST', 'tokens', {wish})")["token"]
+            wish = json.dumps({"name": "load", "roles": ["reader", "uploader"], "days": 1})
+            self._token = call(f"request('POST', 'tokens', {{json: {wish}}})")["token"]
             self._repeat(
                 "page", lambda path: store_by_page(page, path), lambda _: call("get('cases')"))

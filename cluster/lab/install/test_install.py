@@ -53,7 +53,8 @@ def test_init_with_folders_refuses_bad_input_and_outlasts_interruptions(lab, pac
         refused(server, "init /mnt/a /mnt/b /mnt/same", 64, "the same store")
         refused(server, "init /mnt/a /mnt/b /mnt/none", 66, "no folder")
         assert server.run("find /mnt/?/ /etc/sfmedir -mindepth 1").stdout == ""
-        _, init, _, restore = script(ROOT / "docs/install.md", "# Install it on one server").split("\n")
+        guide = script(ROOT / "docs/install.md", "# Install it on one server")
+        _, init, _, restore = guide.splitlines()
         for sign in "/mnt/b/sfmedir/label.json", SHEET, "/var/lib/sfmedir/scs-2/identity", \
                 "/etc/sfmedir/mcs.toml", "/var/lib/sfmedir/web/web-key.pem":
             server.run(f"{init} & until [ -e {sign} ]; do kill -0 $!; done; kill -9 $!")
@@ -64,8 +65,8 @@ def test_init_with_folders_refuses_bad_input_and_outlasts_interruptions(lab, pac
         server.run(f"sfmedir upload one.png; mv {SHEET} sheet; sfmedir check /mnt/? --key sheet")
         before = contents(server)
 
-        server.run("systemctl stop 'sfmedir-*'; rm -r /etc/sfmedir/* /etc/credstore/* .config /mnt/c"
-                   " /var/lib/sfmedir/*; systemd-tmpfiles --create --prefix /var/lib/sfmedir")
+        server.run("systemctl stop 'sfmedir-*'; rm -r /etc/sfmedir/* /etc/credstore/* .config"
+                   " /mnt/c /var/lib/sfmedir/*; systemd-tmpfiles --create --prefix /var/lib/sfmedir")
         refused(server, "init /mnt/new /mnt/a /mnt/b", 65, "sfmedir restore")
         server.run(f"{restore} --rekey new-sheet <sheet")
         assert contents(server) == before
@@ -97,7 +98,7 @@ def test_one_server_with_three_buckets_is_installed_rebooted_and_restored(lab, p
         memory = server.run("for one in $(pgrep sfmedir-); do cat /proc/$one/smaps_rollup; done")
         kibibytes = sum(map(int, re.findall(r"Pss: +(\d+)", memory.stdout)))
         users = set(server.run("ps -o user:30= -p $(pgrep -d, sfmedir-)").stdout.split())
-        print(f"  healthy {booting:.0f} s after power-on; {len(users)} users; {kibibytes >> 10} MiB")
+        print(f"  healthy {booting:.0f} s after a boot; {len(users)} users; {kibibytes >> 10} MiB")
         assert len(users) == 9 and "root" not in users
 
         if options.data:
@@ -138,7 +139,7 @@ def grow(clinic, server, others):
                     f" --store {clinic.options(machine, [clinic.bucket()])}")
         if drained:
             slave = f"scs-{drained}"
-            server.run(f"sfmedir admin node drain {slave} --wait; sfmedir admin node remove {slave}\n"
+            server.run(f"sfmedir admin node drain {slave} --wait; sfmedir node remove {slave}\n"
                        f"sfmedir admin member revoke {slave}\n"
                        f"systemctl disable --now sfmedir-scs@{drained}")
 
@@ -179,7 +180,8 @@ def test_one_server_grows_under_load_and_then_survives_the_loss_of_each_machine(
         refused(desk, "admin member revoke mo-1", 69, "promote")
         others[0].run(script(ROOT / "cluster/runbooks/kce-sealed.md", "## Promote the standby"))
         desk.run("sfmedir admin member add ben --role reader --out ben")
-        stored = {hashlib.sha256(path.read_bytes()).digest() for one in loads for path in one.stored}
+        stored = {hashlib.sha256(path.read_bytes()).digest()
+                  for one in loads for path in one.stored}
         assert not [one.failures for one in loads if one.failures]
         assert stored <= set(contents(desk).values())
         print(f"  all {len(stored)} pictures are identical without the first server")

@@ -95,7 +95,8 @@ class Installation:
         assert level <= MAXIMUM_EXPOSURE, unit
 
     def _admit(self, node):
-        self.officers.decide(f"sfmedir admin member add {node} --role {node[:-2]} --out {node}.join")
+        self.officers.decide(
+            f"sfmedir admin member add {node} --role {node[:-2]} --out {node}.join")
 
     def _join(self, node, machine):
         self._admit(node)

@@ -25,17 +25,29 @@ actor Peers {
   func compare() async throws {
     guard contents.isReplicated else { return }
     try await service.report(own: ownReport, as: node.identity)
-    try await promoteIfAsked()
+    // Take the last changes of a running primary before a promotion, and tell it at once after one.
+    let problem = await exchange()
+    if try await promoteIfAsked() {
+      _ = await exchange()
+      try await blocking { [service] in
+        try Runtime.disk.removeDurably(service.configuration.promotionPath)
+      }
+    }
+    guard let problem, contents.state.isStandby else { return }
+    throw RPCError(.unavailable, "this standby follows no primary: \(problem)")
+  }
+
+  /// Reports to the peers. Returns why none of them was followed, or nil.
+  private func exchange() async -> String? {
     let peers = service.bulletin.daemons(.keyControl).filter { $0.node != node.identity.node }
     channels = channels.filter { peers.contains($0.key) }
     var problem = "all others are standbys"
     for peer in peers {
-      do { if try await follow(peer) { return } } catch {
+      do { if try await follow(peer) { return nil } } catch {
         problem = RPCError(answering: error).message
       }
     }
-    guard contents.state.isStandby else { return }
-    throw RPCError(.unavailable, "this standby follows no primary: \(problem)")
+    return problem
   }
 
   private var ownReport: NodeReport {
@@ -68,21 +80,22 @@ actor Peers {
     return isPrimary
   }
 
-  private func promoteIfAsked() async throws {
+  /// Returns whether a request was carried out.
+  private func promoteIfAsked() async throws -> Bool {
     let path = service.configuration.promotionPath
-    guard await blocking({ Runtime.disk.exists(path) }) else { return }
+    guard await blocking({ Runtime.disk.exists(path) }) else { return false }
     // A standby without all keys and revocations must not make changes.
     do {
       try service.standby.requireCurrent()
       try service.standby.requireKeys()
       try service.checkNoKeyIsLost()
-    } catch { return }
+    } catch { return false }
     if contents.state.isStandby {
       try await service.change(nil) { [node] in try $0.promote(node.identity.node, at: $1) }
       try? await service.audit.record(
         AuditEvent(action: "promoted", detail: "term \(contents.term)"))
     }
-    try await blocking { try Runtime.disk.removeDurably(path) }
+    return true
   }
 }
 
