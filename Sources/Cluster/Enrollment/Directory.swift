@@ -19,8 +19,8 @@ extension Bulletin {
 
   /// The primary key control entity and its standbys, and then the configured address.
   public func keyControls(or configured: Address) -> [ServiceClient.Endpoint] {
-    let listed = daemons(.keyControl)
-    return listed.contains { $0.address == configured } ? listed : listed + [.init(configured)]
+    // After a restore, a listed address may have a daemon with another name.
+    daemons(.keyControl) + [.init(configured)]
   }
 
   public var term: UInt64 { promotion?.term ?? 0 }

@@ -29,6 +29,11 @@ import Testing
     #expect(try seen(by: "web-1") == ["kce-2", "mcs-1", "mo-2", "web-1"])
   }
 
+  @Test func theConfiguredAddressMayHaveARestoredEntityWithAnotherName() {
+    let old = Bulletin(directory: [NodeAddress(node: "kce-b", role: "kce", address: "b:1")])
+    #expect(old.keyControls(or: Address(host: "b", port: 1)).map(\.node) == ["kce-b", nil])
+  }
+
   @Test func anAddressCannotSmuggleSettingsOrHeaderFields() throws {
     func isTaken(_ address: String, _ url: String) throws -> Bool {
       try rules.contents.newAddress(

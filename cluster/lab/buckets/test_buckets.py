@@ -15,6 +15,8 @@ from pathlib import Path
 import pytest
 
 from cluster.lab.buckets.servers import Proxy, Server, metadata_service
+from cluster.lab.dicom.objects import scan
+from cluster.lab.dicom.sites import Archive, Sites
 from cluster.lab.erasures import NO_DELAY, erase_fully, finish_erasures, pass_days
 from cluster.lab.harness import noise_png, wait_for
 
@@ -150,6 +152,21 @@ def test_a_gigabyte_reaches_the_bucket_and_its_requests_are_counted(lab):
     count = sum(line["bucket"]["requests"] for line in slaves(cluster)) - before
     print(f"  {count / size * 1e9:.0f} requests of five slaves for each stored GB")
     assert count > 0
+
+
+def test_the_buckets_of_one_server_have_what_is_committed(lab):
+    server = Server(lab, "seaweedfs")
+    sites = Sites(lab, "--no-web", scs=server.settings(upload_after_seconds=20))
+    pacs = Archive(lab, sites.gateway)
+    pacs.send([one := scan()])
+    assert pacs.commitment(one) == 0
+    folder = sites.cluster.folder
+    for slave in "scs-1", "scs-2", "scs-3":
+        sites.cluster.dev("kill", slave)
+        shutil.rmtree(folder / "state" / slave)
+    lines = sites.cluster.sfmedir("restore", *folder.glob("config/scs-[12].toml"),
+                                  "--key", sites.cluster.sheet, "--files", lab.folder())
+    assert (lines[-1]["files"], lines[-1]["lost_files"]) == (1, 0)
 
 
 def test_a_bucket_that_says_slow_down_is_asked_again(lab):

@@ -66,7 +66,8 @@ def test_init_with_folders_refuses_bad_input_and_outlasts_interruptions(lab, pac
         before = contents(server)
 
         server.run("systemctl stop 'sfmedir-*'; rm -r /etc/sfmedir/* /etc/credstore/* .config"
-                   " /mnt/c /var/lib/sfmedir/*; systemd-tmpfiles --create --prefix /var/lib/sfmedir")
+                   " /mnt/c /var/lib/sfmedir/*\n"
+                   "systemd-tmpfiles --create --prefix /var/lib/sfmedir")
         refused(server, "init /mnt/new /mnt/a /mnt/b", 65, "sfmedir restore")
         server.run(f"{restore} --rekey new-sheet <sheet")
         assert contents(server) == before

@@ -69,7 +69,8 @@ package struct ClientConfiguration: Sendable {
         .configuration,
         "no configuration found: --config and SFMEDIR_CONFIG are not set, "
           + "and you have neither ~/.config/sfmedir/cli.toml nor ./sfmedir-dev/cli.toml",
-        advice: "'sfmedir login FILE' writes one; 'sfmedir dev up' starts a cluster to try")
+        advice: "a person needs 'sfmedir login FILE', also on a machine that has joined;"
+          + " 'sfmedir init' or 'sfmedir dev up' makes a new cluster")
     }
     do {
       return try ClientConfiguration(path: found)

@@ -26,7 +26,7 @@ package struct Remote: Sendable {
     seconds: Int = CallTimeouts.smallSeconds
   ) async throws -> Reply {
     let options = CallOptions(timeout: .seconds(timeouts.chosenSeconds ?? seconds))
-    return try await run(during: action, isRepeatable: { method.idempotency != .unknown }) {
+    return try await run(during: action, isRepeatable: method.idempotency != .unknown) {
       switch route {
       case .channel(let channel): try await channel.unary(method, request, options)
       case .leader(let client): try await client.unary(method, request, options)
@@ -43,7 +43,7 @@ package struct Remote: Sendable {
     _ receive: (ClientCall<Request, Reply>) async throws -> Value
   ) async throws -> Value {
     var isRepeatable = false
-    return try await run(during: action, isRepeatable: { isRepeatable }) {
+    return try await run(during: action, isRepeatable: isRepeatable) {
       let call = try await open(method, timeout: timeout ?? timeouts.small)
       defer {
         isRepeatable = method.idempotency != .unknown && (mayStartOver || !call.hasReplied)
@@ -67,7 +67,7 @@ package struct Remote: Sendable {
   ///
   /// - Parameter isRepeatable: whether a stand-in may take over a call whose daemon has gone.
   package func run<Value>(
-    during action: String?, isRepeatable: () -> Bool, _ body: () async throws -> Value
+    during action: String?, isRepeatable: @autoclosure () -> Bool, _ body: () async throws -> Value
   ) async throws
     -> Value
   {

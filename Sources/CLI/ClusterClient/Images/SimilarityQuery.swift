@@ -26,7 +26,7 @@ package struct SimilarityQuery {
   ) async throws -> QuerySummary {
     var hasResults = false
     return try await user.run(
-      during: "querying with \(printable(source.name))", isRepeatable: { !hasResults }
+      during: "querying with \(printable(source.name))", isRepeatable: !hasResults
     ) {
       try await attempt(source) { result, call in
         hasResults = true
@@ -73,7 +73,7 @@ package struct SimilarityQuery {
   private static func keep(_ path: String, sizeBytes: UInt64, at user: Remote) async throws
     -> [UInt8]
   {
-    try await user.run(during: "sending \(printable(path))", isRepeatable: { true }) {
+    try await user.run(during: "sending \(printable(path))", isRepeatable: true) {
       let call = try await user.open(
         ImageUserMethods.keepQuery, timeout: user.timeouts.transfer(sizeBytes: sizeBytes))
       try await call.send(KeepQueryHeader(fileBytes: sizeBytes))

@@ -39,9 +39,6 @@ struct Commissioning {
     output.emit(["type": "sheet", "path": .string(path)])
     // The person may have deleted it after an interruption.
     guard try Runtime.disk.contains(path) else { return }
-    // The daemon's user could have put a link there.
-    let owner = FolderOwner.act(in: path.parentFolder)
-    defer { owner.stop() }
     var text = try Runtime.disk.read(path, maximumBytes: 16 << 10)
     defer { zero(&text) }
     output.print("\n" + String(decoding: text, as: UTF8.self))
@@ -97,5 +94,7 @@ struct Commissioning {
     )
     guard reply != nil else { return }
     output.print("\(slave) is lost; the master rebuilds its shadows in the background")
+    output.print(
+      "when 'sfmedir status' says 'repair: done', run: sfmedir admin node remove \(slave)")
   }
 }

@@ -56,7 +56,7 @@ struct LoginCommand: ClusterCommand {
       return .success
     }
     do {
-      let file = try joinFile.map(JoinFile.load)
+      let file = try joinFile.map { try JoinFile.loadAll($0)[0] }
       let configuration = try ClientConfiguration.load(
         option: try file.map { try configurationPath(for: $0, output) } ?? connection.config)
       let enrollment = configuration.enrollment(
