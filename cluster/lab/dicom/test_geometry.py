@@ -133,6 +133,9 @@ def test_whole_exports_of_scanners(sites, options):
         assert sites.get(middle) in files
         path = f"studies/{slices[middle].StudyInstanceUID}/series/{name}/metadata"
         assert len(http(*sites.home).get(path).raise_for_status().json()) == len(order)
+        # A localizer is stored, but never searched.
+        if "LOCALIZER" in slices[middle].get("ImageType", []):
+            continue
         depths = [depth_of(slices[image]) for image in order
                   if "ImagePositionPatient" in slices.get(image, [])]
         volume = list(dict.fromkeys(depths))
