@@ -2,8 +2,8 @@ import Base
 import Messages
 import RPC
 
-/// Limits what a standby does: it makes no changes, and it certifies nobody while it may have
-/// missed a revocation.
+/// A standby refuses changes. If it may have missed a revocation, it also refuses to issue
+/// certificates.
 final class StandbyGate: ServerInterceptor {
   private let store: KeyStore
   /// By the name of the voter; nil stands for the primary.
