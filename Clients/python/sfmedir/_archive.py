@@ -8,7 +8,7 @@ import secrets
 import tempfile
 import warnings
 import zipfile
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -101,9 +101,9 @@ class Archive:
         `like` and `unlike` steer the search by examples: rows of a result, ids or files. Without
         them, `group` has the plausible diagnoses. A region adds `matched_box` and `matched_label`.
         """
-        for name in ("like", "unlike"):
-            if options.get(name) is not None:
-                options[name] = self._examples(options[name]) or None
+        examples = {name: list(given) if isinstance(given, Iterator) else given
+                    for name in ("like", "unlike") if (given := options.get(name)) is not None}
+        options |= {name: self._examples(given) or None for name, given in examples.items()}
         if "region" in options:
             options["region"] = ",".join(str(int(number)) for number in options["region"])
         params = _query(self._filters(options), k=k)
@@ -114,8 +114,18 @@ class Archive:
         count = max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1)))
         batches = in_batches(named, count, BATCH_BYTES, _size)
         rows, problems, remarks = [], {}, {}
+
+        def search(batch: list[Any]) -> list[dict[str, Any]]:
+            answers = self._search(batch, params)
+            if not any("example_ignored" in answer.get("remarks", ()) for answer in answers):
+                return answers
+            # Only one daemon has the files of the examples, and its stand-in may have answered.
+            for given in examples.values():
+                self._examples(given)
+            return self._search(batch, params)
+
         with progress(len(named), "search", "queries") as bar:
-            for batch, answers in in_parallel(lambda part: self._search(part, params), batches, 2):
+            for batch, answers in in_parallel(search, batches, 2):
                 for query, answer in zip(batch, answers):
                     rows += [{"query": str(query)} | result for result in answer["results"]]
                     if "problem" in answer:

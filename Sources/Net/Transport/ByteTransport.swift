@@ -52,6 +52,9 @@ open class ByteTransport {
   package var peerKey: PeerKey? { nil }
   /// Why the peer must be disconnected; nil if it may stay.
   package func peerRefusal() -> TransportError? { nil }
+  /// Whether the peer's machine has not accepted the connection yet.
+  package var isConnecting: Bool { false }
+
   /// Whether the handshake resumed an earlier session.
   package var isResumed: Bool { false }
 

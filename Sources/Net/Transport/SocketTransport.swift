@@ -55,6 +55,8 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   private var isEstablished: Bool { state == .open || state == .lingering }
 
   override var pendingBytes: Int { output.count + stream.unsentBytes }
+  override var isConnecting: Bool { state == .connecting }
+
   override var peerName: String { name }
   override var isResumed: Bool { tls?.isResumed == true }
 

@@ -91,6 +91,13 @@ def store_by_page(page, path):
     expect(page.locator("dialog")).to_have_count(0)
 
 
+def search_by_page(page, path):
+    drop(page, path)
+    press(page, "Find similar cases")
+    expect(page).to_have_url(re.compile("query=.*case="), timeout=60_000)
+    page.get_by_role("link", name="Library").click()
+
+
 class Load:
     """Stores, finds and fetches by the command line, by Python and by the page, until it ends."""
 
@@ -182,4 +189,5 @@ class Load:
             wish = json.dumps({"name": "load", "roles": ["reader", "uploader"], "days": 1})
             self._token = call(f"request('POST', 'tokens', {{json: {wish}}})")["token"]
             self._repeat(
-                "page", lambda path: store_by_page(page, path), lambda _: call("get('cases')"))
+                "page", lambda path: store_by_page(page, path), lambda _: call("get('cases')"),
+                lambda path: search_by_page(page, path))

@@ -132,17 +132,32 @@ def test_one_server_with_three_buckets_is_installed_rebooted_and_restored(lab, p
         new.retry("the repair", "sfmedir admin node remove scs-1", seconds=300, pause=2)
 
 
-def grow(clinic, server, others):
+def grow(server, others, stores):
     server.run(script(ROOT / "docs/operations.md", "## Grow one server"))
-    for machine, drained in zip(others, [None, None, 2, 3]):
+    for machine, store, drained in zip(others, stores, [None, None, 2, 3]):
         machine.put(server.home / f"{machine.name}.join")
-        machine.run(f"sfmedir join {machine.name}.join"
-                    f" --store {clinic.options(machine, [clinic.bucket()])}")
+        machine.run(f"sfmedir join {machine.name}.join --store {store}")
         if drained:
             slave = f"scs-{drained}"
             server.run(f"sfmedir admin node drain {slave} --wait; sfmedir node remove {slave}\n"
                        f"sfmedir admin member revoke {slave}\n"
                        f"systemctl disable --now sfmedir-scs@{drained}")
+
+
+def replace_slave(desk, machine, store):
+    """Gives the slave a new key, and then a new machine with its former bucket."""
+    def admit():
+        desk.run("sfmedir admin member revoke scs-e; rm -f e.join\n"
+                 "sfmedir admin member add scs-e --role scs --out e.join")
+        machine.put(desk.home / "e.join")
+
+    admit()
+    machine.run(f"sfmedir join e.join --store {store}")
+    machine.run("systemctl stop sfmedir-scs; rm -r /etc/sfmedir/* /var/lib/sfmedir/scs/*")
+    admit()
+    refused(machine, f"join e.join --store {store}", 65, "--take-over")
+    machine.run(f"sfmedir join e.join --store {store} --take-over")
+    desk.retry("the slave", "grep -E 'scs-e .* ok' <(sfmedir status)", seconds=120, pause=2)
 
 
 def test_one_server_grows_under_load_and_then_survives_the_loss_of_each_machine(
@@ -157,8 +172,9 @@ def test_one_server_grows_under_load_and_then_survives_the_loss_of_each_machine(
                    " --out anna")
         desk.put(server.home / "anna")
         desk.run("sfmedir login anna --no-passphrase")
+        stores = [clinic.options(machine, [clinic.bucket()]) for machine in others]
         with Load(lab, desk, [server]) as load:
-            grow(clinic, server, others)
+            grow(server, others, stores)
         print(f"  growing: {load}")
         loads = [load]
         daemons = lines(desk, "status --wait 120", "daemon")
@@ -171,7 +187,10 @@ def test_one_server_grows_under_load_and_then_survives_the_loss_of_each_machine(
         for machine in server, *others:
             with Load(lab, desk, [server, others[0]]) as load:
                 machine.pull_plug()
+                seconds, status = timed(lambda: desk.run("sfmedir status", check=False))
                 load.wait_for_calls(15)
+            assert status.returncode == 1, status.stdout
+            load.seconds["status"] = [seconds]
             print(f"  without {machine.name}: {load}")
             loads.append(load)
             machine.plug_in()
@@ -181,6 +200,7 @@ def test_one_server_grows_under_load_and_then_survives_the_loss_of_each_machine(
         refused(desk, "admin member revoke mo-1", 69, "promote")
         others[0].run(script(ROOT / "cluster/runbooks/kce-sealed.md", "## Promote the standby"))
         desk.run("sfmedir admin member add ben --role reader --out ben")
+        replace_slave(desk, others[-1], stores[-1])
         stored = {hashlib.sha256(path.read_bytes()).digest()
                   for one in loads for path in one.stored}
         assert not [one.failures for one in loads if one.failures]

@@ -63,12 +63,10 @@ class Hospital:
     def query(self):
         """Stores the cases at its first use."""
         self.store_phantoms(8)
-        series = self.options.series or self.folder / "ct"
-        if not self.options.series:
-            for patient, count in [(1, 64), (2, 2), (3, 2)]:
-                for number in range(count):
-                    write_ct(self.folder / f"ct{patient}/{number}.dcm", patient, number)
-            (self.folder / "ct1").rename(series)
+        series = self.options.series or self.folder / "ct1"
+        for patient, count in [(1, 64), (2, 2), (3, 2)]:
+            for number in range(count):
+                write_ct(self.folder / f"ct{patient}/{number}.dcm", patient, number)
         others = [self.options.data] if self.options.data else self.folder.glob("ct[23]")
         slices = sorted(filter(pydicom.misc.is_dicom, series.iterdir()))
         scan = pydicom.dcmread(slices[len(slices) // 2])

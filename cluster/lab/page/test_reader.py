@@ -66,6 +66,18 @@ def test_the_work_of_a_day_outlasts_a_restart_and_is_in_the_audit(hospital):
     expect(page.locator("#password")).to_be_visible()
 
 
+def test_a_dropped_query_outlasts_the_loss_of_its_daemon(new_hospital):
+    hospital = new_hospital("--users", 2)
+    query = hospital.query
+    page = hospital.page()
+    drop(page, query)
+    press(page, "Find similar cases")
+    expect(page.locator(".strip .card").first).to_be_visible()
+    settle(page)
+    hospital.cluster.dev("kill", "mu-1")
+    draw_box(page)
+
+
 def read_hounsfield_units(page, query):
     viewer, scan = page.locator(".viewer").first, pydicom.dcmread(query)
     viewer.get_by_label("Query window").select_option("Bone")

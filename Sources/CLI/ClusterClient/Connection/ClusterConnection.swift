@@ -133,7 +133,9 @@ package final class ClusterConnection: Sendable {
   }
 
   /// A client that sends its calls to the leading master.
-  package func master() throws -> ServiceClient {
+  ///
+  /// - Parameter limits: count only at the first call.
+  package func master(limits: ConnectionLimits = ConnectionLimits()) throws -> ServiceClient {
     guard !configuration.masterList.configured.isEmpty else {
       throw unknown(.master, "[[masters]]")
     }
@@ -141,7 +143,7 @@ package final class ClusterConnection: Sendable {
       if let client { return client }
       let made = ServiceClient.masters(
         configuration.masterList.configured, tls: tls, cluster: configuration.cluster, group: group,
-        logger: logger, interceptors: interceptors)
+        logger: logger, limits: limits, interceptors: interceptors)
       made.add(configuration.masters)
       client = made
       return made
@@ -203,14 +205,17 @@ package final class ClusterConnection: Sendable {
   ///
   /// - Parameter node: The node name that its certificate must have; nil accepts any node with the
   ///   role.
-  package func channel(to address: Address, role: Role, node: String? = nil) -> Channel {
+  package func channel(
+    to address: Address, role: Role, node: String? = nil,
+    limits: ConnectionLimits = ConnectionLimits()
+  ) -> Channel {
     let key = Key.daemon(address, node: node)
     return channels.withLock { channels in
       if let channel = channels[key] { return channel }
       let channel = Channel(
         address: address, tls: tls,
         expecting: PeerExpectation(cluster: configuration.cluster, role: role, node: node),
-        group: group, logger: logger, interceptors: interceptors)
+        group: group, logger: logger, limits: limits, interceptors: interceptors)
       channels[key] = channel
       return channel
     }

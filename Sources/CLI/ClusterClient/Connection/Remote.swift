@@ -36,19 +36,16 @@ package struct Remote: Sendable {
 
   /// Sends one request, and lets `receive` read the replies.
   ///
-  /// - Parameter mayStartOver: `receive` may run again at a stand-in after it has read a part.
+  /// If the daemon is lost, `receive` runs again with all replies of a stand-in. It must skip what
+  /// it has passed on already.
   package func stream<Request, Reply, Value>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String? = nil,
-    timeout: Duration? = nil, mayStartOver: Bool = false,
+    timeout: Duration? = nil,
     _ receive: (ClientCall<Request, Reply>) async throws -> Value
   ) async throws -> Value {
-    var isRepeatable = false
-    return try await run(during: action, isRepeatable: isRepeatable) {
+    try await run(during: action, isRepeatable: method.idempotency != .unknown) {
       let call = try await open(method, timeout: timeout ?? timeouts.small)
-      defer {
-        isRepeatable = method.idempotency != .unknown && (mayStartOver || !call.hasReplied)
-        call.cancel()
-      }
+      defer { call.cancel() }
       try await call.sendLast(request)
       return try await receive(call)
     }
@@ -67,7 +64,7 @@ package struct Remote: Sendable {
   ///
   /// - Parameter isRepeatable: whether a stand-in may take over a call whose daemon has gone.
   package func run<Value>(
-    during action: String?, isRepeatable: @autoclosure () -> Bool, _ body: () async throws -> Value
+    during action: String?, isRepeatable: Bool, _ body: () async throws -> Value
   ) async throws
     -> Value
   {
@@ -78,7 +75,7 @@ package struct Remote: Sendable {
     while true {
       do { return try await body() } catch let error as RPCError {
         if error.code == .unavailable, !error.isAnswer, !error.wasNotStarted, takeovers > 0,
-          isRepeatable()
+          isRepeatable
         {
           takeovers -= 1
           continue

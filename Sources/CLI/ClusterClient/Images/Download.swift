@@ -13,19 +13,27 @@ extension Remote {
     _ request: GetFileRequest, to destination: OriginalSink.Destination,
     relay: (GetFileHeader, [UInt8]) async throws -> Void = { _, _ in }
   ) async throws -> GetFileHeader {
-    // A file appears only when it is complete.
-    let isFile = if case .file = destination { true } else { false }
+    // The sink outlasts a lost daemon, because bytes on standard output cannot be taken back.
+    var openSink: OriginalSink?
+    var writtenBytes = 0
     return try await stream(
-      ImageUserMethods.getFile, request, timeout: timeouts.transfer(sizeBytes: Self.expectedBytes),
-      mayStartOver: isFile
+      ImageUserMethods.getFile, request, timeout: timeouts.transfer(sizeBytes: Self.expectedBytes)
     ) { call in
       let header = try await call.receiveHeader()
-      let sink = try OriginalSink(
-        destination, metadata: header.metadata ?? FileMetadata(), fileID: request.fileID)
-      try await call.receiveFile(count: header.fileBytes) {
-        try sink.append($0)
+      let sink =
+        try openSink
+        ?? OriginalSink(
+          destination, metadata: header.metadata ?? FileMetadata(), fileID: request.fileID)
+      openSink = sink
+      var receivedBytes = 0
+      try await call.receiveFile(count: header.fileBytes) { piece in
+        receivedBytes += piece.count
+        guard receivedBytes > writtenBytes else { return }
+        let new = Array(piece.suffix(receivedBytes - writtenBytes))
+        writtenBytes = receivedBytes
+        try sink.append(new)
         // A refusal by the next receiver must not make this call start again.
-        do { try await relay(header, $0) } catch {
+        do { try await relay(header, new) } catch {
           throw CommandFailure(error, during: "sending \(request.fileID.hex)")
         }
       }

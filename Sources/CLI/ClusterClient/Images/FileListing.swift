@@ -34,9 +34,11 @@ extension Remote {
     let named = Set(wholeSeries ? [] : request.ids)
     // A complete list of a large archive takes minutes.
     let timeout = request.limit == 0 ? timeouts.transfer(sizeBytes: .max) : timeouts.small
+    var handled: Set<[UInt8]> = []
     return try await stream(
       ImageUserMethods.listSeries, request, during: "listing the series", timeout: timeout
     ) { call in
+      let handledBefore = handled
       var hasMore = false
       while let reply = try await call.receiveMessage() {
         hasMore = reply.next != 0
@@ -48,6 +50,8 @@ extension Remote {
           {
             continue
           }
+          if handledBefore.contains(item.id) { continue }
+          handled.insert(item.id)
           handle(item)
         }
       }
@@ -65,6 +69,15 @@ extension Remote {
     }
     guard !ids.isEmpty else { throw RPCError(.notStored, "this site has no such files") }
     return ids.sorted().map(\.bytes)
+  }
+}
+
+extension ListedItem.Item {
+  fileprivate var id: [UInt8] {
+    switch self {
+    case .series(let series): series.central?.seriesID ?? []
+    case .file(let file): file.fileID
+    }
   }
 }
 

@@ -24,13 +24,17 @@ package struct SimilarityQuery {
   @discardableResult package func run(
     _ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void
   ) async throws -> QuerySummary {
-    var hasResults = false
-    return try await user.run(
-      during: "querying with \(printable(source.name))", isRepeatable: !hasResults
-    ) {
-      try await attempt(source) { result, call in
-        hasResults = true
+    var handled: [[UInt8]] = []
+    return try await user.run(during: "querying with \(printable(source.name))", isRepeatable: true)
+    {
+      // A stand-in sends all results again.
+      let handledBefore = Set(handled)
+      return try await attempt(source) { result, call in
+        guard !handledBefore.contains(result.fileID) else {
+          return try await call.receiveFile(count: result.fileBytes) { _ in }
+        }
         try await handle(result, call)
+        handled.append(result.fileID)
       }
     }
   }

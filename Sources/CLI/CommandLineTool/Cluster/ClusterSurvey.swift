@@ -60,10 +60,12 @@ enum ClusterSurvey {
     }
     // The leader forgives a slave two missed answers, and each of these calls makes it ask again.
     let silent = report.slaves.filter { $0.channel == nil }.map(\.node)
-    for _ in 0..<2 {
-      let doubtful = report.state?.slaves.filter { $0.reachable && !$0.message.isEmpty } ?? []
-      guard doubtful.contains(where: { silent.contains($0.node) }) else { break }
-      report.state = await Self.state(cluster, timeout)
+    let doubtful = report.state?.slaves.filter { $0.reachable && !$0.message.isEmpty } ?? []
+    if doubtful.contains(where: { silent.contains($0.node) }) {
+      let states = await [1, 2].concurrentMap { _ in await Self.state(cluster, timeout) }
+      report.state = states.compactMap { $0 }.min {
+        $0.slaves.count(where: \.reachable) < $1.slaves.count(where: \.reachable)
+      }
     }
     report.register = answers.register
     let others = report.unlistedDaemons(for: cluster.person)
@@ -89,7 +91,8 @@ enum ClusterSurvey {
     return await named.concurrentMap { door -> DaemonReport? in
       guard let address = door.address else { return nil }
       var daemon = DaemonReport(role: door.role, address: "\(address)", node: door.node ?? "")
-      await daemon.inspect(cluster.channel(to: address, role: door.role, node: door.node), timeout)
+      await daemon.inspect(
+        cluster.channel(to: address, role: door.role, node: door.node, limits: .survey), timeout)
       return daemon
     }.compactMap { $0 }
   }
@@ -133,7 +136,7 @@ enum ClusterSurvey {
   private static func state(
     _ cluster: ClusterConnection, _ timeout: Duration
   ) async -> ClusterStatusReply? {
-    try? await cluster.master().unary(
+    try? await cluster.master(limits: .hasty).unary(
       MasterCloudMethods.clusterStatus, Empty(), CallOptions(timeout: timeout))
   }
 
@@ -142,7 +145,8 @@ enum ClusterSurvey {
     -> [DaemonReport]
   {
     let daemons = await cluster.configuration.masters.concurrentMap { endpoint in
-      let channel = cluster.channel(to: endpoint.address, role: .master, node: endpoint.node)
+      let channel = cluster.channel(
+        to: endpoint.address, role: .master, node: endpoint.node, limits: .survey)
       return await voter(.master, endpoint.address, endpoint.node ?? "", channel, timeout)
     }
     let newest = daemons.compactMap(\.consensus).max { $0.commitIndex < $1.commitIndex }
@@ -168,7 +172,7 @@ enum ClusterSurvey {
             role: role, address: "-", node: voter.node, problem: "its address is unknown",
             isReachable: false)
         }
-        let channel = cluster.channel(to: address, role: role, node: voter.node)
+        let channel = cluster.channel(to: address, role: role, node: voter.node, limits: .survey)
         return await Self.voter(role, address, voter.node, channel, timeout)
       }
   }
@@ -198,16 +202,23 @@ enum ClusterSurvey {
     let address = endpoint.address
     var daemon = DaemonReport(role: role, address: "\(address)", node: endpoint.node ?? "")
     do {
-      let status = try await cluster.channel(to: address, role: role).unary(
+      let status = try await cluster.channel(to: address, role: role, limits: .survey).unary(
         method, Empty(), CallOptions(timeout: timeout))
       daemon.node = status.node
       daemon.status = status
       daemon.problem = status.problem
-      await daemon.inspect(cluster.channel(to: address, role: role), timeout)
+      await daemon.inspect(cluster.channel(to: address, role: role, limits: .survey), timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.code == .cancelled ? "it does not answer" : error.message
     }
     return daemon
   }
+}
+
+extension ConnectionLimits {
+  /// Waits for a machine until TCP has repeated a lost request for the connection once.
+  static let survey = ConnectionLimits(connectMilliseconds: 1300)
+  /// For a call that is repeated, or whose answer another daemon gives too.
+  static let hasty = ConnectionLimits(connectMilliseconds: 400)
 }

@@ -61,7 +61,8 @@ struct DaemonReport: Sendable {
     guard let address = Address(address), Identity.isNodeName(node) else { return self }
     var daemon = self
     await daemon.inspect(
-      cluster.channel(to: address, role: role, node: node), min(timeout, .seconds(5)))
+      cluster.channel(to: address, role: role, node: node, limits: .hasty),
+      min(timeout, .seconds(5)))
     return daemon.isReachable ? daemon : self
   }
 

@@ -215,11 +215,14 @@ struct PacsSyncCommand: ClusterCommand {
     for day in days {
       let date = CalendarDay(number: day).text
       var (studies, unseen) = ([String: Difference](), stored[day] ?? [:])
+      let earlierDays = total
       try await gateway.stream(
         PacsGatewayMethods.syncDay, SyncDayRequest(pacs: from ?? "", date: date, compare: compare),
         during: "stopped; continue with --since \(date)",
         timeout: .seconds(connection.timeout ?? 3600)
       ) { call in
+        studies = [:]
+        total = earlierDays
         while let part = try await call.receiveMessage() {
           studies[part.studyUid, default: Difference()].add(part)
           total.add(part)

@@ -1,12 +1,10 @@
 import Messages
-import Synchronization
 
 /// The client's side of one call. Dropping it cancels the call.
 public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   private let stream: Stream
   private let method: String
   private let observer: StreamAssignment?
-  private let replied = Atomic(false)
 
   init(stream: Stream, method: String, observer: StreamAssignment?) {
     self.stream = stream
@@ -18,9 +16,6 @@ public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendabl
 
   /// A task that runs here sends and receives without a change of threads.
   public var executor: any TaskExecutor { stream.loop }
-
-  /// Whether the caller has taken a part of the answer.
-  public var hasReplied: Bool { replied.load(ordering: .relaxed) }
 
   /// Tells the server to stop. Pending sends and receives fail with CANCELLED.
   public func cancel() { stream.cancel(RPCError(.cancelled, "the caller cancelled")) }
@@ -51,7 +46,6 @@ public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendabl
       observer?.ended(nil)
       return nil
     }
-    replied.store(true, ordering: .relaxed)
     return try Part(inbound)
   }
 

@@ -80,6 +80,11 @@ final class ConnectionRace: @unchecked Sendable {
     }
     running[place] = connection
     connection.start()
+    guard let timeout = limits.connectMilliseconds else { return }
+    _ = loop.schedule(afterMilliseconds: timeout) { [weak connection, weak transport] in
+      guard transport?.isConnecting == true else { return }
+      connection?.cut(RPCError(.handshakeTimeout, "its machine does not answer"))
+    }
   }
 
   private func won(_ place: Int) {

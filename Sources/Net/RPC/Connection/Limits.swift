@@ -12,6 +12,9 @@ public struct ConnectionLimits: Sendable {
   public var bulkPieceBytes = 128 << 10
   /// Calls stop adding output while more bytes than this wait in the transport.
   public var outputHighWaterBytes = 256 << 10
+  /// Client: the longest wait for the TCP connection, if that is shorter than the handshake's.
+  /// A busy machine accepts a connection at once, so this detects only one that is off or cut off.
+  public var connectMilliseconds: UInt64?
   /// The longest time from the TCP connection to the first frame.
   public var handshakeMilliseconds: UInt64 = 10_000
   /// The silence before a ping, and the silence after a ping that ends the connection.
@@ -35,7 +38,9 @@ public struct ConnectionLimits: Sendable {
   /// The longest deadline that a server accepts.
   public var maximumTimeoutMilliseconds: UInt64 = 3_600_000
 
-  public init() {}
+  public init(connectMilliseconds: UInt64? = nil) {
+    self.connectMilliseconds = connectMilliseconds
+  }
 
   /// Gives up a silent server within 2.5 s, because another one can answer.
   var withStandIn: ConnectionLimits {

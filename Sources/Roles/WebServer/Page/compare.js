@@ -18,7 +18,7 @@ import {
 } from "/dom.js";
 import { FILTERS, Filters, only } from "/filters.js";
 import { Linking } from "/linking.js";
-import { Stack, windowOfCT, windowText } from "/stack.js";
+import { Stack, windowOfCT, windowText, withQuery } from "/stack.js";
 import { KEYS, Viewer } from "/viewer.js";
 
 const OPTIONS = ["k", "frame", "region", "every_series", "any_kind", "robust", "head"];
@@ -371,17 +371,17 @@ class Search {
     options.set(parameters.has("same_patient") ? "every_series" : "other_patients", true);
     const json = { queries: [Object.fromEntries(only(parameters, ["id", "query", "series"]))] };
     fill(this.right, loading("Searching"));
-    try {
+    const search = async () => {
       const { searches } = await patiently(
         () => request("POST", `search?${options}`, { json, signal }),
         signal,
       );
       const { problem } = searches[0];
-      if (problem)
-        throw Object.assign(new Error(problem.detail), problem, {
-          isTemporary: problem.status > 499,
-        });
-      await this.show(searches[0]);
+      if (!problem) return searches[0];
+      throw Object.assign(new Error(problem.detail), problem, { isTemporary: problem.status > 499 });
+    };
+    try {
+      await this.show(await withQuery(parameters.get("query"), search));
     } catch (error) {
       fill(
         this.right,

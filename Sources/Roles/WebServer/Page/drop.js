@@ -14,7 +14,7 @@ import {
   reload,
   sentences,
 } from "/dom.js";
-import { rememberDropped } from "/stack.js";
+import { keepQuery, rememberDropped } from "/stack.js";
 
 // Progress is shown, and work is repeated, request by request. A request ends with a folder once
 // it has this size, and inside a folder at ten times the size.
@@ -174,8 +174,7 @@ async function searchWith(files, node, body) {
   });
   for (const file of tried) {
     try {
-      const options = { file: await file.open(), signal: stop.signal };
-      const { id } = await patiently(() => request("POST", "queries", options), stop.signal);
+      const id = await keepQuery(file, stop.signal);
       rememberDropped(series, file, `queries/${id}`);
       node.close();
       location.hash = link("search", { query: id });

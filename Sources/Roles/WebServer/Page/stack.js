@@ -14,7 +14,8 @@ function cached(path, read) {
   let entry = cache.get(path);
   cache.delete(path);
   if (!entry) {
-    entry = { bytes: 0, promise: patiently(() => request("GET", path, { read }), null, 8) };
+    const fetch = () => patiently(() => request("GET", path, { read }), null, 8);
+    entry = { bytes: 0, promise: withQuery(path.split("/")[1], fetch) };
     entry.promise.then(
       (picture) => admit(path, entry, picture),
       () => cache.delete(path),
@@ -35,6 +36,28 @@ function admit(path, entry, picture) {
   }
 }
 
+// The dropped files, by the ids of their queries.
+const queries = new Map();
+
+// Sends a dropped file to the user's daemon, and returns the id of the query.
+export async function keepQuery(file, signal) {
+  const options = { file: await file.open(), signal };
+  const { id } = await patiently(() => request("POST", "queries", options), signal);
+  queries.set(id, file);
+  return id;
+}
+
+// Returns `attempt()`. Only one daemon has a query, so its stand-in gets the file again.
+export async function withQuery(id, attempt) {
+  try {
+    return await attempt();
+  } catch (error) {
+    if (error.reason !== "NoSuchQuery" || !queries.has(id)) throw error;
+    await keepQuery(queries.get(id));
+    return attempt();
+  }
+}
+
 // The slices of the series that was last dropped as a query.
 let dropped = [];
 
@@ -43,10 +66,7 @@ export function rememberDropped(files, query, source) {
   dropped = files.map((file) => {
     const slice = { source: file === query ? source : null, frame: 0 };
     slice.keep = async () => {
-      if (slice.source) return;
-      const options = { file: await file.open() };
-      const { id } = await patiently(() => request("POST", "queries", options), null, 8);
-      slice.source = `queries/${id}`;
+      slice.source ??= `queries/${await keepQuery(file)}`;
     };
     return slice;
   });
@@ -54,6 +74,7 @@ export function rememberDropped(files, query, source) {
 
 export function forgetPictures() {
   dropped = [];
+  queries.clear();
   cache.clear();
   cachedBytes = 0;
 }
