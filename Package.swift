@@ -366,6 +366,13 @@ package.targets += layer(
     "HashTraining", "LearnTool", "ModelCommands", "Terminal", "TestScheduling", "TrainingSteps",
     argumentParser]))
 
+/// The linker gives these calls to the simulated machines (docs/design/simulation.md).
+let simulatedCalls = ["CCryptoBoringSSL_RAND_bytes", "access", "clock_gettime", "geteuid",
+  "pthread_cond_wait", "recv", "send", "stat", "sysconf", "write"] + ["accept", "close", "connect",
+  "connect_result", "epoll_add", "epoll_create", "epoll_modify", "epoll_remove", "epoll_wait",
+  "eventfd_create", "eventfd_drain", "eventfd_signal", "listen", "local_port", "peer_name",
+  "random", "resolve", "shutdown_writing"].map { "sfm_\($0)" }
+
 // Benchmarks, simulations and tools. No package contains them.
 package.targets += layer(
   "Lab",
@@ -380,6 +387,13 @@ package.targets += layer(
     swiftSettings: cold),
   .target(name: "Simulator", dependencies: ["Base", "Consensus", "Federation", "Messages", "Raft",
     "SegmentStore"], swiftSettings: fast),
+  .target(name: "CSimulation", cSettings: optimized),
+  .executableTarget(name: "sfmedir-simulator", dependencies: ["Base", "CSQLite", "CSimulation",
+    "CSystem", "CommandLineTool", "DaemonSupport", "DeepHash", "Dicom", "Enrollment",
+    "ImageEncoder", "ImageOwner", "ImageUser", "Installation", "KeyControl", "MasterCloud",
+    "Messages", "PictureReading", "RPC", "Similarity", "Simulator", "SlaveCloud", "Terminal",
+    "Transport", argumentParser, logging],
+    linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
   .executableTarget(name: "sfmedir-lab", dependencies: ["Base", "Benchmarks", "ModelStudies",
     "Simulator", argumentParser]),
   .executableTarget(name: "sfmedir-rpc-bench", dependencies: ["Base", "CAllocationCount",

@@ -39,6 +39,12 @@ sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--fro
 	@$(SIMULATE) sum --mutants
 	@$(SIMULATE) sum-cost
 
+SIMULATOR = $(or $(SFMEDIR_BIN),.build/release)/sfmedir-simulator
+simulation: ## run the whole cluster in simulated time; SEEDS=200 ARGUMENTS='--from 4711 --twice'
+	@cluster/install-dependencies.sh
+	@$(PROGRAMS)
+	@$(SIMULATOR) --seeds $(or $(SEEDS),200) $(ARGUMENTS)
+
 # Each process needs its own file: merging at exit corrupts the counters of inlined functions.
 coverage: export LLVM_PROFILE_FILE = $(CURDIR)/.build-coverage/profiles/%p-%m.profraw
 coverage: ## run all tests, compare each module with .ci/coverage.txt; ARGUMENTS=--update
@@ -139,18 +145,12 @@ trust: ## attack real daemons, rewrap 1,000 files, and print the figures
 
 SAFETY_TEST = SFMEDIR_SAFETY=full SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} \
   swift test --skip-build --no-parallel --filter
-safety: ## attack and misoperate real daemons, and print the figures; SEED=1 SEQUENCES=200
+safety: ## attack real daemons, and print the figures
 	@cluster/install-dependencies.sh
 	@$(PROGRAMS)
 	swift build --build-tests $(BUILD_OPTIONS)
 	$(SAFETY_TEST) 'ClusterTests.(StolenKey|SpoiledField|SiteIsolation|DamagedArchive)'
 	$(SAFETY_TEST) 'anErasedPatientAnd|aStolenNodeKey'
-	first=$(or $(SEED),$$(date +%s)); end=$$((first + $(or $(SEQUENCES),200))); \
-	echo "random sequences with the seeds $$first to $$((end - 1))"; \
-	for seed in $$(seq $$first 20 $$((end - 1))); do \
-	  SFMEDIR_SEEDS=$$seed-$$((seed + 20 < end ? seed + 19 : end - 1)) \
-	    $(SAFETY_TEST) RandomOperationTests || exit; \
-	done
 
 soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 60 --seed 7'
 	@cluster/install-dependencies.sh

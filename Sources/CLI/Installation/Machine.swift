@@ -66,9 +66,9 @@ package final class Machine {
       members[0].cluster, for: services,
       keyControl: try ConfigurationFile(path: path, text: files[0].settings).address("key_control"))
     for service in services { try checkIsFree(service, in: planner.cluster) }
-    // A present slave that gets a new key keeps its store.
-    let takesOver = takesOver || services.contains { $0.node.role == .slave && $0.isConfigured }
-    let label = try files.first { $0.identity.role == .slave }.flatMap { file in
+    // A present slave that only gets a new key leaves the label of its store as it is.
+    let needsLabel = takesOver || !services.contains { $0.node.role == .slave && $0.isConfigured }
+    let label = try files.first { needsLabel && $0.identity.role == .slave }.flatMap { file in
       try store.map { try self.label(for: $0, of: file, takesOver: takesOver) }
     }
     var remarks: [String] = []

@@ -21,6 +21,12 @@ public struct DaemonContext: Sendable {
 
   /// Shuts the daemon down. Its exit status is that of the first error.
   public func fail(_ error: any Error) { stop.make(because: error) }
+
+  /// Waits for the request to stop, and returns the error that has caused it.
+  package func failure() async -> (any Error)? {
+    await stop.wait()
+    return stop.error
+  }
 }
 
 /// A daemon that has started.

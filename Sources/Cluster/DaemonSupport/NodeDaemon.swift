@@ -30,6 +30,8 @@ public protocol NodeService: Sendable {
 
   /// Called with the stored bulletin before the start, and with each new one.
   func follow(_ bulletin: Bulletin)
+  /// Whether this node may report the bulletin as applied. Officers' commands wait for that.
+  func confirms(_ bulletin: Bulletin) async -> Bool
   /// The members of the masters' log, sorted; empty unless this node is one.
   func voters() async -> [String]
   /// What the leading master reports to the key control entity; nil for all other nodes.
@@ -52,6 +54,7 @@ extension NodeService {
   public func stop() async {}
   public func voters() async -> [String] { [] }
   public func follow(_ bulletin: Bulletin) {}
+  public func confirms(_ bulletin: Bulletin) async -> Bool { true }
   public func leaderReport(erasure: Erasure?) async -> LeaderReport? { nil }
   public func purge(through logIndex: UInt64) async throws -> [String] { [] }
   public func collect(into page: inout MetricsPage) async {}
@@ -65,7 +68,7 @@ public struct NodeDaemon: Sendable {
 
   private let settings: CommonConfiguration
   private let check: @Sendable () throws -> String
-  let start: @Sendable (DaemonContext) async throws -> RunningNode
+  package let start: @Sendable (DaemonContext) async throws -> RunningNode
 
   /// Describes a node that joins the cluster with a token and renews its certificate.
   ///

@@ -148,7 +148,7 @@ actor TrustWatch {
     // After the keys, so that a purge also confirms that retired keys are gone.
     await purges.request(new.purge ?? PurgeRound())
     purgeRequests.signal()
-    sequence = new.sequence
+    if await service.confirms(new) { sequence = new.sequence }
   }
 
   /// A new node gets old alarms too, and a site does not answer for the officers of another.

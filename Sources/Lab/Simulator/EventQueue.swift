@@ -52,3 +52,14 @@ struct EventQueue<Event> {
     return (first.time, events[first.slot].take()!)
   }
 }
+
+/// A queue of objects for other modules, which could not specialize the generic one.
+package struct ObjectQueue {
+  private var queue = EventQueue<AnyObject>()
+
+  package init() {}
+
+  package mutating func add(_ event: AnyObject, at time: UInt64) { queue.add(event, at: time) }
+
+  package mutating func next() -> (time: UInt64, event: AnyObject)? { queue.next() }
+}

@@ -232,6 +232,7 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
 
   public func rename(_ source: String, to target: String) throws(DiskError) {
     try locked { () throws(DiskError) in
+      if directories.contains(source) { return try renameDirectory(source, to: target) }
       guard let node = names[source] else {
         throw DiskError(operation: .rename, path: source, code: ENOENT)
       }
@@ -240,6 +241,17 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
         pendingNames.append(.rename(source, target, node))
       }
     }
+  }
+
+  /// Like the creation of a directory, this is durable at once.
+  private func renameDirectory(_ source: String, to target: String) throws(DiskError) {
+    try synchronizeDirectory(source)
+    func renamed(_ path: String) -> String {
+      (path + "/").hasPrefix(source + "/") ? target + path.dropFirst(source.count) : path
+    }
+    directories = Set(directories.map(renamed))
+    names = Dictionary(names.map { (renamed($0), $1) }) { first, _ in first }
+    durableNames = names
   }
 
   public func remove(_ path: String) throws(DiskError) {
@@ -256,7 +268,8 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
 
   public func listDirectory(_ path: String) throws(DiskError) -> [String] {
     locked {
-      directories.union(names.keys).filter { $0 != path && $0.parentFolder == path }
+      (Array(directories) + names.keys)
+        .filter { $0.hasPrefix(path) && $0 != path && $0.parentFolder == path }
         .map(\.lastPathPart).sorted()
     }
   }
@@ -307,7 +320,11 @@ public final class SimulatedDisk: Disk, @unchecked Sendable {
   }
 
   public func createDirectory(_ path: String, mode: FilePermissions) -> Bool {
-    locked { directories.insert(path).inserted }
+    locked {
+      guard directories.insert(path).inserted else { return false }
+      _ = createDirectory(path.parentFolder, mode: mode)
+      return true
+    }
   }
 
   public func freeSpaceBytes(_ path: String) throws(DiskError) -> UInt64 {

@@ -34,7 +34,7 @@ package struct AcceptedSocket: Sendable {
 }
 
 /// A listening TCP socket. Confined to its loop once it is started.
-package final class Listener: NetworkListener, DescriptorHandler, @unchecked Sendable {
+package final class Listener: DescriptorHandler, @unchecked Sendable {
   /// The port in use. It differs from the requested one if that is 0.
   package let port: UInt16
   private let descriptor: Int32

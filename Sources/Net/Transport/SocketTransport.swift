@@ -76,7 +76,10 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
       fail(TransportError(.noResources, "epoll has no room for another socket"))
       return
     }
-    if isConnected { handshake() }
+    guard isConnected else { return }
+    // After a reset, the kernel no longer names the peer.
+    _ = name
+    handshake()
   }
 
   override func close() {
@@ -85,6 +88,8 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     state = .closed
     if previous == .open || previous == .lingering { tls?.shutdown() }
     if case .created = previous {} else { loop.remove(descriptor) }
+    // Logs ask for the name later, when another connection may have the descriptor.
+    _ = name
     sfm_close(descriptor)
     owner = nil
     super.close()

@@ -54,11 +54,14 @@ package struct PictureReader {
     }
   }
 
-  /// Does a job in this process, for tests.
+  /// Does a job in this process, for tests and simulations.
   package static func read(_ file: [UInt8], _ job: ReadJob) throws -> Reading {
-    guard ImageFormat.sniffed(from: file) != nil else { return Reading(ofUnknown: file) }
+    guard job.encoder != nil || ImageFormat.sniffed(from: file) != nil else {
+      return Reading(ofUnknown: file)
+    }
     var reader = PictureReader()
     reader.model = job.model
+    reader.encoder = job.encoder.map { VisionTransformer($0) }
     let (reply, bulk) = reader.answer(job.request, bulk: file)
     return try Reading(reply, bulk: bulk, of: job)
   }

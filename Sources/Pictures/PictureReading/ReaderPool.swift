@@ -67,6 +67,7 @@ public final class ReaderPool: Sendable {
   private static let maximumVerdicts = 10_000
 
   package let program: String
+  private let host = Runtime.current.threads as? any ReaderHost
   private let limits: Limits
   private let quickPlaces: Int
   private let quickLane: AdmissionGate
@@ -100,6 +101,7 @@ public final class ReaderPool: Sendable {
 
   /// Throws unless the installed reader starts and confines itself. Blocks.
   public static func check() throws {
+    if Runtime.current.threads is any ReaderHost { return }
     do { _ = try ReaderProcess(program: installedProgram, stallSeconds: Limits().stalled) } catch {
       throw error as? RPCError ?? ReaderProcess.unusable("\(installedProgram) ends at its start")
     }
@@ -107,6 +109,7 @@ public final class ReaderPool: Sendable {
 
   /// Starts readers, so that the first files do not wait. A failure is reported with those files.
   public func prepare(_ count: Int, with model: HashModel, encoder: EncoderModel? = nil) async {
+    guard host == nil else { return }
     for duty in repeatElement(Duty.files, count: count) + (encoder == nil ? [] : [.encoder]) {
       let reader = Reader(duty)
       let loaded: Void? = try? await run(on: reader) {
@@ -189,6 +192,7 @@ public final class ReaderPool: Sendable {
   private func attempt(
     _ file: [UInt8], _ job: ReadJob, _ caller: Identity?, _ inBackground: Bool, isFresh: Bool
   ) async throws -> Reading {
+    if let host { return try await blocking { try host.read(file, job) } }
     let duty: Duty = inBackground ? .background : job.encoder == nil ? .files : .encoder
     let place = try await [.files: quickLane, .encoder: encoderLane][duty]?.enter(for: caller)
     defer { place?.leave() }
@@ -276,4 +280,9 @@ public final class ReaderPool: Sendable {
         "cause": "\(cause)", "file_bytes": "\(file.count)", "caller": "\(caller?.node ?? "")",
       ])
   }
+}
+
+/// The threads of a simulated machine, which also do the work of its readers.
+package protocol ReaderHost: Threads {
+  func read(_ file: [UInt8], _ job: ReadJob) throws -> Reading
 }

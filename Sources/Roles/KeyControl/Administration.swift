@@ -207,11 +207,17 @@ extension KeyControlConfiguration {
   }
 
   /// Asks the running daemon to become the primary, and waits until it is.
+  ///
+  /// An empty file is the request, and the daemon writes its answer into it. A starting daemon
+  /// deletes the file, so its absence proves nothing.
   public func promote() async throws {
     try asDaemon { try Runtime.disk.write([], to: promotionPath) }
     defer { asDaemon { try? Runtime.disk.remove(promotionPath) } }
     for _ in 0..<300 {
-      if try !Runtime.disk.contains(promotionPath) { return }
+      if try !Runtime.disk.contains(promotionPath) {
+        try asDaemon { try Runtime.disk.write([], to: promotionPath) }
+      }
+      if (try? Runtime.disk.read(promotionPath, maximumBytes: 64))?.isEmpty == false { return }
       try await Runtime.clock.sleep(for: .milliseconds(100))
     }
     throw RPCError(

@@ -94,10 +94,14 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
         request.to.isEmpty
           ? "there is no other master" : "there is no other master '\(request.to)'")
     }
-    driver.transfer(to: request.to.isEmpty ? nil : NodeID(request.to))
-    let deadline = min(context.remaining, .seconds(5))
-    let began = Runtime.clock.monotonicNanoseconds()
-    while Runtime.clock.monotonicNanoseconds() - began < deadline.wholeNanoseconds {
+    let deadline = Instant.now + min(context.remaining, .seconds(5))
+    var nextAttempt = Instant.now
+    while .now < deadline {
+      // Raft gives a transfer up after one election timeout, so that writes can go on.
+      if nextAttempt <= .now {
+        driver.transfer(to: request.to.isEmpty ? nil : NodeID(request.to))
+        nextAttempt = .now + .seconds(1)
+      }
       let now = await self.status()
       if !now.leader.isEmpty, now.leader != driver.node.name { return now }
       try await Runtime.clock.sleep(for: .milliseconds(5))

@@ -60,7 +60,7 @@ def test_a_command_prints_everything_once_if_its_daemon_is_lost_halfway(lab):
             [PROGRAMS / "sfmedir", *words, "--config", config], timeout=COMMAND_SECONDS)
         return re.sub(rb'"seconds":[\d.]+', b"", printed), relay.relayed
 
-    for words in (["get", ids[0], "-o", "-"], ["ls", "--json", "--limit", "1000"],
+    for words in (["get", ids[0], "-o", "-"], ["ls", "--json"],
                   ["query", pictures[0], "-k", "4", "--out", lab.folder(), "--json"]):
         whole, size = output(words, 1 << 40)
         assert output(words, size * 9 // 10) == (whole, size * 9 // 10), words

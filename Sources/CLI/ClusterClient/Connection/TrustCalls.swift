@@ -111,20 +111,36 @@ package struct TrustCalls: Sendable {
   /// Waits up to ten seconds until the running daemons have applied the last change, and warns of
   /// those that have not.
   ///
+  /// - Parameter masters: throws if fewer masters have confirmed, although further ones exist.
   /// - Returns: the number of daemons that have, with the key control entity.
   @discardableResult
-  package func waitForDaemons() async throws -> Int {
+  package func waitForDaemons(needingMasters masters: Int = 0) async throws -> Int {
     let deadline = Instant.now + .seconds(10)
     var nodes = try await progress().nodes
-    while nodes.contains(where: { $0.reports && !$0.isCurrent }), Instant.now < deadline {
+    func missingMasters() -> [String] {
+      let all = nodes.filter { $0.role == Role.master.rawValue }
+      return all.count(where: \.isCurrent) < masters ? all.filter { !$0.isCurrent }.map(\.node) : []
+    }
+    while nodes.contains(where: { $0.reports && !$0.isCurrent }) || !missingMasters().isEmpty,
+      Instant.now < deadline
+    {
       try await Runtime.clock.sleep(for: Self.pause)
       nodes = try await progress().nodes
+    }
+    guard missingMasters().isEmpty else {
+      throw CommandFailure(
+        .temporary,
+        "the grants of 'sfmedir admin grant list' are not confirmed by "
+          + printable(missingMasters().joined(separator: ", ")),
+        advice: "a master must reach the key control entity and the slaves, or be revoked;"
+          + " then repeat the command")
     }
     let late = nodes.filter { !$0.isCurrent }.map(\.node)
     if !late.isEmpty {
       output.remark(
         "not confirmed by \(printable(late.joined(separator: ", "))); they follow when "
-          + "they reach the key control entity"
+          + "they reach the key control entity."
+          + " A master confirms only when the slaves have the change"
       )
     }
     return nodes.count - late.count + 1

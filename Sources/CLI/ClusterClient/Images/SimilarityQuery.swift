@@ -10,7 +10,11 @@ package struct SimilarityQuery {
   /// The request, without the size of the picture.
   private let header: QueryImagesHeader
 
-  package init(_ user: Remote, _ header: QueryImagesHeader) {
+  /// The examples as the person has named them. A stand-in lacks their files.
+  private let examples: [String]
+
+  package init(_ user: Remote, _ header: QueryImagesHeader, examples: [String] = []) {
+    self.examples = examples
     self.user = user
     self.header = header
   }
@@ -25,18 +29,29 @@ package struct SimilarityQuery {
     _ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void
   ) async throws -> QuerySummary {
     var handled: [[UInt8]] = []
+    var isFirstAttempt = true
     return try await user.run(during: "querying with \(printable(source.name))", isRepeatable: true)
     {
+      if !exchange(&isFirstAttempt, with: false) { try await sendExamplesAgain() }
       // A stand-in sends all results again.
-      let handledBefore = Set(handled)
+      var repeated = handled[...]
       return try await attempt(source) { result, call in
-        guard !handledBefore.contains(result.fileID) else {
-          return try await call.receiveFile(count: result.fileBytes) { _ in }
+        guard let expected = repeated.popFirst() else {
+          try await handle(result, call)
+          return handled.append(result.fileID)
         }
-        try await handle(result, call)
-        handled.append(result.fileID)
+        guard result.fileID == expected else {
+          throw CommandFailure(
+            .temporary, "the user's daemon was lost, and the ranking has changed since",
+            advice: "run the query again")
+        }
+        try await call.receiveFile(count: result.fileBytes) { _ in }
       }
     }
+  }
+
+  private func sendExamplesAgain() async throws {
+    for text in examples { _ = try await Self.example(text, at: user, IDCompletion(user)) }
   }
 
   /// Lets the daemon keep the picture, and returns a link to its cases on the page.

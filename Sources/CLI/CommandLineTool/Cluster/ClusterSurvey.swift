@@ -9,7 +9,11 @@ enum ClusterSurvey {
   private static let patienceAfterCut = Duration.milliseconds(1400)
   private static let graceAfterCut = Duration.milliseconds(200)
 
-  static func gather(_ cluster: ClusterConnection, timeout: Duration) async -> ClusterReport {
+  /// - Parameter isHasty: others may speak for a daemon whose machine does not answer at once.
+  static func gather(_ cluster: ClusterConnection, timeout: Duration, isHasty: Bool = false) async
+    -> ClusterReport
+  {
+    let limits = isHasty ? ConnectionLimits.hasty : ConnectionLimits()
     let isOperator = cluster.person.roles.contains(.operator)
     async let owners = cluster.configuration.imageOwners.concurrentMap {
       await node($0, .imageOwner, ImageOwnerMethods.ownerStatus, cluster, timeout)
@@ -56,7 +60,7 @@ enum ClusterSurvey {
     report.slaves = await (isOperator ? report.state?.slaves ?? [] : []).concurrentMap { slave in
       let daemon = DaemonReport(
         role: .slave, address: slave.address, node: slave.node, isUsed: slave.condition != .lost)
-      return slave.reachable ? await daemon.inspectedIfPossible(cluster, timeout) : daemon
+      return slave.reachable ? await daemon.inspectedIfPossible(cluster, timeout, limits) : daemon
     }
     // The leader forgives a slave two missed answers, and each of these calls makes it ask again.
     let silent = report.slaves.filter { $0.channel == nil }.map(\.node)
@@ -73,7 +77,7 @@ enum ClusterSurvey {
       await others.concurrentMap { daemon in
         let mayAsk =
           !daemon.role.servesOneSite || Identity.site(of: daemon.node) == cluster.person.site
-        return mayAsk ? await daemon.inspectedIfPossible(cluster, remote) : daemon
+        return mayAsk ? await daemon.inspectedIfPossible(cluster, remote, limits) : daemon
       })
     return report
   }

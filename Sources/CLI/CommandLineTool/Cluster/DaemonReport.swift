@@ -57,11 +57,13 @@ struct DaemonReport: Sendable {
   }
 
   /// Does the same for a daemon that a firewall may hide from this machine.
-  func inspectedIfPossible(_ cluster: ClusterConnection, _ timeout: Duration) async -> Self {
+  func inspectedIfPossible(
+    _ cluster: ClusterConnection, _ timeout: Duration, _ limits: ConnectionLimits
+  ) async -> Self {
     guard let address = Address(address), Identity.isNodeName(node) else { return self }
     var daemon = self
     await daemon.inspect(
-      cluster.channel(to: address, role: role, node: node, limits: .hasty),
+      cluster.channel(to: address, role: role, node: node, limits: limits),
       min(timeout, .seconds(5)))
     return daemon.isReachable ? daemon : self
   }

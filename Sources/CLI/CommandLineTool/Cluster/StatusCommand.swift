@@ -71,7 +71,8 @@ struct StatusCommand: ClusterCommand {
         }
         if !cluster.person.roles.contains(.operator) { try cluster.require(.admin) }
         if cluster.configuration.learnedRoles.isEmpty { open = cluster }
-        let report = await ClusterSurvey.gather(cluster, timeout: connection.timeouts.small)
+        let report = await ClusterSurvey.gather(
+          cluster, timeout: connection.timeouts.small, isHasty: connection.timeout == nil)
         if report.works, commitIndex == nil { commitIndex = report.newestCommitIndex }
         // Waiting closes no alarm.
         let isSettled = report.works && report.allVotersHave(commitIndex ?? 0)

@@ -181,7 +181,7 @@ struct QueryCommand: ClusterCommand {
     for text in unlike {
       header.unlike.append(try await SimilarityQuery.example(text, at: user, complete))
     }
-    let search = SimilarityQuery(user, header)
+    let search = SimilarityQuery(user, header, examples: like + unlike)
     if open {
       try await search.link(to: source).show(on: output)
       return .success

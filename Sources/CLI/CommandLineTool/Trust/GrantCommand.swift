@@ -92,7 +92,7 @@ struct GrantAddCommand: ClusterCommand {
       collection: collection, receiver: receiver)
     let grant = try await calls.call(
       KeyControlMethods.addGrant, request, during: "granting \(printable(collection))")
-    try await calls.waitForDaemons()
+    try await calls.waitForDaemons(needingMasters: 1)
     output.emit("grant", grant)
     output.print(
       printable(
@@ -116,6 +116,8 @@ struct GrantWithdrawCommand: ClusterCommand {
         sfmedir admin grant withdraw research north
 
       JSON: one line {"type":"grant"} with \(Grant.keys).
+
+      Exit codes: 0; 66 there is no such grant; 75 a master has not confirmed its end.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -127,9 +129,17 @@ struct GrantWithdrawCommand: ClusterCommand {
     let calls = try await connection.trustCalls(output)
     let request = GrantRequest(
       collection: collection, receiver: receiver)
-    let grant = try await calls.call(
-      KeyControlMethods.withdrawGrant, request, during: "withdrawing \(printable(collection))")
-    try await calls.waitForDaemons()
+    let grant: Grant
+    do {
+      grant = try await calls.call(
+        KeyControlMethods.withdrawGrant, request, during: "withdrawing \(printable(collection))")
+    } catch let failure as CommandFailure where failure.status == .notFound {
+      // An earlier attempt may have ended the grant, but not yet at the masters.
+      try await calls.waitForDaemons(needingMasters: .max)
+      throw failure
+    }
+    // A master that has missed it would still serve the other site.
+    try await calls.waitForDaemons(needingMasters: .max)
     output.emit("grant", grant)
     output.print(
       printable("\(grant.collection) is closed to \(receiver) and has a new key")
@@ -165,7 +175,7 @@ struct GrantAcceptCommand: ClusterCommand {
     let grant = try await calls.call(
       KeyControlMethods.answerGrant, AnswerGrantRequest(collection: collection, accepts: accepts),
       during: "answering the offer of \(printable(collection))")
-    try await calls.waitForDaemons()
+    try await calls.waitForDaemons(needingMasters: 1)
     output.emit("grant", grant)
     output.print(printable("\(grant.collection) is \(accepts ? "open" : "closed") to your site"))
     return .success

@@ -2,7 +2,8 @@
 public final class Broadcast: Sendable {
   private struct State {
     var count: UInt64 = 0
-    var waiters: [ObjectIdentifier: Wakeup] = [:]
+    /// In the order of their arrival, so that a simulation does not depend on addresses.
+    var waiters: [Wakeup] = []
   }
 
   private let state = Locked(State())
@@ -17,14 +18,14 @@ public final class Broadcast: Sendable {
       state.count += 1
       return state.waiters
     }
-    for waiter in waiters.values { waiter.signal() }
+    for waiter in waiters { waiter.signal() }
   }
 
   /// Returns when ``count`` is above `seen`, after the duration, or when the task is cancelled.
   public func wait(after seen: UInt64, atMost duration: Duration) async {
     let wakeup = Wakeup()
-    state.withLock { $0.waiters[ObjectIdentifier(wakeup)] = wakeup }
+    state.withLock { $0.waiters.append(wakeup) }
     if count == seen, duration > .zero { await wakeup.wait(atMost: duration, on: Runtime.clock) }
-    state.withLock { $0.waiters[ObjectIdentifier(wakeup)] = nil }
+    state.withLock { $0.waiters.removeAll { $0 === wakeup } }
   }
 }

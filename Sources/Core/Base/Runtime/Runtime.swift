@@ -9,7 +9,7 @@ public final class Runtime: Sendable {
   private let bootClock: any Clock
   private let disk: any Disk
   private let entropy: any Entropy
-  let threads: any Threads
+  package let threads: any Threads
   /// The queue of ``blocking(_:)``.
   let sharedQueue: BlockingQueue
 

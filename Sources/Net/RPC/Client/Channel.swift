@@ -58,7 +58,7 @@ public final class Channel: @unchecked Sendable {
     interceptors: [any ClientInterceptor] = []
   ) {
     self.init(
-      address: address, connector: group.network.connector(to: address, tls: tls),
+      address: address, connector: SocketConnector(address: address, tls: tls),
       expecting: expectation, loop: group.nextLoop(), logger: logger, limits: limits,
       interceptors: interceptors, group: group)
   }

@@ -76,7 +76,7 @@ public final class Server: @unchecked Sendable {
   private let isStopping = Atomic(false)
   let limiter = LogLimiter()
   /// Confined to the accepting loop.
-  private var listener: (any NetworkListener)?
+  private var listener: Listener?
   /// The port in use. It differs from the configured one if that is 0.
   public private(set) var port: UInt16 = 0
 
@@ -121,9 +121,9 @@ public final class Server: @unchecked Sendable {
   /// Listens on the address and serves connections.
   public func start() throws(RPCError) {
     guard let tls else { preconditionFailure("start() on a server without credentials") }
-    let listener: any NetworkListener
+    let listener: Listener
     do throws(TransportError) {
-      listener = try group.network.listener(at: configuration.address, tls: tls, on: acceptLoop)
+      listener = try Listener(address: configuration.address, loop: acceptLoop)
     } catch {
       throw RPCError(error)
     }

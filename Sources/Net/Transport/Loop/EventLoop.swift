@@ -11,6 +11,12 @@ protocol DescriptorHandler: AnyObject {
   func loopEnds()
 }
 
+/// The threads of a simulated machine, which also run its event loops.
+package protocol LoopHost: Threads {
+  /// Calls ``EventLoop/step()`` from now on, when a timer is due or the epoll has an event.
+  func adopt(_ loop: EventLoop, epoll: Int32)
+}
+
 /// One thread with one epoll for sockets, timers and tasks.
 ///
 /// It is a task executor, so a call's handler runs on the thread of its connection. Classes that
@@ -65,7 +71,11 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     precondition(epoll >= 0 && wakeup >= 0, "no descriptors for an event loop: \(epoll), \(wakeup)")
     let added = sfm_epoll_add(epoll, wakeup, EPOLLIN.rawValue, Self.wakeupMark)
     precondition(added == 0, "epoll refused the wake-up descriptor: \(added)")
-    start(name)
+    if let host = runtime.threads as? any LoopHost {
+      host.adopt(self, epoll: epoll)
+    } else {
+      start(name)
+    }
   }
 
   /// A loop without a thread or sockets; ``SimulatedTime`` runs it.
@@ -111,7 +121,7 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
 
   /// Random jitter. In a simulation its seed determines it.
   package func jitter(in range: ClosedRange<Double>) -> Double {
-    simulation?.jitter(in: range) ?? Double.random(in: range)
+    simulation?.jitter(in: range) ?? Double.random(in: range, using: &Runtime.random)
   }
 
   /// Ends the thread after its current work. Open sockets are closed, and their owners learn of it.
@@ -231,20 +241,40 @@ public final class EventLoop: TaskExecutor, @unchecked Sendable {
     let capacity = 256
     let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: capacity)
     defer { events.deallocate() }
-    while runRound() {
-      let count = wait(events, Int32(capacity))
-      for index in 0..<count {
-        let mark = sfm_epoll_data(events + index)
-        if mark == Self.wakeupMark {
-          sfm_eventfd_drain(wakeup)
-        } else if let handler = handlers[Int(mark)] {
-          // An earlier handler of this round may have removed this one.
-          handler.descriptorIsReady(events[index].events)
-        }
-      }
-      runDueTimers()
-    }
+    while runRound() { handle(events, count: wait(events, Int32(capacity))) }
     end()
+  }
+
+  /// Runs one round for a ``LoopHost``, without waiting.
+  ///
+  /// - Returns: the monotonic time of the next work in nanoseconds, or nil if the loop has ended.
+  package func step() -> UInt64? {
+    threadID.store(pthread_self(), ordering: .relaxed)
+    defer { threadID.store(0, ordering: .relaxed) }
+    return runtime.run {
+      withUnsafeTemporaryAllocation(of: epoll_event.self, capacity: 32) {
+        handle($0.baseAddress!, count: poll($0.baseAddress!, Int32($0.count), 0))
+      }
+      guard runRound() else {
+        end()
+        return nil
+      }
+      remote.withLock { $0.isAsleep = true }
+      return hasWork ? 0 : timers.earliest ?? .max
+    }
+  }
+
+  private func handle(_ events: UnsafeMutablePointer<epoll_event>, count: Int) {
+    for index in 0..<count {
+      let mark = sfm_epoll_data(events + index)
+      if mark == Self.wakeupMark {
+        sfm_eventfd_drain(wakeup)
+      } else if let handler = handlers[Int(mark)] {
+        // An earlier handler of this round may have removed this one.
+        handler.descriptorIsReady(events[index].events)
+      }
+    }
+    runDueTimers()
   }
 
   /// Sockets and the loop refer to each other. Without this both would leak.

@@ -5,8 +5,6 @@ import Glibc
 /// Several loops that are used in turn.
 public final class EventLoopGroup: Sendable {
   public let loops: [EventLoop]
-  /// Connects the channels and servers that run on these loops.
-  package let network: any Network
   private let next = Locked(0)
 
   /// How long a busy loop polls before its thread sleeps, in microseconds.
@@ -28,10 +26,9 @@ public final class EventLoopGroup: Sendable {
     self.init(loops: loops)
   }
 
-  /// Uses the loops or the network of a simulation.
-  package init(loops: [EventLoop], network: any Network = SocketNetwork()) {
+  /// Uses the loops of a simulation.
+  package init(loops: [EventLoop]) {
     self.loops = loops
-    self.network = network
   }
 
   deinit { for loop in loops { loop.stop() } }

@@ -30,7 +30,7 @@ actor Peers {
     if try await promoteIfAsked() {
       _ = await exchange()
       try await blocking { [service] in
-        try Runtime.disk.removeDurably(service.configuration.promotionPath)
+        try Runtime.disk.write(Array("promoted\n".utf8), to: service.configuration.promotionPath)
       }
     }
     guard let problem, contents.state.isStandby else { return }
@@ -83,7 +83,9 @@ actor Peers {
   /// Returns whether a request was carried out.
   private func promoteIfAsked() async throws -> Bool {
     let path = service.configuration.promotionPath
-    guard await blocking({ Runtime.disk.exists(path) }) else { return false }
+    guard await blocking({ try? Runtime.disk.read(path, maximumBytes: 64) }) == [] else {
+      return false
+    }
     // A standby without all keys and revocations must not make changes.
     do {
       try service.standby.requireCurrent()

@@ -109,13 +109,13 @@ final class BlockSender: Sendable {
         return BlockCipher.seal(block.text, as: block.name, key: key, version: block.keyVersion)
       }
     }
-    try await send(blocks, mark: mark, to: holders)
+    try await send(to: holders) { $0.send(blocks, mark: mark) }
     try await state.markSent(blocks.map(\.key))
     return end
   }
 
-  /// Does not wait for the slower slaves.
-  private func send(_ blocks: [SealedBlock], mark: MasterMark, to holders: [SlaveJournal])
+  /// Starts a write at each slave, and returns when enough have succeeded.
+  func send(to holders: [SlaveJournal], _ write: (SlaveJournal) -> Task<RPCError?, Never>)
     async throws
   {
     let all = holders.map(\.node)
@@ -123,7 +123,7 @@ final class BlockSender: Sendable {
     let asked = isEnough(reachable.map(\.node), of: all) ? reachable : holders
     let (answers, sink) = AsyncStream<(node: String, failure: RPCError?)>.makeStream()
     for slave in asked {
-      let sending = slave.send(blocks, mark: mark)
+      let sending = write(slave)
       Task { sink.yield((slave.node, await sending.value)) }
     }
     var stored: [String] = []

@@ -6,6 +6,7 @@ import RPC
 /// Keeps the journal on the slaves complete and short (docs/design/archive.md, section 5).
 struct JournalKeeper: Sendable {
   let sender: BlockSender
+  let rootSender: RootSender
   private let audit: JournalAudit
   private let log: any ReplicatedLog
   private let leadership: LeadershipWatch
@@ -19,6 +20,7 @@ struct JournalKeeper: Sendable {
   ) {
     self.mastersFollow = mastersFollow
     self.sender = sender
+    rootSender = RootSender(sender)
     self.log = log
     self.leadership = leadership
     audit = JournalAudit(sender: sender, log: log, trail: trail)
@@ -48,11 +50,7 @@ struct JournalKeeper: Sendable {
       }
       return .idle
     }
-    guard let roots = sender.roots else { return }
-    workers.start(Worker("root", every: .seconds(1))) {
-      if roots.isBehind { try await roots.fetch() }
-      return .idle
-    }
+    rootSender.start(on: workers, restores: restores)
   }
 
   /// All on which the result of a comparison depends.

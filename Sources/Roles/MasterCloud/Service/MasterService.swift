@@ -285,6 +285,11 @@ public final class MasterService: Sendable {
 
   public func follow(_ bulletin: Bulletin) { self.bulletin.withLock { $0 = bulletin } }
 
+  /// Confirms a change of keys, grants or members only when a restore would bring it back.
+  public func confirms(_ bulletin: Bulletin) async -> Bool {
+    await journal.rootSender.hasSent(serial: bulletin.rootSerial)
+  }
+
   public func voters() async -> [String] { await voter.names }
 
   /// Nil unless this master leads with a sound state.

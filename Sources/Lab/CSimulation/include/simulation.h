@@ -1,0 +1,21 @@
+// Gives the C libraries of a simulated cluster the simulation's time and random bytes.
+#ifndef SFM_SIMULATION_H
+#define SFM_SIMULATION_H
+
+#include <stddef.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+/// Seeds the random bytes of SFMedIR, OpenSSL and swift-crypto. They are not secret.
+void sfm_simulation_seed(uint64_t seed);
+
+/// Sets the monotonic clock and the date of the machine whose job runs next.
+void sfm_simulation_set_time(uint64_t monotonic_nanoseconds, int64_t seconds_since_1970);
+
+/// fork(2), which Swift does not import.
+pid_t sfm_simulation_fork(void);
+
+/// write(2) of the real machine.
+ssize_t sfm_simulation_write(int descriptor, const void *_Nonnull bytes, size_t count);
+
+#endif

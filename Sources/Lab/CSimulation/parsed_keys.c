@@ -1,0 +1,63 @@
+// OpenSSL 3 needs up to a millisecond to parse a key, which took a large part of a run.
+// These functions stand in front of OpenSSL's own, and remember their results for equal inputs.
+// Signatures and dates are still verified each time.
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <openssl/pem.h>
+#include <search.h>
+#include <string.h>
+
+#define ORIGINAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
+
+typedef struct {
+  const void *input;
+  size_t count;
+  void *result;
+} entry;
+
+static int compare(const void *left, const void *right) {
+  const entry *a = left, *b = right;
+  if (a->count != b->count) return a->count < b->count ? -1 : 1;
+  return memcmp(a->input, b->input, a->count);
+}
+
+// Returns the place of the input's result, which is NULL at first.
+static void **result_of(void **tree, const void *input, size_t count) {
+  entry wanted = {input, count, NULL};
+  entry **found = tfind(&wanted, tree, compare);
+  if (found == NULL) {
+    wanted.input = OPENSSL_memdup(input, count);
+    found = tsearch(OPENSSL_memdup(&wanted, sizeof wanted), tree, compare);
+  }
+  return &(*found)->result;
+}
+
+X509 *d2i_X509(X509 **reused, const unsigned char **next, long count) {
+  static void *tree;
+  void **known = result_of(&tree, *next, (size_t)count);
+  const unsigned char *start = *next;
+  if (*known == NULL) *known = ORIGINAL(d2i_X509)(NULL, &start, count);
+  if (*known == NULL) return NULL;
+  *next += i2d_X509(*known, NULL);
+  X509_up_ref(*known);
+  if (reused == NULL) return *known;
+  X509_free(*reused);
+  return *reused = *known;
+}
+
+X509 *PEM_read_bio_X509(BIO *bio, X509 **reused, pem_password_cb *ask, void *context) {
+  return PEM_ASN1_read_bio((d2i_of_void *)d2i_X509, PEM_STRING_X509, bio, (void **)reused, ask,
+                           context);
+}
+
+// No simulated person has a passphrase.
+EVP_PKEY *PEM_read_bio_PrivateKey(BIO *bio, EVP_PKEY **reused, pem_password_cb *ask,
+                                  void *context) {
+  static void *tree;
+  char *text = NULL;
+  long count = BIO_get_mem_data(bio, &text);
+  void **known = result_of(&tree, text, (size_t)count);
+  if (*known == NULL) *known = ORIGINAL(PEM_read_bio_PrivateKey)(bio, reused, ask, context);
+  if (*known != NULL) EVP_PKEY_up_ref(*known);
+  return *known;
+}

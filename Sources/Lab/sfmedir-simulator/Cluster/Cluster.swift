@@ -1,0 +1,207 @@
+import Base
+import Enrollment
+import Installation
+import KeyControl
+import MasterCloud
+import Messages
+import RPC
+import Simulator
+
+/// The machines of a simulated cluster, with the configurations of the product's planner.
+final class Cluster: @unchecked Sendable {
+  struct Layout {
+    var sites = ["main", "north"]
+    var slaves = 5
+    var hasThreeVoters = true
+    var hasStandby = false
+    /// The owners of the first site. It has as many users.
+    var owners = 1
+    var hasEncoder = false
+    var undoDays = 14
+
+    static func random() -> Layout {
+      Layout(
+        slaves: Random.number(4...6), hasThreeVoters: Random.chance(0.85),
+        hasStandby: Random.chance(0.4), owners: Random.chance(0.3) ? 2 : 1,
+        hasEncoder: Random.chance(0.4), undoDays: Random.element([0, 1, 14])!)
+    }
+  }
+
+  let layout: Layout
+  private(set) var daemons: [Daemon] = []
+  /// The KCE that makes changes.
+  var primary: Daemon
+  /// For each site, the desk of a person who has all roles.
+  private(set) var desks: [String: Shell] = [:]
+  private(set) var recoverySheet: [UInt8] = []
+  /// Whether a slave has lost data that may not be repaired yet.
+  var isDamaged = false
+  /// How many nodes have had a name with each prefix.
+  private var nameCounts = ["kce": 1]
+
+  private static let joinFile = "/simulated/member.join"
+
+  /// The operator's desk.
+  var sfmedir: Shell { desks["main"]! }
+  var voters: [Daemon] { self[.master] + self[.witness] }
+
+  subscript(role: Role) -> [Daemon] { daemons.filter { $0.role == role } }
+
+  /// Installs all nodes, and returns when the cluster is healthy.
+  init(_ layout: Layout = Layout()) async {
+    trace("cluster", "\(layout)")
+    self.layout = layout
+    primary = Daemon("kce-1", .keyControl)
+    daemons = [primary]
+    configure(primary)
+    recoverySheet = await atPrimary("sfmedir-kce init") {
+      try $0.initialize()
+      return try Runtime.disk.read($0.sheetPath, maximumBytes: 1 << 16)
+    }
+    primary.start()
+    await scheduler.sleep(for: .milliseconds(50))
+    for _ in 0..<layout.slaves { add(.slave) }
+    for role in layout.hasThreeVoters ? [Role.master, .master, .witness] : [.master] { add(role) }
+    if layout.hasStandby { add(.keyControl) }
+    for site in repeatElement("main", count: layout.owners - 1) + layout.sites {
+      add(.imageOwner, at: site)
+      add(.imageUser, at: site)
+    }
+    for daemon in daemons.dropFirst() {
+      await install(daemon)
+      await initializeLog(of: daemon, joins: false)
+      daemon.start()
+    }
+    for site in layout.sites { desks[site] = await makeDesk(at: site) }
+    await scheduler.sleep(for: .seconds(4))
+    for site in layout.sites { await desks[site]?.insist("ls") }
+    await waitUntilHealthy()
+  }
+
+  /// Adds an empty machine for a node with a new name.
+  @discardableResult func add(_ role: Role, at site: String = "main") -> Daemon {
+    let prefix = (site == "main" ? "" : "\(site)/") + role.rawValue
+    nameCounts[prefix, default: 0] += 1
+    daemons.append(Daemon("\(prefix)-\(nameCounts[prefix]!)", role))
+    return daemons.last!
+  }
+
+  /// Switches a machine off for good.
+  func scrap(_ daemon: Daemon) {
+    daemon.stop()
+    daemon.host.powerOff()
+    daemons.removeAll { $0 === daemon }
+  }
+
+  /// Gives a stopped node its configuration and a join file.
+  func install(_ daemon: Daemon) async {
+    configure(daemon)
+    await admit(daemon.name, as: [daemon.role], on: daemon.host)
+    guard daemon.role == .keyControl else { return }
+    await eventually("the seal key") {
+      try await daemon.host.run { _ in
+        try KeyControlConfiguration(path: Daemon.configuration).makeSealKeyIfMissing()
+      }
+    }
+  }
+
+  /// Runs `sfmedir-mcs --initialize` if the node is one of several voters.
+  func initializeLog(of daemon: Daemon, joins: Bool) async {
+    guard layout.hasThreeVoters, [.master, .witness].contains(daemon.role) else { return }
+    await eventually("sfmedir-mcs --initialize") {
+      try await daemon.host.run { _ in
+        try await MasterSettings(path: Daemon.configuration, isWitness: daemon.role == .witness)
+          .initialize(joins: joins)
+      }
+    }
+  }
+
+  func configure(_ daemon: Daemon) {
+    var planner = Planner(cluster: "simulated", keyControl: primary.address)
+    planner.sealKeyFile = "/simulated/seal-key"
+    planner.model = "/simulated/model"
+    planner.encoder = layout.hasEncoder ? "/simulated/encoder" : nil
+    for voter in voters {
+      planner.named[voter.role, default: []].append(.init(voter.address, node: voter.name))
+    }
+    var node = PlannedNode(
+      daemon.name, daemon.role, at: daemon.address, stateDirectory: Daemon.state)
+    if daemon !== primary { node.joinFile = Self.joinFile }
+    if [.master, .slave].contains(daemon.role) {
+      node.additions = ["undo_days = \(layout.undoDays)"]
+    }
+    let text = planner.configuration(of: node, comment: daemon.name)
+    daemon.host.put(Array(text.utf8), at: Daemon.configuration)
+    guard daemon.role.servesOneSite else { return }
+    daemon.host.put(Models.hash, at: planner.model)
+    if let path = planner.encoder { daemon.host.put(Models.encoder, at: path) }
+  }
+
+  private func makeDesk(at site: String) async -> Shell {
+    let host = Host("\(site)-desk")
+    let text = Planner(cluster: "simulated", keyControl: primary.address)
+      .client(stateDirectory: Daemon.state, joinFile: Self.joinFile, comment: site)
+    host.put(Array(text.utf8), at: Shell.configuration)
+    let roles = Role.people.subtracting(site == "main" ? [.researcher] : [.researcher, .operator])
+    await admit(site == "main" ? "anna" : "\(site)/nora", as: roles, on: host)
+    return Shell(host: host)
+  }
+
+  private func admit(_ name: String, as roles: Set<Role>, on host: Host) async {
+    let file = await atPrimary("sfmedir-kce token") {
+      try $0.admit(name, as: roles, by: "/simulated/new.join")
+      return try Runtime.disk.read("/simulated/new.join", maximumBytes: 1 << 16)
+    }
+    host.put(file, at: Self.joinFile)
+  }
+
+  private func atPrimary(
+    _ what: String, _ body: @escaping @Sendable (KeyControlConfiguration) throws -> [UInt8]
+  ) async -> [UInt8] {
+    await eventually(what) {
+      try await primary.host.run { _ in
+        try body(KeyControlConfiguration(path: Daemon.configuration))
+      }
+    }
+  }
+
+  /// Copies the flushed data of slaves and the recovery sheet to a host.
+  ///
+  /// - Returns: the arguments by which `restore` and `check` name them.
+  func gather(_ slaves: [Daemon], on host: Host) -> String {
+    try? host.disk.removeTree("/slaves")
+    host.put(recoverySheet, at: "/simulated/sheet")
+    let segments = Daemon.state + "/segments"
+    for slave in slaves {
+      let disk = slave.host.disk.afterCrash(.dropAll, &scheduler.random)
+      for path in disk.paths where path.starts(with: segments) {
+        host.put(disk.content(path)!, at: "/slaves/\(slave.name)\(path.dropFirst(segments.count))")
+      }
+    }
+    let folders = slaves.map { "/slaves/\($0.name)" }.filter(host.disk.exists)
+    return folders.joined(separator: " ") + " --key /simulated/sheet"
+  }
+
+  /// Acknowledges alarms until `status` exits with 0, and returns its line about the cluster.
+  @discardableResult func waitUntilHealthy() async -> JSONObject {
+    await eventually("a healthy status") {
+      let status = await sfmedir("status")
+      if status.isSuccess { return status["cluster"][0] }
+      for alarm in status["alarm"] { trace.count("alarms: \(alarm.string("action") ?? "")") }
+      if !status["alarm"].isEmpty || "\(status)".contains("alarm") {
+        for site in layout.sites { await desks[site]?("admin acknowledge") }
+      }
+      let isExplained = "\(status)".contains(";")
+      throw NotYet(isExplained ? "\(status)" : status["cluster"].map(\.line).joined())
+    }
+  }
+
+  /// Lets days pass in steps. After each one, all jobs that are due get some time.
+  func skip(days: Int, steps: Int = 1) async {
+    for _ in 0..<steps {
+      trace("cluster", "\(24 * days / steps) hours pass")
+      scheduler.skip(.seconds(86_400 * days / steps))
+      await scheduler.sleep(for: .seconds(3))
+    }
+  }
+}

@@ -1,0 +1,100 @@
+import Base
+import DaemonSupport
+import ImageOwner
+import ImageUser
+import KeyControl
+import Logging
+import MasterCloud
+import Messages
+import RPC
+import SlaveCloud
+import Transport
+
+/// A node on a host of its own. Like systemd, it starts the node's process again after each end.
+final class Daemon: @unchecked Sendable {
+  static let port: UInt16 = 7400
+  static let configuration = "/simulated/node.toml"
+  static let state = "/simulated/state"
+
+  let name: String
+  let role: Role
+  let host: Host
+  /// False while an administrator works on the machine. Faults then leave it alone.
+  private(set) var isEnabled = false
+  /// The running time at which it has stopped serving; nil while it serves.
+  private(set) var downSince: Duration? = .zero
+  /// The error with which its last process has ended.
+  private(set) var lastError = ""
+  private var supervisor: Task<Void, Never>?
+  private var requestStop: () -> Void = {}
+
+  private struct Terminated: Error {}
+
+  init(_ name: String, _ role: Role) {
+    self.name = name
+    self.role = role
+    host = Host(name.pathParts.joined(separator: "-"))
+  }
+
+  var address: Address { Address(host: host.name, port: Self.port) }
+
+  func start() {
+    isEnabled = true
+    lastError = ""
+    supervisor = Task {
+      while !Task.isCancelled {
+        do { try await host.run(serve) } catch is Host.Killed {} catch {
+          lastError = "\(error)"
+          trace(host.name, "has ended: \(error)")
+          if !Task.isCancelled { host.killProcesses() }
+        }
+        downSince = downSince ?? scheduler.runningTime
+        await scheduler.sleep(for: .seconds(1))
+      }
+    }
+  }
+
+  /// Kills the process, and starts no further one.
+  func stop() {
+    isEnabled = false
+    downSince = downSince ?? scheduler.runningTime
+    supervisor?.cancel()
+    host.killProcesses()
+    host.capacityBytes = Host.usualCapacity
+    host.clockErrorMilliseconds = 0
+    host.powerOn()
+  }
+
+  /// Shuts the process down in order, as SIGTERM does.
+  func restart() { requestStop() }
+
+  @Sendable private func serve(in process: SimulatedProcess) async throws {
+    let logger = Logger(label: name) { _ in
+      LineLogHandler(logLevel: .info, forJournal: false) { [self] line in
+        trace(host.name, line.drop { $0 != " " }.dropFirst().dropLast())
+      }
+    }
+    let context = DaemonContext(logger: logger, group: EventLoopGroup(count: 1))
+    let node = try await makeNode(context)
+    downSince = nil
+    requestStop = { scheduler.post(in: process) { context.fail(Terminated()) } }
+    let failure = await context.failure()
+    await node.shutdown(graceMilliseconds: 5000)
+    throw failure ?? Terminated()
+  }
+
+  private func makeNode(_ context: DaemonContext) async throws -> RunningNode {
+    let path = Self.configuration
+    switch role {
+    case .keyControl:
+      return try await KeyControlDaemon.start(KeyControlConfiguration(path: path), context)
+    case .slave: return try await NodeDaemon.slave(path).start(context)
+    case .imageOwner: return try await NodeDaemon.imageOwner(path).start(context)
+    case .imageUser: return try await NodeDaemon.imageUser(path).start(context)
+    default:
+      let settings = try MasterSettings(path: path, isWitness: role == .witness)
+      return try await NodeDaemon(role, settings.common) { try await settings.makeVoter($0, &$1) }
+        .start(context)
+    }
+  }
+}

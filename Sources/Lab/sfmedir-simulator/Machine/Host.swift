@@ -1,0 +1,97 @@
+import Base
+import Simulator
+
+/// A simulated machine with a disk, a date, and one port on the network.
+final class Host: @unchecked Sendable {
+  nonisolated(unsafe) private(set) static var all: [Host] = []
+
+  let name: String
+  /// The last part of its IP address.
+  let number = Host.all.count + 1
+  private(set) var disk = SimulatedDisk()
+  private(set) var isOn = true
+  var processes: [SimulatedProcess] = []
+  var listener: ListeningSocket?
+
+  /// How far its date is ahead.
+  var clockErrorMilliseconds: Int64 = 0
+  /// No job of this machine runs before this monotonic time, in nanoseconds.
+  var frozenUntil: UInt64 = 0
+  /// The numbers of the hosts that get no packets from this one. Each fault adds its own entry.
+  var blocked: [Int] = []
+  /// The longest times of a packet and of a blocking job, in nanoseconds.
+  var networkDelay = Host.usualDelay
+  var diskDelay = Host.usualDelay
+  var capacityBytes = Host.usualCapacity { didSet { disk.limitCapacity(capacityBytes) } }
+
+  static let usualDelay: UInt64 = 400_000
+  static let usualCapacity = 64 << 30
+
+  init(_ name: String) {
+    self.name = name
+    disk.limitCapacity(capacityBytes)
+    Self.all.append(self)
+  }
+
+  func reaches(_ other: Host) -> Bool { isOn && other.isOn && !blocked.contains(other.number) }
+
+  /// Ends all processes, as SIGKILL does. Their peers notice it, and all their writes stay.
+  func killProcesses() {
+    for process in processes { process.end() }
+    mount(disk.afterCrash(.keepAll, &scheduler.random))
+  }
+
+  /// Ends all processes without a word to their peers. Unflushed writes are lost or torn.
+  func powerOff() {
+    isOn = false
+    for process in processes { process.end() }
+    let model = Random.element([CrashModel.dropAll, .prefixTornAtByte, .anySectors])!
+    mount(disk.afterCrash(model, &scheduler.random))
+  }
+
+  func powerOn() { isOn = true }
+
+  /// Completes a power failure that has happened in the middle of a job.
+  func checkPower() { if disk.isWithoutPower { powerOff() } }
+
+  func replaceDisk() {
+    powerOff()
+    capacityBytes = Self.usualCapacity
+    mount(SimulatedDisk())
+    powerOn()
+  }
+
+  private func mount(_ new: SimulatedDisk) {
+    disk = new
+    disk.limitCapacity(capacityBytes)
+  }
+
+  /// Creates a file that is durable at once, with its folders.
+  func put(_ bytes: [UInt8], at path: String) {
+    _ = disk.createDirectory(path.parentFolder, mode: 0o700)
+    disk.setContent(path, bytes)
+  }
+
+  /// Runs a program in a new process, and returns its result.
+  ///
+  /// - Throws: the program's error, or ``Killed``.
+  func run<Value: Sendable>(
+    _ program: @escaping @Sendable (SimulatedProcess) async throws -> Value
+  ) async throws -> Value {
+    guard isOn else { throw Killed() }
+    let process = SimulatedProcess(on: self)
+    let result = Locked<Result<Value, any Error>>(.failure(Killed()))
+    await withUnsafeContinuation { (ended: UnsafeContinuation<Void, Never>) in
+      process.onEnd = { ended.resume() }
+      process.start {
+        do {
+          let value = try await program(process)
+          if !process.disk.isWithoutPower { result.withLock { $0 = .success(value) } }
+        } catch { result.withLock { $0 = .failure(error) } }
+      }
+    }
+    return try result.withLock { $0 }.get()
+  }
+
+  struct Killed: Error {}
+}

@@ -1,0 +1,68 @@
+import Base
+import Glibc
+
+/// The promises that a run checks.
+enum Promise: String {
+  /// What was acknowledged is served, with the same bytes and labels.
+  case durability
+  /// Nothing removed, erased, withheld or not granted is served.
+  case access
+  /// The slaves and the recovery sheet give what was acknowledged.
+  case restore
+  /// A healthy status and the exit code 0 are true.
+  case status
+  /// All work ends once the faults have ended.
+  case liveness
+}
+
+/// Prints the events of one run, and at last its report as a line of JSON.
+final class Trace: @unchecked Sendable {
+  fileprivate static let shared = Trace()
+
+  /// A hash of all lines, and of the time and size of all packets.
+  private var fingerprint: UInt64 = 0
+  private var counts: [String: Int] = [:]
+
+  func addToFingerprint(_ value: UInt64) {
+    fingerprint = SplitMix64.mixed(fingerprint ^ value &+ scheduler.now)
+  }
+
+  func callAsFunction(_ source: String, _ text: some StringProtocol) {
+    let milliseconds = scheduler.runningTime.wholeNanoseconds / 1_000_000
+    let time = "\(milliseconds / 1000).\("\(1000 + milliseconds % 1000)".dropFirst())"
+    let indent = String(repeating: " ", count: max(0, 8 - time.count))
+    let gap = String(repeating: " ", count: max(1, 12 - source.count))
+    addToFingerprint(UInt64(Checksum.crc32c(Array(text.utf8))))
+    print("\(indent)\(time)  \(source)\(gap)\(text)")
+    fflush(nil)
+  }
+
+  /// - Parameter name: a group and a kind, such as "faults: power failure".
+  func count(_ name: String) { counts[name, default: 0] += 1 }
+
+  /// Ends the run unless the condition holds.
+  func expect(_ condition: Bool, _ promise: Promise, _ problem: @autoclosure () -> String) {
+    if !condition { fail(promise, problem()) }
+  }
+
+  func fail(_ promise: Promise, _ problem: String) -> Never {
+    self("VIOLATION", problem)
+    finish(violation: "\(promise): \(problem)")
+  }
+
+  func finish(violation: String = "") -> Never {
+    var all = JSONObject()
+    for (name, count) in counts { all[name] = JSONValue(count) }
+    all["simulated: seconds"] = JSONValue(scheduler.runningTime.components.seconds)
+    all["simulated: days with the skipped time"] = JSONValue(scheduler.now / 86_400_000_000_000)
+    all["simulated: jobs"] = JSONValue(scheduler.jobCount)
+    let report: JSONObject = [
+      "violation": .string(violation), "fingerprint": .string(String(fingerprint, radix: 16)),
+      "counts": .object(all),
+    ]
+    print(report.line)
+    exit(0)
+  }
+}
+
+var trace: Trace { .shared }

@@ -1,0 +1,192 @@
+import Base
+import KeyControl
+import Messages
+import RPC
+import Simulator
+
+/// Changes keys, grants and machines, and follows the runbooks after losses.
+struct Administrator {
+  enum Job: String, CaseIterable {
+    case grant, rotation, retirement, transfer, status, drain, promotion
+    case bitRot = "bit rot"
+    case lostSlave = "lost slave"
+    case lostVoter = "lost voter"
+    case lostSiteDaemon = "lost owner or user"
+    case lostKeyStore = "lost key store"
+    case lostMasters = "lost masters"
+    case lostBoth = "lost key store and masters"
+
+    /// Short jobs are chosen more often.
+    static let weighted = allCases + [.grant, .grant, .rotation, .rotation, .retirement, .status]
+  }
+
+  let archive: Archive
+
+  private var cluster: Cluster { archive.cluster }
+  private var sfmedir: Shell { cluster.sfmedir }
+
+  func work(steps: Int) async {
+    for _ in 0..<steps {
+      await scheduler.sleep(for: Random.duration(upTo: .seconds(8)))
+      await perform(Random.element(Job.weighted.filter(isPossible))!)
+    }
+  }
+
+  private func isPossible(_ job: Job) -> Bool {
+    switch job {
+    case .transfer, .lostVoter: cluster.layout.hasThreeVoters
+    case .promotion: cluster.layout.hasStandby
+    case .bitRot, .lostSlave: !cluster.isDamaged
+    default: true
+    }
+  }
+
+  func perform(_ job: Job) async {
+    trace("admin", job.rawValue)
+    trace.count("administration: \(job.rawValue)")
+    switch job {
+    case .grant: await toggleGrant()
+    case .rotation, .retirement:
+      let keys = ["image", "index", "threshold", "image --collection research"]
+      await rotate(Random.element(keys)!, retires: job == .retirement)
+    case .transfer: await sfmedir("admin node transfer")
+    case .status: await Checks(archive: archive).status()
+    case .drain, .lostSlave: await replaceSlave(isLost: job == .lostSlave)
+    case .promotion: await promote()
+    case .bitRot: await rot(Random.element(cluster[.slave])!)
+    case .lostVoter: await replaceVoter(Random.element(cluster.voters)!)
+    case .lostSiteDaemon:
+      await reinstall(Random.element(cluster[.imageOwner] + cluster[.imageUser])!)
+    case .lostKeyStore, .lostMasters, .lostBoth:
+      await restore(keyStore: job != .lostMasters, masters: job != .lostKeyStore)
+    }
+  }
+
+  /// The other site reads before and after, so that its cache has the case.
+  private func toggleGrant() async {
+    let checks = Checks(archive: archive)
+    let shared = Random.element(archive.model.cases.filter(\.isShared))
+    if let shared { await checks.get(slice: 0, of: shared.number, at: "north") }
+    await archive.setGranted(!archive.model.isGranted)
+    if let shared { await checks.get(slice: 0, of: shared.number, at: "north") }
+  }
+
+  /// - Parameter key: a kind of key, and its options.
+  func rotate(_ key: String, retires: Bool) async {
+    let version = await sfmedir.insist("admin keys rotate \(key)")["key"].last!.integer("version")!
+    guard retires else { return }
+    // The KCE must refuse while a record needs the key.
+    await sfmedir.insist("admin keys rewrap \(key)")
+    await sfmedir.insist("admin keys retire \(key) \(version - 1)", until: \.isGone)
+  }
+
+  private func start(_ daemons: [Daemon]) async {
+    for daemon in daemons { daemon.start() }
+    for daemon in daemons {
+      await eventually("the start of \(daemon.name)") {
+        // A fault during the join uses up the token.
+        if daemon.lastError.hasSuffix("ask for a new one") {
+          daemon.stop()
+          await cluster.install(daemon)
+          daemon.start()
+        }
+        guard daemon.downSince == nil else { throw NotYet(daemon.lastError) }
+      }
+    }
+  }
+
+  func replaceSlave(isLost: Bool) async {
+    let old = Random.element(cluster[.slave])!
+    if isLost {
+      cluster.isDamaged = true
+      cluster.scrap(old)
+    }
+    let new = cluster.add(.slave)
+    await cluster.install(new)
+    await start([new])
+    await sfmedir.insist("admin node \(isLost ? "replace" : "drain") \(old.name) --wait")
+    await sfmedir.insist("admin node remove \(old.name)", until: \.isGone)
+    cluster.scrap(old)
+    await sfmedir("admin member revoke \(old.name)")
+    guard isLost else { return }
+    await cluster.waitUntilHealthy()
+    cluster.isDamaged = false
+  }
+
+  /// Flips some bits in the files of a slave's stores.
+  func rot(_ slave: Daemon) async {
+    cluster.isDamaged = true
+    let disk = slave.host.disk
+    let paths = disk.paths.filter { $0.contains("/segments/") && $0.hasSuffix(".segment") }
+    for _ in 0..<Random.number(1...3) {
+      guard let path = Random.element(paths), var bytes = disk.content(path), !bytes.isEmpty else {
+        continue
+      }
+      let offset = Random.number(0...bytes.count - 1)
+      trace(slave.name, "a bit flips in byte \(offset) of \(bytes.count) in \(path)")
+      bytes[offset] ^= 1 << Random.number(0...7)
+      disk.setContent(path, bytes)
+    }
+    await sfmedir.insist("admin node scrub \(slave.name)")
+  }
+
+  func replaceVoter(_ old: Daemon) async {
+    // Only one disk may be lost at a time, and the other master must have the whole state.
+    await cluster.waitUntilHealthy()
+    cluster.scrap(old)
+    let new = cluster.add(old.role)
+    await cluster.install(new)
+    await cluster.initializeLog(of: new, joins: true)
+    await start([new])
+    await sfmedir.insist(
+      "admin node replace \(old.name) --with \(new.name) --address \(new.address)")
+    await cluster.waitUntilHealthy()
+  }
+
+  func reinstall(_ daemon: Daemon) async {
+    daemon.stop()
+    daemon.host.replaceDisk()
+    await cluster.install(daemon)
+    await start([daemon])
+  }
+
+  func promote() async {
+    let standby = cluster[.keyControl].first { $0 !== cluster.primary }!
+    await eventually("sfmedir-kce promote") {
+      try await standby.host.run { _ in
+        try await KeyControlConfiguration(path: Daemon.configuration).promote()
+      }
+    }
+    cluster.primary = standby
+  }
+
+  /// Destroys disks, and follows the runbook `restore`.
+  func restore(keyStore: Bool, masters: Bool) async {
+    for daemon in (keyStore ? [cluster.primary] : []) + (masters ? cluster.voters : []) {
+      daemon.stop()
+      daemon.host.replaceDisk()
+    }
+    // A person needs longer than any packet that is under way.
+    await scheduler.sleep(for: .seconds(2))
+    if keyStore {
+      cluster.configure(cluster.primary)
+      await restore("--kce", on: cluster.primary)
+      await start([cluster.primary])
+    }
+    guard masters else { return }
+    for voter in cluster.voters { await cluster.install(voter) }
+    await restore("--master", on: cluster.voters[0])
+    for voter in cluster.voters.dropFirst() { await cluster.initializeLog(of: voter, joins: true) }
+    await start(cluster.voters)
+  }
+
+  private func restore(_ option: String, on daemon: Daemon) async {
+    let sources = cluster.gather(cluster[.slave], on: daemon.host)
+    let outcome = await Shell(host: daemon.host)(
+      "admin restore \(sources) \(option) \(Daemon.configuration) --force")
+    trace.expect(
+      outcome.isSuccess || outcome.status == .someFailed && cluster.isDamaged, .restore,
+      "restore \(option): \(outcome)")
+    try? daemon.host.disk.removeTree("/slaves")
+  }
+}

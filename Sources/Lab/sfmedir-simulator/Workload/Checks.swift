@@ -1,0 +1,164 @@
+import Base
+import Simulator
+
+/// Reads from the cluster, and compares the answers with the model.
+///
+/// A read may fail during a fault, but its answer must never be wrong. The checks of reads return
+/// whether they have got a current answer.
+struct Checks {
+  let archive: Archive
+
+  private var cluster: Cluster { archive.cluster }
+
+  @discardableResult func get(slice: Int, of number: Int, at site: String) async -> Bool {
+    let before = archive.model
+    let file = before.cases[number].files[slice]
+    let sfmedir = cluster.desks[site]!
+    let path = "/scans/\(scheduler.now)"
+    let outcome = await sfmedir("get \(file.id) -o \(path)")
+    defer { sfmedir.host.disk.removeFile(path) }
+    let steady = archive.model.steadyCases(since: before, for: site)
+    guard let one = steady.first(where: { $0.number == number }),
+      [.success, .notFound].contains(outcome.status), !outcome.isStale || one.site != site
+    else { return false }
+    trace.count("checks: get")
+    let name = "slice \(slice) of \(one.patient)"
+    let isOpen = before.files(of: one, openTo: site).contains { $0.id == file.id }
+    trace.expect(isOpen || !outcome.isSuccess, .access, "\(site) has got \(name)")
+    trace.expect(!isOpen || outcome.isSuccess, .durability, "\(site) does not find \(name)")
+    // Another site gets a pseudonymised file, which ends with the same pixels.
+    let count = one.site == site ? .max : 512
+    let isEqual = sfmedir.host.disk.content(path)?.suffix(count) == file.bytes.suffix(count)
+    trace.expect(!isOpen || isEqual, .durability, "\(name) has other bytes")
+    return true
+  }
+
+  @discardableResult func list(at site: String) async -> Bool {
+    let before = archive.model
+    let outcome = await cluster.desks[site]!("ls --files")
+    guard outcome.isSuccess, !outcome.isStale else { return false }
+    trace.count("checks: ls")
+    for one in archive.model.steadyCases(since: before, for: site) {
+      let ids = one.files.map(\.id)
+      let lines = outcome["image"].filter { ids.contains($0.string("image_id") ?? "") }
+      let listed = lines.compactMap { $0.string("image_id") }.sorted()
+      let open = before.files(of: one, openTo: site).map(\.id).sorted()
+      let problem = "\(site) lists \(listed.count) files of \(one.patient), not \(open.count)"
+      trace.expect(listed.allSatisfy(open.contains), .access, problem)
+      trace.expect(listed == open, .durability, problem)
+      for line in lines where one.site == site {
+        let labels = if case .object(let all) = line["labels"] { all } else { JSONObject() }
+        trace.expect(
+          labels.string("diagnosis") == one.diagnosis, .durability,
+          "\(one.patient) has the labels \(labels.line), not \(one.diagnosis ?? "none")")
+        trace.expect(
+          line.bool("withheld") == one.isWithheld, .durability,
+          "the consent of \(one.patient) has changed")
+      }
+    }
+    return true
+  }
+
+  func query(with file: Model.File, at site: String) async {
+    let before = archive.model
+    let sfmedir = cluster.desks[site]!
+    sfmedir.host.put(file.bytes, at: "/scans/query")
+    let outcome = await sfmedir("query /scans/query" + (Random.chance(0.3) ? " --by-code" : ""))
+    if outcome.isSuccess { trace.count("checks: query") }
+    let found = outcome["result"].compactMap { $0.string("image_id") }
+    for one in archive.model.steadyCases(since: before, for: site)
+    where !outcome.isStale || one.site != site {
+      let open = before.files(of: one, openTo: site).map(\.id)
+      trace.expect(
+        one.files.map(\.id).filter(found.contains).allSatisfy(open.contains), .access,
+        "a query at \(site) finds \(one.patient)")
+    }
+  }
+
+  /// Restores plain files from what the slaves have flushed at this moment.
+  ///
+  /// - Parameter lost: the number of slaves to leave out.
+  func restore(without lost: Int) async {
+    let model = archive.model
+    let host = Host("rescue")
+    defer { host.replaceDisk() }
+    let slaves = cluster[.slave].shuffled(using: &scheduler.random).dropFirst(lost)
+    let sources = cluster.gather(Array(slaves), on: host)
+    let outcome = await Shell(host: host)("admin restore \(sources) --files /restored")
+    trace.count("checks: restore")
+    for site in cluster.layout.sites {
+      let folder = "/restored/\(site)/"
+      let manifest = Self.rows(host.disk.content(folder + "manifest.csv"))
+      let objections = Self.rows(host.disk.content(folder + "objections.csv")).map { $0["patient"] }
+      for one in model.steadyCases(since: model, for: site) where one.site == site {
+        for (slice, file) in one.files.enumerated() {
+          let row = manifest.first { $0["sha256"] == file.digest }
+          let bytes = row?["path"].flatMap { host.disk.content(folder + $0) }
+          trace.expect(
+            bytes == (file.state == .stored ? file.bytes : nil), .restore,
+            "the \(file.state) slice \(slice) of \(one.patient) is "
+              + "\(bytes == nil ? "missing" : "restored"); \(outcome)")
+          trace.expect(
+            bytes == nil || row?["diagnosis"] == one.diagnosis ?? "", .restore,
+            "\(one.patient) lacks the diagnosis \(one.diagnosis ?? "(none)")")
+        }
+        trace.expect(
+          objections.contains(one.patient) == one.isWithheld, .restore,
+          "the consent of \(one.patient) has changed")
+      }
+    }
+  }
+
+  private static func rows(_ file: [UInt8]?) -> [[String: String]] {
+    guard let file, var table = try? CSVReader(file), let header = table.next() else { return [] }
+    return table.map { Dictionary(uniqueKeysWithValues: zip(header.fields, $0.fields)) }
+  }
+
+  /// A healthy status promises that all daemons serve.
+  func status() async {
+    let start = scheduler.runningTime
+    guard await cluster.sfmedir("status").isSuccess else { return }
+    trace.count("checks: status")
+    for daemon in cluster.daemons {
+      // Only the KCE knows the daemons of other sites, from their reports.
+      let delay = Duration.seconds(daemon.name.contains("/") ? 60 : 0)
+      guard let since = daemon.downSince, since > .zero, since + delay < start else { continue }
+      trace.fail(.status, "the status is healthy, but \(daemon.name) is down")
+    }
+  }
+
+  /// Waits for a healthy status, and checks all that it promises. No other task may be at work.
+  func all() async {
+    let status = await cluster.waitUntilHealthy()
+    let stored = archive.model.cases.flatMap(\.stored).count
+    trace.expect(
+      status.integer("images") == Int64(stored), .status,
+      "the status counts \(status.integer("images") ?? 0) files, not \(stored)")
+    await restore(without: cluster.isDamaged ? 0 : Int(status.integer("slaves_may_fail") ?? 0))
+    for site in cluster.layout.sites {
+      await eventually("the list of \(site)") {
+        guard await list(at: site) else { throw NotYet("no answer") }
+      }
+      let series = archive.model.cases.filter { $0.site == site && !$0.stored.isEmpty }
+      guard !series.isEmpty else { continue }
+      // The command verifies the digest of each file.
+      await cluster.desks[site]?.insist(
+        "get \(series.map(\.seriesID).joined(separator: " ")) -o /scans/\(scheduler.now)/")
+    }
+  }
+
+  /// Lets the slaves' `undo_days` pass until each erasure has its final receipt.
+  func erasuresFinish() async {
+    for site in cluster.layout.sites {
+      await eventually("the erasures of \(site)") {
+        let erasures = await cluster.desks[site]!.insist("admin erasure list")["erasure"]
+        guard let open = erasures.first(where: { $0.string("state") != "finished" }) else { return }
+        if open.string("state") == "waiting" {
+          await cluster.waitUntilHealthy()
+          await cluster.skip(days: cluster.layout.undoDays + 1)
+        }
+        throw NotYet(open.line)
+      }
+    }
+  }
+}

@@ -1,0 +1,26 @@
+import TestScheduling
+import TestSupport
+import Testing
+
+/// The whole cluster in simulated time. `make check WHAT=simulation` runs many more seeds.
+@Suite(.calls, .serialized) struct ClusterSimulationTests {
+  @Test func aRandomRunKeepsAllPromises() async throws {
+    try await simulate("--seeds", "2")
+  }
+
+  @Test func aSeedGivesTheSameTraceTwice() async throws {
+    try await simulate("grant-before-loss", "--twice")
+  }
+
+  @Test(arguments: ["withdrawal-in-partition", "promotion-at-start", "slow-successor"])
+  func aFormerFaultDoesNotReturn(story: String) async throws {
+    try await simulate(story)
+  }
+
+  private func simulate(_ arguments: String...) async throws {
+    let program = try #require(productsFolder()) + "/sfmedir-simulator"
+    let outcome = try await runProgram(program, arguments)
+    let text = String(decoding: outcome.output + outcome.errors, as: UTF8.self)
+    #expect(outcome.status == 0, "\(text)")
+  }
+}
