@@ -117,6 +117,13 @@ import Testing
     #expect(leadership.denied(by: 2, hinted: 2, term: 7) == nil)
   }
 
+  @Test func aRestoredClusterIsFollowedAlthoughItsTermIsLower() {
+    var leadership = Leadership()
+    #expect(leadership.denied(by: 0, hinted: 1, term: 50) == 1)
+    leadership.unreachable(1)
+    #expect(leadership.denied(by: 0, hinted: 1, term: 3) == 1)
+  }
+
   @Test func aForgedTermIsForgotten() {
     var leadership = Leadership()
     #expect(leadership.denied(by: 0, hinted: 1, term: .max) == 1)

@@ -15,7 +15,8 @@ struct Leadership: Equatable {
       self.term = 0
     }
     let hinted = hinted == speaker ? nil : hinted
-    if term > self.term {
+    // Without a leader any hint counts, because restored masters begin with a low term again.
+    if term > self.term || endpoint == nil && hinted != nil {
       self.term = term
       endpoint = hinted
     } else if term == self.term, let hinted {
