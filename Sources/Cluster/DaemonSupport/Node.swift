@@ -20,6 +20,7 @@ public final class Node: Sendable {
   /// The last bulletin, for its directory.
   let bulletin = Locked(Bulletin())
   let yieldsJobsUntil = Locked<Instant?>(nil)
+  private let sharedChannel = Locked<Channel?>(nil)
   private let closeActions = Locked<[@Sendable () -> Void]>([])
 
   /// Bulletins announce new keys. This refresh only catches what they miss.
@@ -135,13 +136,20 @@ public final class Node: Sendable {
     return dialer(limits: limits)
   }
 
-  /// Makes a channel for following the key control entity. It is closed with the node.
+  /// The channel for following the key control entity. It is closed with the node.
+  ///
+  /// All parts share it, so that keys come from the same daemon as the bulletin that announces
+  /// them, and not from its standby.
   public func keyControlChannel() -> Channel {
-    let channel = followingDialer.keyControlChannel(
-      cluster: settings.cluster, configured: Self.keyControl(of: settings)
-    ) { [bulletin] in bulletin.withLock { $0 } }
-    onClose { channel.close() }
-    return channel
+    sharedChannel.withLock { shared in
+      if let shared { return shared }
+      let channel = followingDialer.keyControlChannel(
+        cluster: settings.cluster, configured: Self.keyControl(of: settings)
+      ) { [bulletin] in bulletin.withLock { $0 } }
+      onClose { channel.close() }
+      shared = channel
+      return channel
+    }
   }
 
   /// Fetches the keys of this node's role and refreshes them while the node runs.

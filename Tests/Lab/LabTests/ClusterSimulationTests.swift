@@ -12,9 +12,16 @@ import Testing
     try await simulate("grant-before-loss", "--twice")
   }
 
-  @Test(arguments: ["withdrawal-in-partition", "promotion-at-start", "slow-successor"])
+  @Test(arguments: [
+    "withdrawal-in-partition", "promotion-at-start", "slow-successor",
+  ])
   func aFormerFaultDoesNotReturn(story: String) async throws {
     try await simulate(story)
+  }
+
+  /// About two of three timings have shown the fault.
+  @Test func aPrimaryThatReturnsTakesChangesSoon() async throws {
+    try await simulate("return-of-primary", "--seeds", "3")
   }
 
   private func simulate(_ arguments: String...) async throws {

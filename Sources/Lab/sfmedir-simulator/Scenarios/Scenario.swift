@@ -6,6 +6,7 @@ enum Scenario: String, CaseIterable, ExpressibleByArgument {
   case grantBeforeLoss = "grant-before-loss"
   case withdrawalInPartition = "withdrawal-in-partition"
   case promotionAtStart = "promotion-at-start"
+  case returnOfPrimary = "return-of-primary"
   case slowSuccessor = "slow-successor"
 
   func play() async {
@@ -14,6 +15,7 @@ enum Scenario: String, CaseIterable, ExpressibleByArgument {
     case .grantBeforeLoss: await Stories.aGrantOutlastsTheLossOfTheKeyStore()
     case .withdrawalInPartition: await Stories.aWithdrawalSucceedsOnlyWhenTheMastersKnowIt()
     case .promotionAtStart: await Stories.aStandbyThatIsStartingIsPromoted()
+    case .returnOfPrimary: await Stories.aPrimaryThatReturnsTakesChangesSoon()
     case .slowSuccessor: await Stories.theLeadershipMovesToAMasterThatIsSlowAtFirst()
     }
   }

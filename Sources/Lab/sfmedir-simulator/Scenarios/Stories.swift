@@ -37,6 +37,13 @@ enum Stories {
     await archive.cluster.sfmedir.insist("admin collection add teaching")
   }
 
+  static func aPrimaryThatReturnsTakesChangesSoon() async {
+    let cluster = await Cluster(
+      Cluster.Layout(sites: ["main"], slaves: 4, hasThreeVoters: false, hasStandby: true))
+    await Fault.powerFailure.strike(cluster.primary, of: cluster, for: .seconds(4))
+    await cluster.sfmedir.insist("admin keys rotate image")
+  }
+
   static func theLeadershipMovesToAMasterThatIsSlowAtFirst() async {
     let archive = await Archive(oneSite)
     let cluster = archive.cluster
