@@ -120,7 +120,7 @@ public final class Server: @unchecked Sendable {
 
   /// Listens on the address and serves connections.
   public func start() throws(RPCError) {
-    guard let tls else { preconditionFailure("start() on a server without credentials") }
+    precondition(tls != nil, "start() on a server without credentials")
     let listener: Listener
     do throws(TransportError) {
       listener = try Listener(address: configuration.address, loop: acceptLoop)

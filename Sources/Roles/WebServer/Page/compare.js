@@ -378,7 +378,8 @@ class Search {
       );
       const { problem } = searches[0];
       if (!problem) return searches[0];
-      throw Object.assign(new Error(problem.detail), problem, { isTemporary: problem.status > 499 });
+      const isTemporary = problem.status > 499;
+      throw Object.assign(new Error(problem.detail), problem, { isTemporary });
     };
     try {
       await this.show(await withQuery(parameters.get("query"), search));
