@@ -92,11 +92,12 @@ def test_python_finds_blood_cells_as_well_as_the_benchmark(options, encoder, new
     cluster.command("upload", train.path.iloc[0], "--wait")
     cluster.command("admin", "acknowledge", "mass change")
     cluster.command("status")
-    hits = db.search(test.path, k=10)
+    hits = db.search(test.path, k=10).query("rank == 1")
     precision = (hits.diagnosis == hits["query"].map(dict(zip(test.path, test["class"])))).mean()
     bench = cluster.sfmedir("bench", "search", "--data", data, "--encoder", encoder,
                             program="sfmedir-learn")[0]
-    print(f"  P@10 of {len(test)} queries: {precision:.3f}; bench search: {bench['labels']:.3f}")
+    print(f"  right first results of {len(test)} queries: {precision:.3f}; "
+          f"bench search: {bench['first_right']:.3f}")
     first = train["class"].iloc[0]
     cohort = db.export(db.cases(label={"diagnosis": first}), hospital.folder / "cohort")
     wanted = train.path[train["class"] == first]
@@ -116,7 +117,7 @@ def test_python_finds_blood_cells_as_well_as_the_benchmark(options, encoder, new
     ratio = seconds["HTTP"] / seconds["RPC"]
     print(f"  {len(cohort)} exported files are identical. Processor time of the daemons for a "
           f"query: {1000 * seconds['HTTP'] / 90:.0f} ms, {ratio:.2f} of that through the RPC")
-    assert abs(precision - bench["labels"]) <= 0.01 and ratio <= 1.15
+    assert abs(precision - bench["first_right"]) <= 0.01 and ratio <= 1.15
 
 
 @pytest.mark.timeout(3600)
