@@ -18,6 +18,7 @@ struct Manifest {
   /// They come with the toolchain and need no declaration.
   private static let toolchainModules: Set = [
     "Dispatch", "Foundation", "FoundationEssentials", "FoundationXML", "Glibc", "Synchronization",
+    "_Concurrency",
     "Testing",
   ]
 

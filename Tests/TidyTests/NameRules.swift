@@ -3,7 +3,7 @@ enum NameRules {
   /// The standard library and packages call these through their protocols.
   private static let exempt: Set = [
     "customMirror", "debugDescription", "decrement", "defaultCompletionKind", "destroyCounter",
-    "unownedExecutor",
+    "defaultExecutor", "unownedExecutor",
   ]
 
   private struct Declaration {
@@ -35,8 +35,10 @@ enum NameRules {
       "actor", "class", "enum", "func", "let", "protocol", "struct", "typealias", "var",
     ]
     return tokens.indices.dropLast().compactMap { index in
-      // The system calls what `@main` marks.
-      let isMain = index > 0 && tokens[index - 1].text == "main"
+      // The system calls what `@main` marks, and C what `@_cdecl` marks.
+      let isMain =
+        index > 0 && tokens[index - 1].text == "main"
+        || tokens[..<index].suffix(5).contains { $0.text == "_cdecl" }
       return tokens[index].kind == .word && keywords.contains(tokens[index].text) && !isMain
         && tokens[index + 1].kind == .word ? tokens[index + 1] : nil
     }

@@ -62,15 +62,7 @@ enum ClusterSurvey {
         role: .slave, address: slave.address, node: slave.node, isUsed: slave.condition != .lost)
       return slave.reachable ? await daemon.inspectedIfPossible(cluster, timeout, limits) : daemon
     }
-    // The leader forgives a slave two missed answers, and each of these calls makes it ask again.
-    let silent = report.slaves.filter { $0.channel == nil }.map(\.node)
-    let doubtful = report.state?.slaves.filter { $0.reachable && !$0.message.isEmpty } ?? []
-    if doubtful.contains(where: { silent.contains($0.node) }) {
-      let states = await [1, 2].concurrentMap { _ in await Self.state(cluster, timeout) }
-      report.state = states.compactMap { $0 }.min {
-        $0.slaves.count(where: \.reachable) < $1.slaves.count(where: \.reachable)
-      }
-    }
+    report.state = await confirmedState(of: report, cluster, timeout)
     report.register = answers.register
     let others = report.unlistedDaemons(for: cluster.person)
     report.addRegistered(
@@ -80,6 +72,19 @@ enum ClusterSurvey {
         return mayAsk ? await daemon.inspectedIfPossible(cluster, remote, limits) : daemon
       })
     return report
+  }
+
+  /// The leader forgives a slave two missed answers, and each further call makes it ask again.
+  private static func confirmedState(
+    of report: ClusterReport, _ cluster: ClusterConnection, _ timeout: Duration
+  ) async -> ClusterStatusReply? {
+    let silent = report.slaves.filter { $0.channel == nil }.map(\.node)
+    let doubtful = report.state?.slaves.filter { $0.reachable && !$0.message.isEmpty } ?? []
+    guard doubtful.contains(where: { silent.contains($0.node) }) else { return report.state }
+    let states = await [1, 2].concurrentMap { _ in await state(cluster, timeout) }
+    return states.compactMap { $0 }.min {
+      $0.slaves.count(where: \.reachable) < $1.slaves.count(where: \.reachable)
+    }
   }
 
   /// The gateway, the web server and the participant of the configuration.

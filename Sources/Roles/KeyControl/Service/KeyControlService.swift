@@ -126,11 +126,18 @@ final class KeyControlService: Sendable {
       new.isOfStandby = state.isStandby
       new.coordinator = reports.coordinatorAddress(contents)
       new.participants = contents.participantKeys(reusing: old.participants)
-      if state.keys != published.keys || state.grants != published.grants {
-        new.keysSequence = max(now, old.keysSequence + 1)
+      // A standby has odd numbers, so a node that moves to the primary always notices that.
+      func next(after last: UInt64) -> UInt64 {
+        let number = max(now, last + 1)
+        return number.isMultiple(of: 2) == state.isStandby ? number + 1 : number
+      }
+      if state.keys != published.keys || state.grants != published.grants
+        || state.isStandby != old.isOfStandby
+      {
+        new.keysSequence = next(after: old.keysSequence)
       }
       guard new != old else { return }
-      new.sequence = max(now, old.sequence + 1)
+      new.sequence = next(after: old.sequence)
       try certificates.follow(new)
       published = Published(bulletin: new, keys: state.keys, grants: state.grants)
     }
