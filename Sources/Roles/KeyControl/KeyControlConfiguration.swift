@@ -72,7 +72,7 @@ public struct KeyControlConfiguration: Sendable, Equatable {
     state.codeSpaces = own.codeSpaces
   }
 
-  /// An empty file that asks the running standby to become the primary.
+  /// The file that asks the running standby to become the primary, and then has its answer.
   var promotionPath: String { "\(common.stateDirectory)/promote" }
 
   /// Where `init` writes the recovery sheet by default.

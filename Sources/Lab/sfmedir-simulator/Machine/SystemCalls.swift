@@ -159,6 +159,6 @@ public func examineFile(_ path: UnsafePointer<CChar>, _ status: UnsafeMutablePoi
   return 0
 }
 
-/// Simulated programs do not run as root, whoever has started the simulation.
+/// Simulated programs run as an ordinary user, even if root has started the simulation.
 @_cdecl("__wrap_geteuid")
 public func effectiveUser() -> uid_t { 1000 }
