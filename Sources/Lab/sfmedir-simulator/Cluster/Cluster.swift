@@ -196,12 +196,10 @@ final class Cluster: @unchecked Sendable {
     }
   }
 
-  /// Lets days pass in steps. After each one, all jobs that are due get some time.
-  func skip(days: Int, steps: Int = 1) async {
-    for _ in 0..<steps {
-      trace("cluster", "\(24 * days / steps) hours pass")
-      scheduler.skip(.seconds(86_400 * days / steps))
-      await scheduler.sleep(for: .seconds(3))
-    }
+  /// Advances all clocks at once, and gives the jobs that are due some time.
+  func skip(days: Int) async {
+    trace("cluster", "\(24 * days) hours pass")
+    scheduler.skip(.seconds(86_400 * days))
+    await scheduler.sleep(for: .seconds(3))
   }
 }
