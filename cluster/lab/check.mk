@@ -39,11 +39,9 @@ sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--fro
 	@$(SIMULATE) sum --mutants
 	@$(SIMULATE) sum-cost
 
-SIMULATOR = $(or $(SFMEDIR_BIN),.build/release)/sfmedir-simulator
-simulation: ## run the whole cluster in simulated time; SEEDS=200 ARGUMENTS='--from 4711 --twice'
+simulation: python ## run the whole cluster in simulated time; SEEDS=200 STEPS='promises traces planted'
 	@cluster/install-dependencies.sh
-	@$(PROGRAMS)
-	@$(SIMULATOR) --seeds $(or $(SEEDS),200) $(ARGUMENTS)
+	@$(PYTEST) cluster/lab/simulation --seeds $(or $(SEEDS),200)
 
 # Each process needs its own file: merging at exit corrupts the counters of inlined functions.
 coverage: export LLVM_PROFILE_FILE = $(CURDIR)/.build-coverage/profiles/%p-%m.profraw

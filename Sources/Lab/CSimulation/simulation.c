@@ -1,9 +1,12 @@
 // The linker sends calls of NAME to __wrap_NAME (Package.swift). Shared libraries are not linked
 // again, so the functions that they call are defined here under their own names.
+#define _GNU_SOURCE
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include "simulation.h"
 
+#include <openssl/crypto.h>
 #include <openssl/rand.h>
+#include <string.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
@@ -64,6 +67,17 @@ int gettimeofday(struct timeval *restrict value, void *restrict zone) {
 long __wrap_sysconf(int name) {
   extern long __sysconf(int);
   return name == _SC_NPROCESSORS_ONLN ? 2 : __sysconf(name);
+}
+
+// A single thread needs no locks.
+int CRYPTO_THREAD_read_lock(CRYPTO_RWLOCK *lock) { return lock != NULL; }
+int CRYPTO_THREAD_write_lock(CRYPTO_RWLOCK *lock) { return lock != NULL; }
+int CRYPTO_THREAD_unlock(CRYPTO_RWLOCK *lock) { return lock != NULL; }
+
+ssize_t sfm_simulation_find(const void *needle, size_t needle_count, const void *bytes,
+                            size_t count) {
+  const char *found = memmem(bytes, count, needle, needle_count);
+  return found == NULL ? -1 : found - (const char *)bytes;
 }
 
 pid_t sfm_simulation_fork(void) { return fork(); }

@@ -18,7 +18,7 @@ struct SimulatorCommand: ParsableCommand {
       Exit codes: 0 all promises have held; 1 a seed has a violation; 64 usage.
       """)
 
-  @Argument(help: "What happens in a run.") var scenario = Scenario.random
+  @Argument(help: "What happens in a run.") var scenario = Scenario(argument: "random")!
   @Option(help: "The first seed.") var from: UInt32 = 1
   @Option(help: "The number of seeds.") var seeds: UInt32 = 1
   @Option(help: "The number of runs at a time (default: one for each processor).") var jobs: UInt8?
@@ -69,6 +69,9 @@ struct SimulatorCommand: ParsableCommand {
     setenv("OPENBLAS_NUM_THREADS", "1", 1)
     // The machine's order of TLS groups would change the simulated packets, and so the run.
     setenv("OPENSSL_CONF", "/dev/null", 1)
+    // Without these, a seventh of the time goes to malloc(3) and its page faults.
+    let tunables = ["tcache_count=65535", "top_pad=16777216", "mmap_threshold=16777216"]
+    setenv("GLIBC_TUNABLES", tunables.map { "glibc.malloc.\($0)" }.joined(separator: ":"), 1)
     execv("/proc/self/exe", CommandLine.unsafeArgv)
     fatalError("cannot start this program again: error \(errno)")
   }
@@ -78,7 +81,8 @@ struct SimulatorCommand: ParsableCommand {
     for line in report.trace.suffix(count) { print(line) }
     guard !violation.isEmpty else { return }
     print("seed \(report.seed): \(violation)")
-    print("  again: sfmedir-simulator \(scenario.rawValue) --from \(report.seed) --trace")
+    print("  again: sfmedir-simulator \(scenario.name) --from \(report.seed) --trace")
+    fflush(nil)
   }
 
   private func printSummary(_ totals: [String: Int64], seeds: Int, violations: Int) {

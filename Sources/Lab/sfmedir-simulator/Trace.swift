@@ -13,6 +13,8 @@ enum Promise: String {
   case status
   /// All work ends once the faults have ended.
   case liveness
+  /// What a fixed story expects.
+  case story
 }
 
 /// Prints the events of one run, and at last its report as a line of JSON.
@@ -43,6 +45,10 @@ final class Trace: @unchecked Sendable {
   /// Ends the run unless the condition holds.
   func expect(_ condition: Bool, _ promise: Promise, _ problem: @autoclosure () -> String) {
     if !condition { fail(promise, problem()) }
+  }
+
+  func expect(_ condition: Bool, file: String = #fileID, line: Int = #line) {
+    expect(condition, .story, "\(file.lastPathPart):\(line)")
   }
 
   func fail(_ promise: Promise, _ problem: String) -> Never {

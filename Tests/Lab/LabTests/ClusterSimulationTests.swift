@@ -13,9 +13,11 @@ import Testing
   }
 
   @Test(arguments: [
-    "withdrawal-in-partition", "promotion-at-start", "slow-successor",
+    "withdrawal-in-partition", "promotion-at-start", "simultaneous-start", "lagging-standby",
+    "revoked-owner", "slow-successor", "transfer", "no-leader", "old-log", "quota", "expiry",
+    "drain", "missing-shadows", "corrupt-shadows",
   ])
-  func aFormerFaultDoesNotReturn(story: String) async throws {
+  func aStoryEndsAsExpected(story: String) async throws {
     try await simulate(story)
   }
 

@@ -90,28 +90,6 @@ import Testing
     }
   }
 
-  @Test func killedMastersLoseNoAcknowledgedWrites() async throws {
-    try await TestCluster.run(slaves: 5) { cluster in
-      let ids = try await cluster.upload(cluster.phantoms(6, seed: 2))
-      try await cluster.kill("mcs-1")
-      // The other master takes over.
-      #expect(try await cluster.run(["ls"]).lines.count { $0["type"]?.text == "image" } == 6)
-      let second = try await cluster.upload(try await cluster.phantoms(3, seed: 3))
-      #expect(second.count == 3)
-      try await cluster.kill("mcs-2")
-      #expect(try await cluster.run(["ls"]).lines.last?["as_of_milliseconds"] != nil)
-      // The master that was away longer has an old log: it must learn from the witness before it
-      // can lead.
-      let restart = ["dev", "restart", "--dir", cluster.directory.path("dev")]
-      #expect(try await cluster.run(restart + ["mcs-1"]).status == 0)
-      let all = ids.map { ($0, $1) } + second.map { ($0, $1) }
-      for (path, id) in all { #expect(try await cluster.get(id, like: path).isIdentical) }
-      #expect(try await cluster.upload(try await cluster.phantoms(3, seed: 4)).count == 3)
-      #expect(try await cluster.run(restart + ["mcs-2"]).status == 0)
-      for (path, id) in all { #expect(try await cluster.get(id, like: path).isIdentical) }
-    }
-  }
-
   @Test func corruptShadowsAreReportedAndReplaced() async throws {
     try await TestCluster.run(slaves: 5, threshold: 3, shadows: 5) { cluster in
       let ids = try await cluster.upload(try await cluster.phantoms(4))
@@ -128,33 +106,6 @@ import Testing
         log.split(separator: "\n").filter { $0.contains("corrupt shadow") }.allSatisfy {
           $0.contains("scs-2")
         })
-    }
-  }
-
-  /// Table 13 of the paper, with 10 slaves and r = 6: all files survive the loss of up to 40 % of
-  /// their shadows, none survives 50 %.
-  @Test(arguments: ["missing", "corrupt"]) func filesSurviveTheLossOf40Percent(_ loss: String)
-    async throws
-  {
-    // Disable repair, which would otherwise rebuild corrupt shadows as soon as they are read.
-    try await TestCluster.run(slaves: 10, threshold: 6, shadows: 10, options: ["--no-repair"]) {
-      cluster in
-      let ids = try await cluster.upload(try await cluster.phantoms(3, seed: 13))
-      #expect(ids.count == 3)
-      for lost in 0...5 {
-        if lost > 0 {
-          if loss == "missing" {
-            try await cluster.kill("scs-\(lost)")
-          } else {
-            try cluster.corrupt("scs-\(lost)")
-          }
-        }
-        for (path, id) in ids {
-          let got = try await cluster.get(id, like: path)
-          #expect(got.isIdentical == (lost <= 4), "\(lost) of 10 \(loss): exit code \(got.status)")
-          if lost == 5 { #expect(got.status != 0) }
-        }
-      }
     }
   }
 }

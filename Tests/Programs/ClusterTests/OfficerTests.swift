@@ -84,19 +84,6 @@ import Testing
     }
   }
 
-  @Test func aSecondOwnerServesTheSiteAfterTheFirstIsRevoked() async throws {
-    try await TestCluster.run(slaves: 3, options: ["--owners", "2"]) { cluster in
-      let folder = try await cluster.phantoms(2)
-      let ids = try await cluster.upload(folder)
-      try await cluster.admin.lines("member", "revoke", "mo-1")
-      // The revoked daemon still runs, and is the first in the configuration.
-      #expect(try await cluster.upload(folder) == ids)
-      try await cluster.admin.lines("keys", "rotate", "image")
-      try await cluster.admin.lines("keys", "rewrap", "--wait")
-      #expect(try await cluster.identical(ids) == 2)
-    }
-  }
-
   @Test func auditAndErasureTakeASeriesOnlyFromPeopleWhoCanFindItsFiles() async throws {
     try await TestCluster.run(slaves: 3) { cluster in
       let admin = cluster.admin

@@ -35,6 +35,22 @@ extension InspectionTests {
     }
   }
 
+  @Test func stoppingLeadersTransferTheLeadership() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let first = try await cluster.leader()
+      let second = first == "mcs-1" ? "mcs-2" : "mcs-1"
+      try cluster.signal(first, SIGTERM)
+      try await cluster.eventually {
+        (try? cluster.log(first))?.contains("notice   stopped") == true
+      }
+      let lines = try cluster.log(first).split(separator: "\n")
+      let stopping = try #require(lines.firstIndex { $0.contains("notice   stopping") })
+      // It may stop before it has heard from its successor.
+      #expect(lines[stopping...].contains { $0.contains("role=follower") })
+      #expect(try await cluster.leader() == second)
+    }
+  }
+
   @Test func daemonsReloadCertificatesOnSIGHUP() async throws {
     try await TestCluster.run(slaves: 3) { cluster in
       let first = try await cluster.phantoms(2)

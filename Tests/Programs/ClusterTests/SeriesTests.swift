@@ -60,7 +60,7 @@ import Testing
     try await TestCluster.run(slaves: 3, options: TestCluster.oneMaster) { cluster in
       let files = try await upload(to: cluster, series: 1)
       for slave in ["scs-1", "scs-2"] { try await cluster.kill(slave) }
-      try await cluster.waitForRun(["admin", "endangered", "--lost"], status: 1)
+      try await cluster.eventually { try await cluster.run(["endangered", "--lost"]).status == 1 }
       let lost = try await cluster.run(["admin", "endangered", "--lost"]).lines
       #expect(lost.count == 2 && lost.last?["lost"]?.number == 30)
       let series = try #require(lost.first?["series_id"]?.text)

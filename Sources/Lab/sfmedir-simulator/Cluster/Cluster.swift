@@ -18,6 +18,11 @@ final class Cluster: @unchecked Sendable {
     var owners = 1
     var hasEncoder = false
     var undoDays = 14
+    /// Further lines for the configurations.
+    var settings: [Role: [String]] = [:]
+
+    static let small = Layout(sites: ["main"], slaves: 3, hasThreeVoters: false)
+    static let replicated = Layout(sites: ["main"], slaves: 3)
 
     static func random() -> Layout {
       Layout(
@@ -35,7 +40,10 @@ final class Cluster: @unchecked Sendable {
   private(set) var desks: [String: Shell] = [:]
   private(set) var recoverySheet: [UInt8] = []
   /// Whether a slave has lost data that may not be repaired yet.
-  var isDamaged = false
+  var isDamaged = false { didSet { alarms.expect(after: .lostShadows) } }
+  /// The slave with flipped bits.
+  var rotten: Daemon?
+  var alarms = Alarms()
   /// How many nodes have had a name with each prefix.
   private var nameCounts = ["kce": 1]
 
@@ -130,6 +138,7 @@ final class Cluster: @unchecked Sendable {
     if [.master, .slave].contains(daemon.role) {
       node.additions = ["undo_days = \(layout.undoDays)"]
     }
+    node.additions += layout.settings[daemon.role] ?? []
     let text = planner.configuration(of: node, comment: daemon.name)
     daemon.host.put(Array(text.utf8), at: Daemon.configuration)
     guard daemon.role.servesOneSite else { return }
@@ -187,7 +196,7 @@ final class Cluster: @unchecked Sendable {
     await eventually("a healthy status") {
       let status = await sfmedir("status")
       if status.isSuccess { return status["cluster"][0] }
-      for alarm in status["alarm"] { trace.count("alarms: \(alarm.string("action") ?? "")") }
+      for alarm in status["alarm"] { alarms.add(alarm) }
       if !status["alarm"].isEmpty || "\(status)".contains("alarm") {
         for site in layout.sites { await desks[site]?("admin acknowledge") }
       }

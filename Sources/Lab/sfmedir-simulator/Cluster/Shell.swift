@@ -65,6 +65,13 @@ struct Shell {
     return outcome
   }
 
+  /// Runs a command once. Any other exit code is a violation.
+  @discardableResult func expect(_ line: String, _ status: ExitStatus = .success) async -> Outcome {
+    let outcome = await self(line)
+    trace.expect(outcome.status == status, .story, "sfmedir \(line): \(outcome)")
+    return outcome
+  }
+
   /// Repeats a command until it succeeds, as a person would after an outage.
   @discardableResult func insist(
     _ line: String, until isDone: (Outcome) -> Bool = \.isSuccess

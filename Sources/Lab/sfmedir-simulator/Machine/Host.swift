@@ -12,6 +12,7 @@ final class Host: @unchecked Sendable {
   private(set) var isOn = true
   var processes: [SimulatedProcess] = []
   var listener: ListeningSocket?
+  private var awaitedFlush: (number: Int, timer: Task<Void, Never>)?
 
   /// How far its date is ahead.
   var clockErrorMilliseconds: Int64 = 0
@@ -51,8 +52,20 @@ final class Host: @unchecked Sendable {
 
   func powerOn() { isOn = true }
 
-  /// Completes a power failure that has happened in the middle of a job.
-  func checkPower() { if disk.isWithoutPower { powerOff() } }
+  /// Completes a power failure in the middle of the last job, and reports that job's flushes.
+  func finishJob() {
+    if disk.isWithoutPower { powerOff() }
+    guard let awaited = awaitedFlush, disk.synchronizations >= awaited.number else { return }
+    awaitedFlush = nil
+    scheduler.post(in: nil, awaited.timer.cancel)
+  }
+
+  /// Returns when the machine has flushed `count` more times, or after the limit.
+  func waitForFlushes(_ count: Int, atMost limit: Duration) async {
+    let timer = Task { await scheduler.sleep(for: limit) }
+    awaitedFlush = (disk.synchronizations + count, timer)
+    await timer.value
+  }
 
   func replaceDisk() {
     powerOff()

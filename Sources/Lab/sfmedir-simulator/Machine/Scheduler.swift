@@ -61,7 +61,7 @@ final class Scheduler: TaskExecutor, ExecutorFactory, @unchecked Sendable {
       }
       jobCount += 1
       event.action()
-      event.process?.host.checkPower()
+      event.process?.host.finishJob()
     }
     preconditionFailure("no job is left, but the workload has not ended")
   }

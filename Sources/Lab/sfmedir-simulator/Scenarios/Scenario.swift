@@ -1,23 +1,37 @@
 import ArgumentParser
 
 /// What happens in a run. All but `random` are fixed stories, in which the seed chooses the timing.
-enum Scenario: String, CaseIterable, ExpressibleByArgument {
-  case random
-  case grantBeforeLoss = "grant-before-loss"
-  case withdrawalInPartition = "withdrawal-in-partition"
-  case promotionAtStart = "promotion-at-start"
-  case returnOfPrimary = "return-of-primary"
-  case slowSuccessor = "slow-successor"
+struct Scenario: ExpressibleByArgument {
+  let name: String
+  let play: @Sendable () async -> Void
 
-  func play() async {
-    switch self {
-    case .random: await Self.playRandomly()
-    case .grantBeforeLoss: await Stories.aGrantOutlastsTheLossOfTheKeyStore()
-    case .withdrawalInPartition: await Stories.aWithdrawalSucceedsOnlyWhenTheMastersKnowIt()
-    case .promotionAtStart: await Stories.aStandbyThatIsStartingIsPromoted()
-    case .returnOfPrimary: await Stories.aPrimaryThatReturnsTakesChangesSoon()
-    case .slowSuccessor: await Stories.theLeadershipMovesToAMasterThatIsSlowAtFirst()
-    }
+  private static let all: KeyValuePairs<String, @Sendable () async -> Void> = [
+    "random": playRandomly,
+    "grant-before-loss": KeyStories.aGrantOutlastsTheLossOfTheKeyStore,
+    "withdrawal-in-partition": KeyStories.aWithdrawalSucceedsOnlyWhenTheMastersKnowIt,
+    "promotion-at-start": KeyStories.aStandbyThatIsStartingIsPromoted,
+    "return-of-primary": KeyStories.aPrimaryThatReturnsTakesChangesSoon,
+    "simultaneous-start": KeyStories.aPrimaryThatStartsWithItsStandbyTakesChanges,
+    "lagging-standby": KeyStories.theRootOfALaggingStandbyReplacesNoLaterOne,
+    "revoked-owner": KeyStories.aSecondOwnerServesAfterTheFirstIsRevoked,
+    "slow-successor": MasterStories.theLeadershipMovesToAMasterThatIsSlowAtFirst,
+    "transfer": MasterStories.theLeadershipGoesToTheNamedMaster,
+    "no-leader": MasterStories.withoutALeaderOnlyOldAnswersAreGiven,
+    "old-log": MasterStories.aMasterWithAnOldLogLearnsFromTheWitness,
+    "quota": MasterStories.quotasAreEnforced,
+    "expiry": MasterStories.aRemovalCanBeUndoneForADayOfRunningTime,
+    "drain": SlaveStories.filesStayCompleteWhenSlavesAreDrainedOrLost,
+    "missing-shadows": { await SlaveStories.filesSurviveTheLossOf40Percent(corrupts: false) },
+    "corrupt-shadows": { await SlaveStories.filesSurviveTheLossOf40Percent(corrupts: true) },
+  ]
+
+  static var allValueStrings: [String] { all.map(\.key) }
+  var defaultValueDescription: String { name }
+
+  init?(argument: String) {
+    guard let found = Self.all.first(where: { $0.key == argument }) else { return nil }
+    name = found.key
+    play = found.value
   }
 
   private static func playRandomly() async {
@@ -32,11 +46,13 @@ enum Scenario: String, CaseIterable, ExpressibleByArgument {
         group.addTask { await Clinician(archive: archive, site: "main").work(steps: 7) }
         group.addTask { await Clinician(archive: archive, site: "north").work(steps: 2) }
         group.addTask { await Administrator(archive: archive).work(steps: 2) }
-        group.addTask { await Fault.inject(5, of: kinds, into: cluster) }
+        group.addTask { await Fault.inject(5, of: kinds, into: archive) }
       }
       if round == 1 { await cluster.skip(days: Random.element([1, 2, 8, 45, 200])!) }
     }
-    await Checks(archive: archive).erasuresFinish()
-    await Checks(archive: archive).all()
+    let checks = Checks(archive: archive)
+    await checks.rotIsRepaired()
+    await checks.erasuresFinish()
+    await checks.all()
   }
 }

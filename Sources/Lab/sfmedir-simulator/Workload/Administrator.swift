@@ -7,7 +7,7 @@ import Simulator
 /// Changes keys, grants and machines, and follows the runbooks after losses.
 struct Administrator {
   enum Job: String, CaseIterable {
-    case grant, rotation, retirement, transfer, status, drain, promotion
+    case grant, rotation, retirement, transfer, status, drain, promotion, merge
     case bitRot = "bit rot"
     case lostSlave = "lost slave"
     case lostVoter = "lost voter"
@@ -53,6 +53,7 @@ struct Administrator {
     case .status: await Checks(archive: archive).status()
     case .drain, .lostSlave: await replaceSlave(isLost: job == .lostSlave)
     case .promotion: await promote()
+    case .merge: await interruptMerge()
     case .bitRot: await rot(Random.element(cluster[.slave])!)
     case .lostVoter: await replaceVoter(Random.element(cluster.voters)!)
     case .lostSiteDaemon:
@@ -74,10 +75,25 @@ struct Administrator {
   /// - Parameter key: a kind of key, and its options.
   func rotate(_ key: String, retires: Bool) async {
     let version = await sfmedir.insist("admin keys rotate \(key)")["key"].last!.integer("version")!
-    guard retires else { return }
+    guard retires else {
+      // The slaves must have the new key before its first use is acknowledged.
+      await archive.store(slices: 1)
+      return await Checks(archive: archive).restore()
+    }
+    cluster.alarms.expect(after: .retirement)
     // The KCE must refuse while a record needs the key.
+    if await sfmedir("admin keys retire \(key) \(version - 1)").isSuccess { return }
     await sfmedir.insist("admin keys rewrap \(key)")
     await sfmedir.insist("admin keys retire \(key) \(version - 1)", until: \.isGone)
+  }
+
+  /// Makes a merge due, and kills a master when a slave gets its shadow.
+  private func interruptMerge() async {
+    await archive.addSlices(1, to: archive.store(slices: 1))
+    scheduler.skip(.seconds(660))
+    await Random.element(cluster[.slave])?.host
+      .waitForFlushes(Random.number(1...4), atMost: .seconds(12))
+    await Fault.kill.strike(Random.element(cluster[.master])!, of: cluster, for: .zero)
   }
 
   private func start(_ daemons: [Daemon]) async {
@@ -116,6 +132,7 @@ struct Administrator {
   /// Flips some bits in the files of a slave's stores.
   func rot(_ slave: Daemon) async {
     cluster.isDamaged = true
+    cluster.rotten = slave
     let disk = slave.host.disk
     let paths = disk.paths.filter { $0.contains("/segments/") && $0.hasSuffix(".segment") }
     for _ in 0..<Random.number(1...3) {
@@ -166,6 +183,8 @@ struct Administrator {
       daemon.stop()
       daemon.host.replaceDisk()
     }
+    if keyStore { cluster.alarms.expect(after: .lostKeyStore) }
+    if masters { cluster.alarms.expect(after: .lostMasters) }
     // A person needs longer than any packet that is under way.
     await scheduler.sleep(for: .seconds(2))
     if keyStore {

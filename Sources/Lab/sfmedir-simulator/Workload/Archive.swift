@@ -7,6 +7,7 @@ import Base
 final class Archive: @unchecked Sendable {
   let cluster: Cluster
   private(set) var model = Model()
+  private(set) var remains = Remains()
   private var diagnoses = 0
 
   init(_ layout: Cluster.Layout = Cluster.Layout()) async {
@@ -68,6 +69,7 @@ final class Archive: @unchecked Sendable {
   /// Removes, restores or erases a file.
   func set(_ state: Model.File.State, slice: Int, of number: Int) async {
     await change(number) { one, sfmedir in
+      if state == .erased { await prepareErasure(of: [one.files[slice]]) }
       let option = [.stored: " --undo", .erased: " --erase"][state] ?? ""
       await remove("rm\(option) \(one.files[slice].id)", mayBeGone: state != .stored, sfmedir)
       one.files[slice].state = state
@@ -76,9 +78,16 @@ final class Archive: @unchecked Sendable {
 
   func erasePatient(_ number: Int) async {
     await change(number) { one, sfmedir in
+      await prepareErasure(of: one.files)
       await remove("rm --erase --patient \(one.patient)", mayBeGone: true, sfmedir)
       for slice in one.files.indices { one.files[slice].state = .erased }
     }
+  }
+
+  private func prepareErasure(of files: [Model.File]) async {
+    cluster.alarms.expect(after: .erasure)
+    let samples = await Remains.of(files.map(\.id), in: cluster)
+    remains.add(samples)
   }
 
   /// - Parameter mayBeGone: a repetition may find nothing, because the first attempt has worked.

@@ -33,6 +33,16 @@ struct Checks {
     return true
   }
 
+  /// Each file must open at the first attempt.
+  func allFilesOpen() async {
+    for one in archive.model.cases {
+      for slice in one.files.indices {
+        let hasAnswer = await get(slice: slice, of: one.number, at: one.site)
+        trace.expect(hasAnswer, .durability, "slice \(slice) of \(one.patient) does not open")
+      }
+    }
+  }
+
   @discardableResult func list(at site: String) async -> Bool {
     let before = archive.model
     let outcome = await cluster.desks[site]!("ls --files")
@@ -109,6 +119,9 @@ struct Checks {
     }
   }
 
+  /// Restores without one slave, unless another one has lost data.
+  func restore() async { await restore(without: cluster.isDamaged ? 0 : 1) }
+
   private static func rows(_ file: [UInt8]?) -> [[String: String]] {
     guard let file, var table = try? CSVReader(file), let header = table.next() else { return [] }
     return table.map { Dictionary(uniqueKeysWithValues: zip(header.fields, $0.fields)) }
@@ -145,6 +158,9 @@ struct Checks {
       await cluster.desks[site]?.insist(
         "get \(series.map(\.seriesID).joined(separator: " ")) -o /scans/\(scheduler.now)/")
     }
+    if let alarm = cluster.alarms.withoutCause.first {
+      trace.fail(.status, "false alarm: \(alarm)")
+    }
   }
 
   /// Lets the slaves' `undo_days` pass until each erasure has its final receipt.
@@ -160,5 +176,21 @@ struct Checks {
         throw NotYet(open.line)
       }
     }
+    // The receipt names damaged files.
+    archive.remains.expectNone(on: cluster.daemons.filter { $0 !== cluster.rotten })
+  }
+
+  /// After a scrub, all shadows must become good without a read by a person.
+  func rotIsRepaired() async {
+    guard let slave = cluster.rotten else { return }
+    if slave.isEnabled { await cluster.sfmedir.insist("admin node scrub \(slave.name)") }
+    await scheduler.sleep(for: .seconds(5))
+    await cluster.waitUntilHealthy()
+    for one in archive.model.cases where !one.stored.isEmpty {
+      let outcome = await cluster.sfmedir("admin why --verify \(one.stored[0].id)")
+      trace.expect(outcome.isSuccess, .status, "\(one.patient) has a bad shadow: \(outcome)")
+    }
+    trace.count("checks: repair")
+    cluster.isDamaged = false
   }
 }

@@ -10,7 +10,9 @@ struct Clinician {
   func work(steps: Int) async {
     for _ in 0..<steps {
       await scheduler.sleep(for: Random.duration(upTo: .seconds(4)))
-      let own = archive.model.cases.filter { $0.site == site && !$0.stored.isEmpty }
+      let own = archive.model.cases.filter {
+        $0.site == site && !$0.stored.isEmpty && $0.version.isIdle
+      }
       var number = Random.element(own)?.number
       if let number, Random.chance(0.8) {
         await change(archive.model.cases[number])
@@ -18,7 +20,7 @@ struct Clinician {
         number = await archive.store(slices: Random.number(1...3), at: site)
       }
       // The moment after an acknowledgement is the hardest one for both promises.
-      if Random.chance(0.2) { await checks.restore(without: archive.cluster.isDamaged ? 0 : 1) }
+      if Random.chance(0.2) { await checks.restore() }
       await read(archive.model.cases[number!])
     }
   }
@@ -30,7 +32,11 @@ struct Clinician {
     switch Random.number(0...19) {
     case 0...3: await archive.addSlices(Random.number(1...2), to: one.number)
     case 4...7 where isStored || canUndo:
+      // The first read fills the cache.
+      let reads = Random.chance(0.4)
+      if reads { await checks.get(slice: slice, of: one.number, at: site) }
       await archive.set(isStored ? .removed : .stored, slice: slice, of: one.number)
+      if reads { await checks.get(slice: slice, of: one.number, at: site) }
     case 8 where isStored || canUndo: await archive.set(.erased, slice: slice, of: one.number)
     case 9 where Random.chance(0.5): await archive.erasePatient(one.number)
     case 10...11: await archive.setWithheld(!one.isWithheld, one.number)

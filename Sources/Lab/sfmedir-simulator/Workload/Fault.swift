@@ -13,16 +13,23 @@ enum Fault: String, CaseIterable {
   case suspension = "all machines suspended"
 
   /// Injects faults of these kinds, which may overlap. Returns when the last one has ended.
-  static func inject(_ count: Int, of kinds: [Fault], into cluster: Cluster) async {
+  static func inject(_ count: Int, of kinds: [Fault], into archive: Archive) async {
+    let cluster = archive.cluster
     await withTaskGroup { group in
       for _ in 0..<count {
-        await scheduler.sleep(for: Random.duration(upTo: .seconds(6)))
+        await scheduler.sleep(for: Random.duration(upTo: .seconds(4)))
         // Most faults between roles involve a master.
         let targets = cluster.daemons + cluster[.master] + cluster[.master] + [cluster.primary]
+        // The cluster is mostly idle. A flush shows that a change is under way.
+        await Random.element(targets)?.host
+          .waitForFlushes(Random.number(1...4), atMost: Random.duration(upTo: .seconds(8)))
         guard let kind = Random.element(kinds), let target = Random.element(targets) else { return }
         group.addTask {
           await kind.strike(target, of: cluster, for: Random.duration(upTo: .seconds(16)))
         }
+        guard Random.chance(0.1) else { continue }
+        await scheduler.sleep(for: .milliseconds(100))
+        group.addTask { await Checks(archive: archive).status() }
       }
     }
   }
@@ -56,6 +63,7 @@ enum Fault: String, CaseIterable {
     case .oneWayCut:
       return Self.cut([host], from: others.filter { _ in Random.chance(0.5) }, bothWays: false)
     case .powerFailure:
+      cluster.alarms.expect(after: .powerFailure)
       // If the machine writes soon, the power fails between two of its writes.
       let disk = host.disk
       disk.cutPower(atOperation: disk.operations + Random.number(0...12))
@@ -63,6 +71,7 @@ enum Fault: String, CaseIterable {
       if host.disk === disk { host.powerOff() }
       return host.powerOn
     case .blackout:
+      cluster.alarms.expect(after: .powerFailure)
       let hosts = cluster.daemons.filter(\.isEnabled).map(\.host)
       for host in hosts { host.powerOff() }
       return { for host in hosts { host.powerOn() } }
@@ -76,6 +85,7 @@ enum Fault: String, CaseIterable {
       host.capacityBytes = host.disk.usedBytes + Random.number(0...4096)
       return { host.capacityBytes = Host.usualCapacity }
     case .wrongDate:
+      cluster.alarms.expect(after: .wrongDate)
       let minutes = Random.element([2, 180, 3 * 1440, 400 * 1440])! * Random.element([-1, 1])!
       trace("FAULT", "\(daemon.name): its date is off by \(minutes) minutes")
       host.clockErrorMilliseconds = Int64(minutes) * 60_000

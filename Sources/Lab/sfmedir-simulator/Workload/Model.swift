@@ -32,10 +32,12 @@ struct Model {
   struct Version: Equatable {
     private var count = 0
 
+    var isIdle: Bool { count % 2 == 0 }
+
     mutating func advance() { count += 1 }
 
     /// Whether no change has been running at any time since `earlier`.
-    func isSteady(since earlier: Version) -> Bool { self == earlier && count % 2 == 0 }
+    func isSteady(since earlier: Version) -> Bool { self == earlier && isIdle }
   }
 
   var cases: [Case] = []

@@ -123,10 +123,12 @@ extension KeyControlService {
       return contents != before
     }
     guard isChanged else { return }
+    // A standby lags whenever the primary stops just after a change.
     try await audit.record(
       AuditEvent(
         action: "repaired the register",
-        detail: "it is an older copy, as \(context.identity.node) showed", isAlarm: true))
+        detail: "it is an older copy, as \(context.identity.node) showed",
+        isAlarm: !store.contents.state.isStandby))
   }
 
   private func follow(_ leader: LeaderReport, _ context: CallContext) async throws {

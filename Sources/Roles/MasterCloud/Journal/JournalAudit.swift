@@ -54,7 +54,7 @@ final class JournalAudit: Sendable {
 
   func run(_ slave: SlaveJournal, isLeading: Bool) async throws {
     let position = try await position()
-    let rootKey = sender.roots?.latest?.key
+    var rootKey = sender.roots?.latest?.key
     let known = findings.withLock { $0[slave.node] }.flatMap {
       $0.forgottenThrough == position.forgottenThrough && $0.rootKey == rootKey
         && $0.wasLeading == isLeading ? $0 : nil
@@ -72,7 +72,10 @@ final class JournalAudit: Sendable {
     await report(found.surplus, on: slave.node, position)
     if !found.missing.isEmpty { findings.withLock { $0[slave.node] = nil } }
     guard try await supply(found.missing, to: slave, position, isLeading: isLeading) else { return }
-    if listing.after.isEmpty { try await keepRoot(on: slave, listing.keys, isLeading: isLeading) }
+    if listing.after.isEmpty, try await !keepRoot(on: slave, listing.keys, isLeading: isLeading) {
+      // The next comparison lists the roots again.
+      rootKey = nil
+    }
     if isLeading, !found.surplus.isEmpty {
       // The manifest that drops these blocks must be safe first.
       try await sender.flush()
@@ -201,38 +204,43 @@ final class JournalAudit: Sendable {
 
   // MARK: Roots
 
+  /// Returns false if the slave has a later root that cannot be judged now.
   private func keepRoot(on slave: SlaveJournal, _ listed: Set<[UInt8]>, isLeading: Bool)
-    async throws
+    async throws -> Bool
   {
-    guard let roots = sender.roots else { return }
-    guard let root = roots.latest else {
-      if roots.isAmong(listed) { return }
-      return try await slave.put([roots.fetch()])
+    guard let roots = sender.roots else { return true }
+    guard var root = roots.latest else {
+      if !roots.isAmong(listed) { try await slave.put([roots.fetch()]) }
+      return true
+    }
+    var later: [[UInt8]] {
+      listed.filter { BlockName($0).map { $0.isRoot && $0.sequence > root.name.sequence } == true }
+        .inOrder
+    }
+    var isJudged = true
+    if !later.isEmpty {
+      do { root = try await roots.fetchFromPrimary() } catch { isJudged = false }
+    } else if !listed.contains(root.key) {
+      root = (try? await roots.fetch()) ?? root
+      isJudged = later.isEmpty
     }
     if !listed.contains(root.key) {
-      // The leader may have deleted it for a newer one.
-      let newest = (try? await roots.fetch()) ?? root
-      try await slave.put([newest])
-      if try await !slave.restore([newest.key]).isEmpty {
+      try await slave.put([root])
+      // The leader may have deleted it for a later one.
+      if try await !slave.restore([root.key]).isEmpty, isJudged {
         await raise(
           "journal deleted", "\(slave.node) had deleted the root; see the runbook voter-stolen")
       }
     }
     let first = try await keepFirstRoots(on: slave, listed, upTo: root, from: roots)
-    func later(than root: SealedBlock) -> [[UInt8]] {
-      listed.filter { BlockName($0).map { $0.isRoot && $0.sequence > root.name.sequence } == true }
-        .inOrder
-    }
-    if !later(than: root).isEmpty, let newest = try? await roots.fetch(),
-      case let foreign = later(than: newest), !foreign.isEmpty
-    {
+    guard isJudged else { return false }
+    if !later.isEmpty {
       await raise(
         "false journal",
         "\(slave.node) has a later root than the key control entity; see the runbook restore")
-      if isLeading { try await slave.delete(foreign) }
+      if isLeading { try await slave.delete(later) }
     }
-    guard isLeading else { return }
-
+    guard isLeading else { return true }
     var replaced: [[UInt8]] = []
     for key in listed.filter({ BlockName($0)?.isRoot == true }).inOrder {
       guard let name = BlockName(key), name.sequence < root.name.sequence else { continue }
@@ -247,6 +255,7 @@ final class JournalAudit: Sendable {
       replaced.append(key)
     }
     try await slave.delete(replaced)
+    return true
   }
 
   /// The first root of each set of keys must stay, because a stolen KCE could make later ones

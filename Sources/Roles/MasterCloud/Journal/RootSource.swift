@@ -7,14 +7,21 @@ import RPC
 /// Fetches the root from the key control entity. A master cannot open it.
 final class RootSource: Sendable {
   private let keyControl: Channel
+  private let primary: Channel
   private let keys: KeySource
   private let bulletin: Locked<Bulletin?>
   private let fetched = Locked<SealedBlock?>(nil)
   private let digest = Locked<(ring: KeyRing, value: [UInt8])?>(nil)
 
-  init?(_ keyControl: Channel?, keys: KeySource, bulletin: Locked<Bulletin?>) {
+  init?(
+    _ keyControl: Channel?, dialer: Dialer, cluster: String, keys: KeySource,
+    bulletin: Locked<Bulletin?>
+  ) {
     guard let keyControl else { return nil }
     self.keyControl = keyControl
+    primary = dialer.channel(expecting: PeerExpectation(cluster: cluster, role: .keyControl)) {
+      bulletin.withLock { Array($0?.daemons(.keyControl).prefix(1) ?? []) }
+    }
     self.keys = keys
     self.bulletin = bulletin
   }
@@ -47,10 +54,20 @@ final class RootSource: Sendable {
   }
 
   @discardableResult
-  func fetch() async throws -> SealedBlock {
+  func fetch() async throws -> SealedBlock { try await fetch(from: keyControl) }
+
+  /// Returns a root that no honest slave is ahead of. A standby may lag.
+  func fetchFromPrimary() async throws -> SealedBlock {
+    guard let count = bulletin.withLock({ $0?.daemons(.keyControl).count }) else {
+      throw RPCError(.keyControlUnreachable, "the primary key control entity is not known yet")
+    }
+    return try await fetch(from: count > 1 ? primary : keyControl)
+  }
+
+  private func fetch(from channel: Channel) async throws -> SealedBlock {
     let root: SealedBlock
     do throws(RPCError) {
-      let call = try await keyControl.open(
+      let call = try await channel.open(
         KeyControlMethods.fetchRoot, CallOptions(timeout: .seconds(5)))
       try await call.sendLast(Empty())
       root = try await SealedBlock(from: call)

@@ -105,7 +105,9 @@ public final class MasterService: Sendable {
     self.restores = restores
     notifyGuard.withLock { $0 = { [weak restores] in restores?.leadershipChanged() } }
     let blocks = BlockSender(
-      state: state, slaves: slaves, roots: RootSource(keyControl, keys: keys, bulletin: bulletin),
+      state: state, slaves: slaves,
+      roots: RootSource(
+        keyControl, dialer: dialer, cluster: cluster, keys: keys, bulletin: bulletin),
       keys: keys, restores: restores, placement: configuration.placement)
     log = GuardedLog(log: consensusLog, restores: restores, state: state, blocks: blocks)
     journal = JournalKeeper(

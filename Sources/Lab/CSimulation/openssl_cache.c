@@ -1,6 +1,6 @@
-// OpenSSL 3 needs up to a millisecond to parse a key, which took a large part of a run.
+// OpenSSL 3 needs up to a millisecond to parse a key or to verify a certificate.
 // These functions stand in front of OpenSSL's own, and remember their results for equal inputs.
-// Signatures and dates are still verified each time.
+// Dates, revocations and the signatures of handshakes are still verified each time.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <openssl/pem.h>
@@ -60,4 +60,23 @@ EVP_PKEY *PEM_read_bio_PrivateKey(BIO *bio, EVP_PKEY **reused, pem_password_cb *
   if (*known == NULL) *known = ORIGINAL(PEM_read_bio_PrivateKey)(bio, reused, ask, context);
   if (*known != NULL) EVP_PKEY_up_ref(*known);
   return *known;
+}
+
+EVP_PKEY *d2i_PrivateKey(int type, EVP_PKEY **reused, const unsigned char **next, long count) {
+  static void *tree;
+  void **known = result_of(&tree, *next, (size_t)count);
+  if (*known == NULL) *known = ORIGINAL(d2i_PrivateKey)(type, reused, next, count);
+  if (*known != NULL) EVP_PKEY_up_ref(*known);
+  return *known;
+}
+
+int X509_verify(X509 *certificate, EVP_PKEY *key) {
+  static void *tree;
+  const void *pair[] = {certificate, key};
+  void **known = result_of(&tree, pair, sizeof pair);
+  if (*known != NULL) return 1;
+  int result = ORIGINAL(X509_verify)(certificate, key);
+  // The references keep other objects from getting these addresses.
+  if (result == 1 && X509_up_ref(certificate) && EVP_PKEY_up_ref(key)) *known = certificate;
+  return result;
 }

@@ -1,0 +1,37 @@
+import Base
+
+/// The alarms of a run. No thief takes part, so each must have a harmless cause from the runbook
+/// `audit-alarm`.
+struct Alarms {
+  enum Cause {
+    case erasure, retirement, lostShadows, lostMasters, lostKeyStore, wrongDate, powerFailure
+
+    fileprivate var actions: [String] {
+      switch self {
+      case .erasure: ["erased"]
+      case .retirement: ["root replaced"]
+      case .lostShadows: ["shadows missing"]
+      case .wrongDate: ["wrong date"]
+      // Sectors that were written out of order leave a hole in the audit.
+      case .powerFailure: ["journal damaged"]
+      case .lostMasters: ["shadows missing", "rows replayed"]
+      case .lostKeyStore: ["repaired the register", "retired keys are back"]
+      }
+    }
+  }
+
+  /// The installation appoints the first officers.
+  private var expected: Set = ["officer appointed"]
+  private(set) var withoutCause: [String] = []
+
+  mutating func expect(after cause: Cause) { expected.formUnion(cause.actions) }
+
+  /// - Parameter alarm: a line of `status --json`.
+  mutating func add(_ alarm: JSONObject) {
+    let action = alarm.string("action") ?? ""
+    trace.count("alarms: \(action)")
+    guard !expected.contains(action) else { return }
+    withoutCause.append(
+      ["action", "node", "detail"].compactMap(alarm.string).joined(separator: ": "))
+  }
+}

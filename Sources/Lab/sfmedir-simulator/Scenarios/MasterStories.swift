@@ -1,0 +1,103 @@
+import Base
+
+/// Leadership, outages, and the masters' own rules.
+enum MasterStories {
+  private static func masters(of cluster: Cluster) async -> (leader: Daemon, follower: Daemon) {
+    let leader = await cluster.sfmedir("status")["daemon"].first { $0.bool("leads") == true }
+    let both = cluster[.master]
+    return both[0].name == leader?.string("node") ? (both[0], both[1]) : (both[1], both[0])
+  }
+
+  static func theLeadershipMovesToAMasterThatIsSlowAtFirst() async {
+    let archive = await Archive(.replicated)
+    let cluster = archive.cluster
+    let follower = await masters(of: cluster).follower
+    let others = cluster.voters.filter { $0 !== follower }.map(\.host)
+    scheduler.post(afterNanoseconds: 500_000_000, in: nil, Fault.cut([follower.host], from: others))
+    await archive.store(slices: 1)
+    await cluster.sfmedir.expect("admin node transfer")
+  }
+
+  static func theLeadershipGoesToTheNamedMaster() async {
+    let cluster = await Cluster(.replicated)
+    let sfmedir = cluster.sfmedir
+    let voters = await sfmedir.expect("admin node list")["voter"]
+    trace.expect(voters.map { $0.string("node") } == ["mcs-1", "mcs-2", "witness-1"])
+    for name in ["mcs-2", "mcs-1", "mcs-2"] {
+      let moved = await sfmedir.expect("admin node transfer \(name)")
+      trace.expect(moved.lines.last?.string("leader") == name)
+      trace.expect(await masters(of: cluster).leader.name == name)
+    }
+    for name in ["witness-1", "mcs-9"] {
+      await sfmedir.expect("admin node transfer \(name)", .notFound)
+    }
+  }
+
+  static func withoutALeaderOnlyOldAnswersAreGiven() async {
+    let archive = await Archive(.replicated)
+    let cluster = archive.cluster
+    let sfmedir = cluster.sfmedir
+    for _ in 1...2 { await archive.store(slices: 1) }
+    let leader = await masters(of: cluster).leader
+    await scheduler.sleep(for: .seconds(3))
+    for voter in cluster[.witness] + [leader] { voter.stop() }
+    trace.expect(await sfmedir.expect("ls --all").isStale)
+    trace.expect(await sfmedir.expect("ls --all --max-age 600")["image"].count == 2)
+    trace.expect(await sfmedir.expect("query /scans/P0-0/0 --max-age 600")["result"].count == 2)
+    await sfmedir.expect("get \(archive.model.cases[0].files[0].id) -o /scans/copy --max-age 600")
+    trace.expect(await !sfmedir("ls --all --max-age 0.1 --timeout 3").isSuccess)
+  }
+
+  static func aMasterWithAnOldLogLearnsFromTheWitness() async {
+    let archive = await Archive(.replicated)
+    let masters = archive.cluster[.master]
+    for master in masters {
+      await archive.store(slices: 1)
+      master.stop()
+    }
+    masters[0].start()
+    await archive.store(slices: 1)
+    await Checks(archive: archive).allFilesOpen()
+    masters[1].start()
+    await Checks(archive: archive).all()
+  }
+
+  static func quotasAreEnforced() async {
+    let archive = await Archive(.small)
+    let sfmedir = archive.cluster.sfmedir
+    await sfmedir.expect("admin quota main 1KiB")
+    var one = Model.Case(number: 0, site: "main")
+    for slice in 0...1 {
+      one.addSlice()
+      sfmedir.host.put(one.files[slice].bytes, at: "/scans/\(slice)")
+    }
+    let refused = await sfmedir.expect("upload /scans", .someFailed)
+    trace.expect(refused.lines.contains { $0.string("reason") == "QuotaExceeded" })
+    await sfmedir.expect("admin quota main 1GiB")
+    await sfmedir.expect("upload /scans")
+    let site = await sfmedir.expect("admin quota").lines[0]
+    trace.expect(site.integer("images") == 2 && site.integer("maximum_bytes") == 1 << 30)
+  }
+
+  static func aRemovalCanBeUndoneForADayOfRunningTime() async {
+    var layout = Cluster.Layout.small
+    layout.undoDays = 1
+    let archive = await Archive(layout)
+    func run(hours: Int) async {
+      // The masters count at most ten minutes of a skipped time.
+      for _ in 0..<6 * hours {
+        scheduler.skip(.seconds(600))
+        await scheduler.sleep(for: .milliseconds(100))
+      }
+    }
+    await archive.store(slices: 3)
+    for slice in 0...1 { await archive.set(.removed, slice: slice, of: 0) }
+    await archive.cluster.skip(days: 8)
+    await run(hours: 23)
+    await archive.set(.stored, slice: 0, of: 0)
+    await run(hours: 2)
+    await archive.cluster.sfmedir.expect(
+      "rm --undo \(archive.model.cases[0].files[1].id)", .notFound)
+    await Checks(archive: archive).all()
+  }
+}

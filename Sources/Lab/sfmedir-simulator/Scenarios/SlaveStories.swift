@@ -1,0 +1,74 @@
+import Base
+import Simulator
+
+/// Slaves that are drained, lost or corrupt.
+enum SlaveStories {
+  private static func archive(slaves: Int, threshold: Int, shadows: Int, repairs: Bool) async
+    -> Archive
+  {
+    var layout = Cluster.Layout.small
+    layout.slaves = slaves
+    layout.settings = [
+      .master: [
+        "fixed_threshold = \(threshold)", "fixed_shadows = \(shadows)", "repair = \(repairs)",
+      ],
+      // A read must prove that the slaves have the file.
+      .imageUser: ["cache_bytes = 0"],
+    ]
+    let archive = await Archive(layout)
+    for _ in 1...3 { await archive.store(slices: 1) }
+    return archive
+  }
+
+  static func filesStayCompleteWhenSlavesAreDrainedOrLost() async {
+    let archive = await archive(slaves: 6, threshold: 2, shadows: 4, repairs: true)
+    let sfmedir = archive.cluster.sfmedir
+    let slaves = archive.cluster[.slave]
+    let ids = archive.model.cases.map(\.files[0].id)
+    let before = await sfmedir.expect("admin why \(ids[0]) --verify")
+    trace.expect(before["shadow"].count == 4 && before.lines.last?.integer("losses_survived") == 2)
+    let drained = await sfmedir.expect("admin node drain scs-2 --wait")
+    trace.expect(drained.lines.last?.integer("placed_shadows") == 0)
+    slaves[4].stop()
+    await sfmedir.expect("admin node replace scs-5 --wait")
+    await sfmedir.expect("admin endangered")
+    for id in ids { await sfmedir.expect("admin why \(id) --verify") }
+
+    // Each object has a shadow on each of the other four, so no slave can take a further one.
+    slaves[0].stop()
+    await sfmedir.expect("admin node replace scs-1")
+    let endangered = await sfmedir.expect("admin endangered", .someFailed).lines.last
+    trace.expect(endangered?.integer("images") == 3 && endangered?.integer("lost") == 0)
+    await sfmedir.expect("admin endangered --lost")
+    let shadows = await sfmedir.expect("admin why \(ids[0])", .someFailed)["shadow"]
+    trace.expect(shadows.count { $0.string("state") != "good" } == 1)
+    await sfmedir.expect("admin node activate scs-2")
+    await sfmedir.insist("admin endangered")
+    await sfmedir.expect("admin node remove scs-1")
+    await sfmedir.expect("admin node remove scs-2", .unavailable)
+    await sfmedir.expect("admin node drain scs-9", .notFound)
+    await Checks(archive: archive).allFilesOpen()
+  }
+
+  /// Table 13 of the paper: with r = 6 of 10, all files survive the loss of 40 % of their shadows,
+  /// and none survives 50 %.
+  static func filesSurviveTheLossOf40Percent(corrupts: Bool) async {
+    let archive = await archive(slaves: 10, threshold: 6, shadows: 10, repairs: false)
+    for (lost, slave) in archive.cluster[.slave].prefix(5).enumerated() {
+      if lost == 4 { await Checks(archive: archive).allFilesOpen() }
+      if corrupts { corrupt(slave.host.disk) } else { slave.stop() }
+    }
+    for one in archive.model.cases {
+      trace.expect(
+        await !archive.cluster.sfmedir("get \(one.files[0].id) -o /scans/lost").isSuccess)
+    }
+  }
+
+  private static func corrupt(_ disk: SimulatedDisk) {
+    for path in disk.paths where path.hasSuffix(".segment") && !path.contains("/journal/") {
+      var bytes = disk.content(path)!
+      for offset in stride(from: 64, to: bytes.count, by: 16) { bytes[offset] ^= 0x10 }
+      disk.setContent(path, bytes)
+    }
+  }
+}

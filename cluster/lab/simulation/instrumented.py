@@ -1,0 +1,85 @@
+"""A copy of the simulator that counts the roles' lines, and can switch on each planted fault."""
+
+import collections
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+
+from .planted import FAULTS
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+ROLES = ["KeyControl", "ImageOwner", "ImageUser", "MasterCloud", "MasterState", "SlaveCloud"]
+MANIFEST_ADDITION = f"""
+for target in package.targets where {json.dumps(ROLES)}.contains(target.name) {{
+  target.swiftSettings! += [.unsafeFlags(["-profile-generate", "-profile-coverage-mapping"])]
+  target.linkerSettings = [.unsafeFlags(["-profile-generate"])]
+}}
+"""
+SWITCH = """
+import Glibc
+private let plantedFault = getenv("SFMEDIR_PLANTED").map { String(cString: $0) }
+"""
+
+
+def sources():
+    """Returns the contents of the copy, by their paths in it."""
+    paths = [ROOT / "Package.swift", *(ROOT / "Sources").rglob("*"), *(ROOT / "Tests").rglob("*")]
+    files = {path.relative_to(ROOT): path.read_bytes() for path in paths if path.is_file()}
+    files[pathlib.Path("Package.swift")] += MANIFEST_ADDITION.encode()
+    for fault, changes in FAULTS.items():
+        for name, old, new in changes:
+            found = [path for path in files if path.stem == name and old.encode() in files[path]]
+            assert len(found) == 1, f"{fault}: {name} has changed; adapt planted.py"
+            text = files[found[0]].decode().removesuffix(SWITCH)
+            new = new.replace("PLANTED", f'(plantedFault == "{fault}")')
+            files[found[0]] = (text.replace(old, new, 1) + SWITCH).encode()
+    return files
+
+
+def build(folder):
+    """Returns the program. Unchanged files keep their dates, so a second build is short."""
+    files = {folder / path: content for path, content in sources().items()}
+    for path in (folder / "Sources").rglob("*"):
+        if path.is_file() and path not in files:
+            path.unlink()
+    for path, content in files.items():
+        if not path.exists() or path.read_bytes() != content:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
+    command = ["swift", "build", "-c", "release", "--product", "sfmedir-simulator"]
+    subprocess.run(command, cwd=folder, check=True)
+    return folder / ".build/release/sfmedir-simulator"
+
+
+def run(program, *arguments, fault="", profiles=None):
+    """Returns the output, and the violation of each seed that has one."""
+    settings = {
+        "SFMEDIR_PLANTED": fault,
+        "LLVM_PROFILE_FILE": f"{profiles}/%m.profraw" if profiles else os.devnull,
+    }
+    ended = subprocess.run(
+        [program, *map(str, arguments)], env=os.environ | settings, capture_output=True, text=True
+    )
+    found = re.findall(r"^seed (\d+): (.*)", ended.stdout, re.MULTILINE)
+    assert ended.returncode == bool(found), ended.stderr
+    return ended.stdout, {int(seed): violation for seed, violation in found}
+
+
+def reached_lines(program, profiles):
+    """Returns the number of reached lines and of all lines, for each module."""
+    tools = pathlib.Path(shutil.which("swift")).resolve().parent
+    merged = profiles / "all.profdata"
+    subprocess.run(
+        [tools / "llvm-profdata", "merge", *profiles.glob("*.profraw"), "-o", merged], check=True
+    )
+    report = subprocess.check_output(
+        [tools / "llvm-cov", "export", "-summary-only", "-instr-profile", merged, program]
+    )
+    modules = collections.defaultdict(collections.Counter)
+    for file in json.loads(report)["data"][0]["files"]:
+        module = file["filename"].split("/Sources/")[-1].split("/")[1]
+        modules[module].update(file["summary"]["lines"])
+    return {role: (modules[role]["covered"], modules[role]["count"]) for role in ROLES}

@@ -1,0 +1,55 @@
+"""The whole cluster in simulated time (docs/design/simulation.md)."""
+
+import os
+import subprocess
+
+import pytest
+
+from . import instrumented
+from .instrumented import run
+from .planted import FAULTS
+
+# The simulator ends each seed that makes no progress.
+pytestmark = pytest.mark.timeout(0)
+SEEDS_FOR_A_FAULT = 200
+
+
+@pytest.fixture(scope="module")
+def simulator():
+    return instrumented.build(instrumented.ROOT / ".build-lab/simulator")
+
+
+@pytest.mark.short
+def test_each_fault_fits_the_sources():
+    instrumented.sources()
+
+
+def test_all_promises_hold(simulator, options, tmp_path):
+    text, violations = run(simulator, "--seeds", options.seeds, "--keep-going", profiles=tmp_path)
+    print(text)
+    for module, (reached, count) in instrumented.reached_lines(simulator, tmp_path).items():
+        print(f"{module}: {reached} of {count} lines, {reached / count:.0%}")
+    assert not violations, f"the program is {simulator}"
+
+
+def test_traces_are_equal_beside_busy_loops(simulator):
+    # The loops end with this process.
+    loop = ["sh", "-c", "while kill -0 $PPID; do :; done"]
+    loops = [subprocess.Popen(["nice", "-n", "5", *loop]) for _ in range(os.cpu_count())]
+    try:
+        text, violations = run(simulator, "--seeds", 100, "--twice")
+    finally:
+        for process in loops:
+            process.kill()
+            process.wait()
+    assert not violations, text
+    print(text.splitlines()[-1])
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_planted_fault_is_found(simulator, fault):
+    _, violations = run(simulator, "--seeds", SEEDS_FOR_A_FAULT, fault=fault)
+    assert violations, f"no violation in {SEEDS_FOR_A_FAULT} seeds"
+    seed = min(violations)
+    print(f"seed {seed}: {violations[seed][:200]}")
+    assert not run(simulator, "--from", seed)[1], "the seed also fails without the fault"
