@@ -14,7 +14,8 @@ import Testing
 
   @Test(arguments: [
     "withdrawal-in-partition", "promotion-at-start", "simultaneous-start", "lagging-standby",
-    "revoked-owner", "slow-successor", "transfer", "no-leader", "old-log", "quota", "expiry",
+    "missed-join", "restored-share", "revoked-owner", "slow-successor", "transfer", "no-leader",
+    "old-log", "quota", "expiry",
     "drain", "missing-shadows", "corrupt-shadows",
   ])
   func aStoryEndsAsExpected(story: String) async throws {

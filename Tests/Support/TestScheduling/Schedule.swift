@@ -17,10 +17,20 @@ public struct Schedule: SuiteTrait, TestTrait, TestScoping {
   private static let limit = Duration.seconds(
     getenv("SFMEDIR_TEST_SECONDS").flatMap { Int(String(cString: $0)) } ?? 900)
 
+  private static let serialized = Locked<Set<[String]>>([])
+
+  public func prepare(for test: Test) {
+    guard test.isSuite, test.traits.contains(where: { $0 is ParallelizationTrait }) else { return }
+    Self.serialized.withLock { _ = $0.insert(test.id.nameComponents) }
+  }
+
   public func provideScope(
     for test: Test, testCase: Test.Case?, performing body: @Sendable () async throws -> Void
   ) async throws {
-    await places.take()
+    // The tests of a serialized suite follow each other. At the end of the queue, they would run last,
+    // and leave the processors idle.
+    await places.take(
+      isUrgent: Self.serialized.withLock { $0.contains(Array(test.id.nameComponents.dropLast())) })
     defer { places.give() }
     try await Wait.watching {
       let wait = Wait(for: "the end of the test", limit: Self.limit, at: test.sourceLocation)
@@ -37,7 +47,7 @@ extension Trait where Self == Schedule {
   public static var computes: Self { Self(places: .forComputing, width: 1) }
 }
 
-/// A semaphore whose waiters are served in order.
+/// A semaphore whose waiters are served in order, after the urgent ones.
 private final class Places: Sendable {
   static let forCalls = Places(5)
   static let forComputing = Places(sysconf(Int32(_SC_NPROCESSORS_ONLN)))
@@ -46,11 +56,11 @@ private final class Places: Sendable {
 
   init(_ count: Int) { state = Locked((count, [])) }
 
-  func take() async {
+  func take(isUrgent: Bool) async {
     await withCheckedContinuation { waiter in
       let isFree = state.withLock { state in
         guard state.free > 0 else {
-          state.waiting.append(waiter)
+          state.waiting.insert(waiter, at: isUrgent ? 0 : state.waiting.count)
           return false
         }
         state.free -= 1

@@ -12,6 +12,7 @@ from .planted import FAULTS
 # The simulator ends each seed that makes no progress.
 pytestmark = pytest.mark.timeout(0)
 SEEDS_FOR_A_FAULT = 200
+CHECKS = ["erased bytes", "get", "ls", "query", "repair", "restore", "status"]
 
 
 @pytest.fixture(scope="module")
@@ -30,6 +31,8 @@ def test_all_promises_hold(simulator, options, tmp_path):
     for module, (reached, count) in instrumented.reached_lines(simulator, tmp_path).items():
         print(f"{module}: {reached} of {count} lines, {reached / count:.0%}")
     assert not violations, f"the program is {simulator}"
+    counted = text.split("checks:")[-1].split("commands:")[0]
+    assert options.seeds < 50 or all(f"  {name}\n" in counted for name in CHECKS), "a check is idle"
 
 
 def test_traces_are_equal_beside_busy_loops(simulator):
@@ -52,4 +55,5 @@ def test_a_planted_fault_is_found(simulator, fault):
     assert violations, f"no violation in {SEEDS_FOR_A_FAULT} seeds"
     seed = min(violations)
     print(f"seed {seed}: {violations[seed][:200]}")
+    assert not violations[seed].startswith("crash")
     assert not run(simulator, "--from", seed)[1], "the seed also fails without the fault"

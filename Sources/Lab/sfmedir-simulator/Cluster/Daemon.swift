@@ -38,6 +38,11 @@ final class Daemon: @unchecked Sendable {
 
   var address: Address { Address(host: host.name, port: Self.port) }
 
+  /// The paths of a slave's segments with shadows.
+  var shadowFiles: [String] {
+    host.disk.paths.filter { $0.hasSuffix(".segment") && !$0.contains("/journal/") }
+  }
+
   func start() {
     isEnabled = true
     lastError = ""

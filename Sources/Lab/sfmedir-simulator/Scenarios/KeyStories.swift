@@ -63,14 +63,46 @@ enum KeyStories {
     let archive = await Archive(layout)
     let cluster = archive.cluster
     await scheduler.sleep(for: .seconds(2))
-    let heal = Fault.cut([cluster.primary.host], from: [cluster[.keyControl][1].host])
+    _ = Fault.cut([cluster.primary.host], from: [cluster[.keyControl][1].host])
     await archive.setGranted(true)
     cluster.primary.host.powerOff()
     cluster[.master][0].host.killProcesses()
-    await scheduler.sleep(for: .seconds(20))
-    cluster.primary.host.powerOn()
+    for isLate in [false, true] {
+      if isLate { scheduler.skip(.seconds(3600)) }
+      await scheduler.sleep(for: .seconds(15))
+      let alarms = await cluster.sfmedir("status")["alarm"].map { $0.string("action") }
+      trace.expect(
+        alarms.contains("false journal") == isLate && !alarms.contains("journal deleted"))
+    }
+    // Only the slaves have the grant now.
+    cluster.scrap(cluster[.keyControl][1])
+    await Administrator(archive: archive).restore(keyStore: true, masters: false)
+    trace.expect(await cluster.sfmedir.insist("admin grant list")["grant"].count == 1)
+  }
+
+  static func aStandbyThatHasMissedAJoinRaisesNoAlarm() async {
+    let archive = await Archive(withStandby)
+    let cluster = archive.cluster
+    let heal = Fault.cut([cluster.primary.host], from: [cluster[.keyControl][1].host])
+    let slave = cluster.add(.slave)
+    await cluster.install(slave)
+    slave.start()
+    await scheduler.sleep(for: .seconds(3))
+    cluster.primary.stop()
+    await scheduler.sleep(for: .seconds(8))
+    cluster.primary.start()
     heal()
     await Checks(archive: archive).all()
+  }
+
+  static func aRestoredFileIsSharedWithItsSeries() async {
+    let archive = await sharedCase()
+    let number = await archive.store(slices: 1)
+    await archive.addSlices(1, to: number)
+    await archive.set(.removed, slice: 1, of: number)
+    await archive.setShared(true, number)
+    await archive.set(.stored, slice: 1, of: number)
+    trace.expect(await Checks(archive: archive).get(slice: 1, of: number, at: "north"))
   }
 
   static func aSecondOwnerServesAfterTheFirstIsRevoked() async {
@@ -80,6 +112,8 @@ enum KeyStories {
     await archive.store(slices: 1)
     await archive.cluster.sfmedir.expect("admin member revoke mo-1")
     // The revoked daemon still runs.
+    let again = await archive.cluster.sfmedir.expect("upload /scans/P0-0")["file"]
+    trace.expect(again.map { $0.string("image_id") } == archive.model.cases[0].files.map(\.id))
     await archive.addSlices(1, to: 0)
     await archive.cluster.sfmedir.expect("admin keys rotate image")
     await archive.cluster.sfmedir.expect("admin keys rewrap --wait")

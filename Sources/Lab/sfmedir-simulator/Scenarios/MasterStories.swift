@@ -19,7 +19,8 @@ enum MasterStories {
   }
 
   static func theLeadershipGoesToTheNamedMaster() async {
-    let cluster = await Cluster(.replicated)
+    let archive = await Archive(.replicated)
+    let cluster = archive.cluster
     let sfmedir = cluster.sfmedir
     let voters = await sfmedir.expect("admin node list")["voter"]
     trace.expect(voters.map { $0.string("node") } == ["mcs-1", "mcs-2", "witness-1"])
@@ -31,6 +32,7 @@ enum MasterStories {
     for name in ["witness-1", "mcs-9"] {
       await sfmedir.expect("admin node transfer \(name)", .notFound)
     }
+    await archive.store(slices: 1)
   }
 
   static func withoutALeaderOnlyOldAnswersAreGiven() async {
@@ -51,11 +53,15 @@ enum MasterStories {
   static func aMasterWithAnOldLogLearnsFromTheWitness() async {
     let archive = await Archive(.replicated)
     let masters = archive.cluster[.master]
-    for master in masters {
-      await archive.store(slices: 1)
-      master.stop()
-    }
+    let sfmedir = archive.cluster.sfmedir
+    await archive.store(slices: 1)
+    masters[0].stop()
+    trace.expect(await Checks(archive: archive).list(at: "main"))
+    await archive.store(slices: 1)
+    masters[1].stop()
+    trace.expect(await sfmedir.expect("ls").isStale)
     masters[0].start()
+    await sfmedir.expect("upload /scans/P0-0")
     await archive.store(slices: 1)
     await Checks(archive: archive).allFilesOpen()
     masters[1].start()

@@ -13,6 +13,8 @@ struct Scenario: ExpressibleByArgument {
     "return-of-primary": KeyStories.aPrimaryThatReturnsTakesChangesSoon,
     "simultaneous-start": KeyStories.aPrimaryThatStartsWithItsStandbyTakesChanges,
     "lagging-standby": KeyStories.theRootOfALaggingStandbyReplacesNoLaterOne,
+    "missed-join": KeyStories.aStandbyThatHasMissedAJoinRaisesNoAlarm,
+    "restored-share": KeyStories.aRestoredFileIsSharedWithItsSeries,
     "revoked-owner": KeyStories.aSecondOwnerServesAfterTheFirstIsRevoked,
     "slow-successor": MasterStories.theLeadershipMovesToAMasterThatIsSlowAtFirst,
     "transfer": MasterStories.theLeadershipGoesToTheNamedMaster,

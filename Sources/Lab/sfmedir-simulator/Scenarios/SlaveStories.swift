@@ -41,12 +41,15 @@ enum SlaveStories {
     trace.expect(endangered?.integer("images") == 3 && endangered?.integer("lost") == 0)
     await sfmedir.expect("admin endangered --lost")
     let shadows = await sfmedir.expect("admin why \(ids[0])", .someFailed)["shadow"]
-    trace.expect(shadows.count { $0.string("state") != "good" } == 1)
+    // Repair takes back a shadow that the drained slave still has in its trash.
+    let faults = shadows.compactMap { $0.string("state") }.filter { $0 != "good" }
+    trace.expect(faults == ["lost"] || faults == ["leaving"])
     await sfmedir.expect("admin node activate scs-2")
     await sfmedir.insist("admin endangered")
     await sfmedir.expect("admin node remove scs-1")
     await sfmedir.expect("admin node remove scs-2", .unavailable)
     await sfmedir.expect("admin node drain scs-9", .notFound)
+    await sfmedir.expect("admin node scrub scs-3")
     await Checks(archive: archive).allFilesOpen()
   }
 
@@ -56,7 +59,7 @@ enum SlaveStories {
     let archive = await archive(slaves: 10, threshold: 6, shadows: 10, repairs: false)
     for (lost, slave) in archive.cluster[.slave].prefix(5).enumerated() {
       if lost == 4 { await Checks(archive: archive).allFilesOpen() }
-      if corrupts { corrupt(slave.host.disk) } else { slave.stop() }
+      if corrupts { corrupt(slave) } else { slave.stop() }
     }
     for one in archive.model.cases {
       trace.expect(
@@ -64,8 +67,9 @@ enum SlaveStories {
     }
   }
 
-  private static func corrupt(_ disk: SimulatedDisk) {
-    for path in disk.paths where path.hasSuffix(".segment") && !path.contains("/journal/") {
+  private static func corrupt(_ slave: Daemon) {
+    let disk = slave.host.disk
+    for path in slave.shadowFiles {
       var bytes = disk.content(path)!
       for offset in stride(from: 64, to: bytes.count, by: 16) { bytes[offset] ^= 0x10 }
       disk.setContent(path, bytes)

@@ -50,7 +50,7 @@ struct Administrator {
       let keys = ["image", "index", "threshold", "image --collection research"]
       await rotate(Random.element(keys)!, retires: job == .retirement)
     case .transfer: await sfmedir("admin node transfer")
-    case .status: await Checks(archive: archive).status()
+    case .status: await askForStatus(without: Random.element(cluster.daemons)!)
     case .drain, .lostSlave: await replaceSlave(isLost: job == .lostSlave)
     case .promotion: await promote()
     case .merge: await interruptMerge()
@@ -87,13 +87,26 @@ struct Administrator {
     await sfmedir.insist("admin keys retire \(key) \(version - 1)", until: \.isGone)
   }
 
-  /// Makes a merge due, and kills a master when a slave gets its shadow.
+  /// Makes a merge due, and ends a master or all daemons when a slave gets a shadow.
   private func interruptMerge() async {
     await archive.addSlices(1, to: archive.store(slices: 1))
+    let slave = Random.element(cluster[.slave])!
+    var storedBytes: [Int?] { slave.shadowFiles.map { slave.host.disk.content($0)?.count } }
+    let before = storedBytes
     scheduler.skip(.seconds(660))
-    await Random.element(cluster[.slave])?.host
-      .waitForFlushes(Random.number(1...4), atMost: .seconds(12))
-    await Fault.kill.strike(Random.element(cluster[.master])!, of: cluster, for: .zero)
+    let deadline = scheduler.runningTime + .seconds(12)
+    while storedBytes == before, scheduler.runningTime < deadline {
+      await slave.host.waitForFlushes(1, atMost: .seconds(1))
+    }
+    await Random.element([Fault.kill, .blackout])?
+      .strike(Random.element(cluster[.master])!, of: cluster, for: .zero)
+  }
+
+  private func askForStatus(without daemon: Daemon) async {
+    daemon.stop()
+    await scheduler.sleep(for: Random.duration(upTo: .seconds(4)))
+    await Checks(archive: archive).status()
+    await start([daemon])
   }
 
   private func start(_ daemons: [Daemon]) async {

@@ -30,6 +30,8 @@ struct Checks {
     let count = one.site == site ? .max : 512
     let isEqual = sfmedir.host.disk.content(path)?.suffix(count) == file.bytes.suffix(count)
     trace.expect(!isOpen || isEqual, .durability, "\(name) has other bytes")
+    let isOriginal = sfmedir.host.disk.content(path) == file.bytes
+    trace.expect(one.site == site || !isOriginal, .access, "\(site) has the original of \(name)")
     return true
   }
 

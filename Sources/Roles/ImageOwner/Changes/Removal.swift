@@ -84,6 +84,10 @@ struct Removal {
         files.append(copy)
       }
       draft.set(files, removed: false)
+      // The series may have moved while an object had no file.
+      for copies in Dictionary(grouping: files, by: \.object.row).values {
+        Sharing(draft: draft).align(copies[0].object)
+      }
       restored += files
     }
     return restored

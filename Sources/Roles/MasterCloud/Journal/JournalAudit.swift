@@ -33,12 +33,20 @@ final class JournalAudit: Sendable {
     var isEmpty: Bool { missing.isEmpty && surplus.isEmpty }
   }
 
+  /// A slave has a later root than this master, and the primary KCE does not answer.
+  private struct Doubt {
+    let deadline = Instant.now + .seconds(3600)
+    /// This master's root, if it was deleted. The leader may have done so for the later one.
+    var restoredKey: [UInt8]?
+  }
+
   private let sender: BlockSender
   private let log: any ReplicatedLog
   private let trail: (any AuditTrail)?
   let findings = Locked<[String: Finding]>([:])
   /// The keys of each slave's first roots at its last comparison.
   private let firstRoots = Locked<[String: Set<[UInt8]>]>([:])
+  private let doubts = Locked<[String: Doubt]>([:])
   private let lastAlarms = Locked<[String: Instant]>([:])
 
   private static let maximumListed = 2_000_000
@@ -224,23 +232,24 @@ final class JournalAudit: Sendable {
       root = (try? await roots.fetch()) ?? root
       isJudged = later.isEmpty
     }
+    var doubt = doubts.withLock { $0[slave.node] } ?? Doubt()
     if !listed.contains(root.key) {
       try await slave.put([root])
-      // The leader may have deleted it for a later one.
-      if try await !slave.restore([root.key]).isEmpty, isJudged {
-        await raise(
-          "journal deleted", "\(slave.node) had deleted the root; see the runbook voter-stolen")
-      }
+      if try await !slave.restore([root.key]).isEmpty { doubt.restoredKey = root.key }
+    }
+    doubts.withLock { $0[slave.node] = isJudged ? nil : doubt }
+    if isJudged, doubt.restoredKey == root.key {
+      await raise(
+        "journal deleted", "\(slave.node) had deleted the root; see the runbook voter-stolen")
     }
     let first = try await keepFirstRoots(on: slave, listed, upTo: root, from: roots)
-    guard isJudged else { return false }
-    if !later.isEmpty {
+    if !later.isEmpty, isJudged || doubt.deadline < .now {
+      let remark = isJudged ? "than the key control entity" : "that no primary KCE confirms"
       await raise(
-        "false journal",
-        "\(slave.node) has a later root than the key control entity; see the runbook restore")
-      if isLeading { try await slave.delete(later) }
+        "false journal", "\(slave.node) has a later root \(remark); see the runbook restore")
+      if isLeading, isJudged { try await slave.delete(later) }
     }
-    guard isLeading else { return true }
+    guard isLeading else { return isJudged }
     var replaced: [[UInt8]] = []
     for key in listed.filter({ BlockName($0)?.isRoot == true }).inOrder {
       guard let name = BlockName(key), name.sequence < root.name.sequence else { continue }
@@ -255,7 +264,7 @@ final class JournalAudit: Sendable {
       replaced.append(key)
     }
     try await slave.delete(replaced)
-    return true
+    return isJudged
   }
 
   /// The first root of each set of keys must stay, because a stolen KCE could make later ones

@@ -19,7 +19,9 @@ final class RootSource: Sendable {
   ) {
     guard let keyControl else { return nil }
     self.keyControl = keyControl
-    primary = dialer.channel(expecting: PeerExpectation(cluster: cluster, role: .keyControl)) {
+    primary = dialer.channel(
+      expecting: PeerExpectation(cluster: cluster, role: .keyControl), returnsToFirst: true
+    ) {
       bulletin.withLock { Array($0?.daemons(.keyControl).prefix(1) ?? []) }
     }
     self.keys = keys
@@ -56,12 +58,16 @@ final class RootSource: Sendable {
   @discardableResult
   func fetch() async throws -> SealedBlock { try await fetch(from: keyControl) }
 
-  /// Returns a root that no honest slave is ahead of. A standby may lag.
+  /// Asks only the primary of the last bulletin, because a standby may lag behind the slaves.
   func fetchFromPrimary() async throws -> SealedBlock {
-    guard let count = bulletin.withLock({ $0?.daemons(.keyControl).count }) else {
+    guard let known = bulletin.withLock({ $0 }) else {
       throw RPCError(.keyControlUnreachable, "the primary key control entity is not known yet")
     }
-    return try await fetch(from: count > 1 ? primary : keyControl)
+    let root = try await fetch(from: known.daemons(.keyControl).count > 1 ? primary : keyControl)
+    guard root.name.sequence >= known.rootSerial else {
+      throw RPCError(.keysNotFresh, "the root is older than the last bulletin")
+    }
+    return root
   }
 
   private func fetch(from channel: Channel) async throws -> SealedBlock {
