@@ -188,7 +188,10 @@ package final class ClusterConnection: Sendable {
     let dialer = Dialer(tls: tls, group: group, logger: logger, interceptors: interceptors)
     let expectation = PeerExpectation(cluster: configuration.cluster, role: role)
     return channels.withLock { channels in
-      let channel = channels[.anyDaemon(role)] ?? dialer.channel(expecting: expectation) { daemons }
+      // The daemons return to the primary KCE, and a standby then learns of no progress.
+      let channel =
+        channels[.anyDaemon(role)]
+        ?? dialer.channel(expecting: expectation, returnsToFirst: role == .keyControl) { daemons }
       channels[.anyDaemon(role)] = channel
       return channel
     }

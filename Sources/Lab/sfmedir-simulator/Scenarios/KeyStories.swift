@@ -95,6 +95,43 @@ enum KeyStories {
     await Checks(archive: archive).all()
   }
 
+  static func aWaitingCommandReturnsToThePrimary() async {
+    let cluster = await Cluster(withStandby)
+    await cluster.sfmedir.expect("admin keys rotate index")
+    await cluster.sfmedir.expect("admin keys rewrap --wait")
+    // The retirement waits for this user's purge.
+    cluster[.imageUser][0].stop()
+    async let retirement = cluster.sfmedir.expect("admin keys retire index 1")
+    await scheduler.sleep(for: .seconds(2))
+    cluster.primary.restart()
+    await scheduler.sleep(for: .seconds(20))
+    cluster[.imageUser][0].start()
+    _ = await retirement
+  }
+
+  static func aFullKeyStoreDiskIsNamed() async {
+    let cluster = await Cluster(.small)
+    let host = cluster.primary.host
+    host.capacityBytes = host.disk.usedBytes + 1000
+    let refusal = await cluster.sfmedir.expect("admin keys rotate image", .unavailable)
+    trace.expect("\(refusal)".contains("key-store: No space left"))
+  }
+
+  /// The follower writes the new primary's root, while the leader still asks the former one.
+  static func aPromotionInAPartitionRaisesNoAlarm() async {
+    var layout = Cluster.Layout.replicated
+    layout.hasStandby = true
+    let archive = await Archive(layout)
+    let cluster = archive.cluster
+    let follower = await MasterStories.masters(of: cluster).follower
+    let others = [cluster[.keyControl][1], follower] + cluster[.witness]
+    let heal = Fault.cut([cluster.primary.host], from: others.map(\.host))
+    await Administrator(archive: archive).promote()
+    await scheduler.sleep(for: .seconds(12))
+    heal()
+    await Checks(archive: archive).all()
+  }
+
   static func aRestoredFileIsSharedWithItsSeries() async {
     let archive = await sharedCase()
     let number = await archive.store(slices: 1)

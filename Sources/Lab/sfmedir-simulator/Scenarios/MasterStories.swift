@@ -2,7 +2,7 @@ import Base
 
 /// Leadership, outages, and the masters' own rules.
 enum MasterStories {
-  private static func masters(of cluster: Cluster) async -> (leader: Daemon, follower: Daemon) {
+  static func masters(of cluster: Cluster) async -> (leader: Daemon, follower: Daemon) {
     let leader = await cluster.sfmedir("status")["daemon"].first { $0.bool("leads") == true }
     let both = cluster[.master]
     return both[0].name == leader?.string("node") ? (both[0], both[1]) : (both[1], both[0])

@@ -136,7 +136,7 @@ struct Administrator {
     await sfmedir.insist("admin node \(isLost ? "replace" : "drain") \(old.name) --wait")
     await sfmedir.insist("admin node remove \(old.name)", until: \.isGone)
     cluster.scrap(old)
-    await sfmedir("admin member revoke \(old.name)")
+    await sfmedir.insist("admin member revoke \(old.name)", until: \.isGone)
     guard isLost else { return }
     await cluster.waitUntilHealthy()
     cluster.isDamaged = false

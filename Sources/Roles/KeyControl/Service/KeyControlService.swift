@@ -83,7 +83,12 @@ final class KeyControlService: Sendable {
     _ context: CallContext?,
     _ body: @escaping @Sendable (inout KeyStoreContents, _ now: UInt64) throws -> Value
   ) async throws -> Value {
-    let value = try await store.change(for: context?.caller) { [self] in try body(&$0, now) }
+    let value: Value
+    do {
+      value = try await store.change(for: context?.caller) { [self] in try body(&$0, now) }
+    } catch KeyStoreError.file(let error) {
+      throw RPCError(.unavailable, "the key control entity \(error)")
+    }
     try publish()
     return value
   }

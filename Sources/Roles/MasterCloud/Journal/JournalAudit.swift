@@ -33,9 +33,9 @@ final class JournalAudit: Sendable {
     var isEmpty: Bool { missing.isEmpty && surplus.isEmpty }
   }
 
-  /// A slave has a later root than this master, and the primary KCE does not answer.
+  /// A slave has a later root than this master, and no primary KCE has judged it.
   private struct Doubt {
-    let deadline = Instant.now + .seconds(3600)
+    let start = Instant.now
     /// This master's root, if it was deleted. The leader may have done so for the later one.
     var restoredKey: [UInt8]?
   }
@@ -50,6 +50,9 @@ final class JournalAudit: Sendable {
   private let lastAlarms = Locked<[String: Instant]>([:])
 
   private static let maximumListed = 2_000_000
+  /// For so long, a replaced primary may not know of the promotion.
+  private static let promotionTime = Duration.seconds(30)
+  private static let longestDoubt = Duration.seconds(3600)
   private static let page = 2000
   /// The next comparison continues a long copy, so that the other slaves need not wait.
   private static let copyingTime = Duration.seconds(10)
@@ -221,10 +224,10 @@ final class JournalAudit: Sendable {
       if !roots.isAmong(listed) { try await slave.put([roots.fetch()]) }
       return true
     }
-    var later: [[UInt8]] {
-      listed.filter { BlockName($0).map { $0.isRoot && $0.sequence > root.name.sequence } == true }
-        .inOrder
+    func isLater(_ key: [UInt8]) -> Bool {
+      BlockName(key).map { $0.isRoot && $0.sequence > root.name.sequence } == true
     }
+    var later: [[UInt8]] { listed.filter(isLater).inOrder }
     var isJudged = true
     if !later.isEmpty {
       do { root = try await roots.fetchFromPrimary() } catch { isJudged = false }
@@ -233,9 +236,17 @@ final class JournalAudit: Sendable {
       isJudged = later.isEmpty
     }
     var doubt = doubts.withLock { $0[slave.node] } ?? Doubt()
+    if !later.isEmpty, roots.hasStandby, .now < doubt.start + Self.promotionTime {
+      isJudged = false
+    }
     if !listed.contains(root.key) {
       try await slave.put([root])
-      if try await !slave.restore([root.key]).isEmpty { doubt.restoredKey = root.key }
+      if try await !slave.restore([root.key]).isEmpty {
+        doubt.restoredKey = root.key
+        // The leader may have replaced it since the listing.
+        let new = try await Set(slave.list(after: []).keys).subtracting(listed)
+        if new.contains(where: isLater) { isJudged = false }
+      }
     }
     doubts.withLock { $0[slave.node] = isJudged ? nil : doubt }
     if isJudged, doubt.restoredKey == root.key {
@@ -243,7 +254,7 @@ final class JournalAudit: Sendable {
         "journal deleted", "\(slave.node) had deleted the root; see the runbook voter-stolen")
     }
     let first = try await keepFirstRoots(on: slave, listed, upTo: root, from: roots)
-    if !later.isEmpty, isJudged || doubt.deadline < .now {
+    if !later.isEmpty, isJudged || doubt.start + Self.longestDoubt < .now {
       let remark = isJudged ? "than the key control entity" : "that no primary KCE confirms"
       await raise(
         "false journal", "\(slave.node) has a later root \(remark); see the runbook restore")

@@ -58,12 +58,14 @@ final class RootSource: Sendable {
   @discardableResult
   func fetch() async throws -> SealedBlock { try await fetch(from: keyControl) }
 
+  var hasStandby: Bool { bulletin.withLock { $0?.daemons(.keyControl).count ?? 0 } > 1 }
+
   /// Asks only the primary of the last bulletin, because a standby may lag behind the slaves.
   func fetchFromPrimary() async throws -> SealedBlock {
     guard let known = bulletin.withLock({ $0 }) else {
       throw RPCError(.keyControlUnreachable, "the primary key control entity is not known yet")
     }
-    let root = try await fetch(from: known.daemons(.keyControl).count > 1 ? primary : keyControl)
+    let root = try await fetch(from: hasStandby ? primary : keyControl)
     guard root.name.sequence >= known.rootSerial else {
       throw RPCError(.keysNotFresh, "the root is older than the last bulletin")
     }
