@@ -3,7 +3,7 @@ enum NameRules {
   /// The standard library and packages call these through their protocols.
   private static let exempt: Set = [
     "customMirror", "debugDescription", "decrement", "defaultCompletionKind", "destroyCounter",
-    "defaultExecutor", "unownedExecutor",
+    "allValueStrings", "defaultExecutor", "defaultValueDescription", "unownedExecutor",
   ]
 
   private struct Declaration {

@@ -27,8 +27,8 @@ public struct Schedule: SuiteTrait, TestTrait, TestScoping {
   public func provideScope(
     for test: Test, testCase: Test.Case?, performing body: @Sendable () async throws -> Void
   ) async throws {
-    // The tests of a serialized suite follow each other. At the end of the queue, they would run last,
-    // and leave the processors idle.
+    // The tests of a serialized suite follow each other. At the end of the queue, they would run
+    // last, and leave the processors idle.
     await places.take(
       isUrgent: Self.serialized.withLock { $0.contains(Array(test.id.nameComponents.dropLast())) })
     defer { places.give() }

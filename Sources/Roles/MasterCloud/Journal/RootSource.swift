@@ -14,7 +14,7 @@ final class RootSource: Sendable {
   private let digest = Locked<(ring: KeyRing, value: [UInt8])?>(nil)
 
   init?(
-    _ keyControl: Channel?, dialer: Dialer, cluster: String, keys: KeySource,
+    _ keyControl: Channel?, _ dialer: Dialer, cluster: String, keys: KeySource,
     bulletin: Locked<Bulletin?>
   ) {
     guard let keyControl else { return nil }

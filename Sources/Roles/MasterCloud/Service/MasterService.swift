@@ -96,19 +96,17 @@ public final class MasterService: Sendable {
       onHalt: leadership.ending(before: onHalt))
     self.voter = voter
     comparison = StateComparison(logger: logger)
-    let slaves = SlaveDirectory(
+    slaves = SlaveDirectory(
       configuration.slaves, cluster: cluster, dialer: dialer,
       repairAfter: configuration.repair.repairAfter, bad: bad, clock: clock, logger: logger)
-    self.slaves = slaves
     let consensusLog = ConsensusLog(driver: voter.driver)
     let restores = RestoreGuard(log: consensusLog, state: state, slaves: slaves, logger: logger)
     self.restores = restores
     notifyGuard.withLock { $0 = { [weak restores] in restores?.leadershipChanged() } }
+    let roots = RootSource(keyControl, dialer, cluster: cluster, keys: keys, bulletin: bulletin)
     let blocks = BlockSender(
-      state: state, slaves: slaves,
-      roots: RootSource(
-        keyControl, dialer: dialer, cluster: cluster, keys: keys, bulletin: bulletin),
-      keys: keys, restores: restores, placement: configuration.placement)
+      state: state, slaves: slaves, roots: roots, keys: keys, restores: restores,
+      placement: configuration.placement)
     log = GuardedLog(log: consensusLog, restores: restores, state: state, blocks: blocks)
     journal = JournalKeeper(
       sender: blocks, log: log, leadership: leadership, trail: audit,
