@@ -6,6 +6,7 @@
 
 #include <openssl/crypto.h>
 #include <openssl/rand.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/time.h>
 #include <time.h>
@@ -80,7 +81,15 @@ ssize_t sfm_simulation_find(const void *needle, size_t needle_count, const void 
   return found == NULL ? -1 : found - (const char *)bytes;
 }
 
-pid_t sfm_simulation_fork(void) { return fork(); }
+pid_t sfm_simulation_fork(void) {
+  // It exists only in a build that counts lines. It replaces "%p" by the child's own number.
+  extern void __llvm_profile_set_filename(const char *) __attribute__((weak));
+  pid_t pid = fork();
+  if (pid == 0 && __llvm_profile_set_filename != NULL) {
+    __llvm_profile_set_filename(getenv("SFMEDIR_SEED_PROFILE"));
+  }
+  return pid;
+}
 
 ssize_t sfm_simulation_write(int descriptor, const void *bytes, size_t count) {
   extern ssize_t __real_write(int, const void *, size_t);

@@ -58,7 +58,9 @@ def run(program, *arguments, fault="", profiles=None):
     """Returns the output, and the violation of each seed that has one."""
     settings = {
         "SFMEDIR_PLANTED": fault,
-        "LLVM_PROFILE_FILE": f"{profiles}/%m.profraw" if profiles else os.devnull,
+        "LLVM_PROFILE_FILE": os.devnull,
+        # Each seed needs its own file: merging at exit corrupts the counters of inlined functions.
+        "SFMEDIR_SEED_PROFILE": f"{profiles}/%p.profraw" if profiles else os.devnull,
     }
     ended = subprocess.run(
         [program, *map(str, arguments)], env=os.environ | settings, capture_output=True, text=True

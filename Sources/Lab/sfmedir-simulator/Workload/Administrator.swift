@@ -220,5 +220,7 @@ struct Administrator {
       outcome.isSuccess || outcome.status == .someFailed && cluster.isDamaged, .restore,
       "restore \(option): \(outcome)")
     try? daemon.host.disk.removeTree("/slaves")
+    // A power failure must not bring the copies back.
+    try? daemon.host.disk.synchronizeDirectory(Daemon.state)
   }
 }
