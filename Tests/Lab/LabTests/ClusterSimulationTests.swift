@@ -15,9 +15,8 @@ import Testing
   @Test(arguments: [
     "withdrawal-in-partition", "promotion-at-start", "simultaneous-start", "lagging-standby",
     "missed-join", "waiting-command", "full-key-store", "promotion-in-partition", "restored-share",
-    "revoked-owner", "slow-successor", "transfer", "no-leader",
-    "old-log", "quota", "expiry",
-    "drain", "missing-shadows", "corrupt-shadows",
+    "revoked-login", "revoked-owner", "slow-successor", "transfer", "no-leader", "old-log", "quota",
+    "expiry", "drain", "missing-shadows", "corrupt-shadows",
   ])
   func aStoryEndsAsExpected(story: String) async throws {
     try await simulate(story)

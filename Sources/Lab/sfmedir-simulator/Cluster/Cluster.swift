@@ -80,7 +80,11 @@ final class Cluster: @unchecked Sendable {
       await initializeLog(of: daemon, joins: false)
       daemon.start()
     }
-    for site in layout.sites { desks[site] = await makeDesk(at: site) }
+    for site in layout.sites {
+      let roles = Role.people.subtracting(
+        site == "main" ? [.researcher] : [.researcher, .operator])
+      desks[site] = await makeDesk(for: site == "main" ? "anna" : "\(site)/nora", as: roles)
+    }
     await scheduler.sleep(for: .seconds(4))
     for site in layout.sites { await desks[site]?.insist("ls") }
     await waitUntilHealthy()
@@ -146,13 +150,12 @@ final class Cluster: @unchecked Sendable {
     if let path = planner.encoder { daemon.host.put(Models.encoder, at: path) }
   }
 
-  private func makeDesk(at site: String) async -> Shell {
-    let host = Host("\(site)-desk")
+  func makeDesk(for person: String, as roles: Set<Role>) async -> Shell {
+    let host = Host(person.pathParts.joined(separator: "-"))
     let text = Planner(cluster: "simulated", keyControl: primary.address)
-      .client(stateDirectory: Daemon.state, joinFile: Self.joinFile, comment: site)
+      .client(stateDirectory: Daemon.state, joinFile: Self.joinFile, comment: person)
     host.put(Array(text.utf8), at: Shell.configuration)
-    let roles = Role.people.subtracting(site == "main" ? [.researcher] : [.researcher, .operator])
-    await admit(site == "main" ? "anna" : "\(site)/nora", as: roles, on: host)
+    await admit(person, as: roles, on: host)
     return Shell(host: host)
   }
 

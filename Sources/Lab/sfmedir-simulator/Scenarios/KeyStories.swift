@@ -95,6 +95,16 @@ enum KeyStories {
     await Checks(archive: archive).all()
   }
 
+  static func aStandbyRefusesTheLoginOfARevokedPerson() async {
+    let cluster = await Cluster(withStandby)
+    let thief = await cluster.makeDesk(for: "thief", as: [.reader])
+    await thief.expect("login")
+    await cluster.sfmedir.expect("admin member revoke thief")
+    await scheduler.sleep(for: .seconds(2))
+    cluster.primary.stop()
+    await thief.expect("login", .notPermitted)
+  }
+
   static func aWaitingCommandReturnsToThePrimary() async {
     let cluster = await Cluster(withStandby)
     await cluster.sfmedir.expect("admin keys rotate index")

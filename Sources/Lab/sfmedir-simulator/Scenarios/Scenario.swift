@@ -14,6 +14,7 @@ struct Scenario: ExpressibleByArgument {
     "simultaneous-start": KeyStories.aPrimaryThatStartsWithItsStandbyTakesChanges,
     "lagging-standby": KeyStories.theRootOfALaggingStandbyReplacesNoLaterOne,
     "missed-join": KeyStories.aStandbyThatHasMissedAJoinRaisesNoAlarm,
+    "revoked-login": KeyStories.aStandbyRefusesTheLoginOfARevokedPerson,
     "waiting-command": KeyStories.aWaitingCommandReturnsToThePrimary,
     "full-key-store": KeyStories.aFullKeyStoreDiskIsNamed,
     "promotion-in-partition": KeyStories.aPromotionInAPartitionRaisesNoAlarm,

@@ -71,7 +71,8 @@ struct Checks {
     return true
   }
 
-  func query(with file: Model.File, at site: String) async {
+  /// Returns whether it has found a file.
+  @discardableResult func query(with file: Model.File, at site: String) async -> Bool {
     let before = archive.model
     let sfmedir = cluster.desks[site]!
     sfmedir.host.put(file.bytes, at: "/scans/query")
@@ -85,6 +86,7 @@ struct Checks {
         one.files.map(\.id).filter(found.contains).allSatisfy(open.contains), .access,
         "a query at \(site) finds \(one.patient)")
     }
+    return !found.isEmpty
   }
 
   /// Restores plain files from what the slaves have flushed at this moment.
@@ -129,10 +131,10 @@ struct Checks {
     return table.map { Dictionary(uniqueKeysWithValues: zip(header.fields, $0.fields)) }
   }
 
-  /// A healthy status promises that all daemons serve.
+  /// A status that is healthy apart from its alarms promises that all daemons serve.
   func status() async {
     let start = scheduler.runningTime
-    guard await cluster.sfmedir("status").isSuccess else { return }
+    guard await cluster.sfmedir("status")["cluster"].first?.bool("works") == true else { return }
     trace.count("checks: status")
     for daemon in cluster.daemons {
       // Only the KCE knows the daemons of other sites, from their reports.
@@ -159,6 +161,10 @@ struct Checks {
       // The command verifies the digest of each file.
       await cluster.desks[site]?.insist(
         "get \(series.map(\.seriesID).joined(separator: " ")) -o /scans/\(scheduler.now)/")
+      guard site == "main" else { continue }
+      await eventually("a query at \(site)") {
+        guard await query(with: series[0].stored[0], at: site) else { throw NotYet("no result") }
+      }
     }
     if let alarm = cluster.alarms.withoutCause.first {
       trace.fail(.status, "false alarm: \(alarm)")

@@ -105,7 +105,9 @@ final class ConnectionRace: @unchecked Sendable {
     guard failures.count == destinations.count else { return startNext() }
     let all = destinations.indices.compactMap { failures[$0] }
     // A server that is down may return, so callers should retry even if another one refuses them.
-    var error = all.first { $0.code == .unavailable } ?? failure
+    // But no server takes a revoked key back.
+    var error =
+      all.first(where: \.isCallerRevoked) ?? all.first { $0.code == .unavailable } ?? failure
     error.message = all.map(\.message).joined(separator: "; ")
     done.take()?(.failure(error))
   }
