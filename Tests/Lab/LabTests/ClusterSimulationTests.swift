@@ -16,15 +16,16 @@ import Testing
     "withdrawal-in-partition", "promotion-at-start", "simultaneous-start", "lagging-standby",
     "missed-join", "waiting-command", "full-key-store", "promotion-in-partition", "restored-share",
     "revoked-login", "revoked-owner", "slow-successor", "transfer", "no-leader", "old-log", "quota",
-    "expiry", "drain", "missing-shadows", "corrupt-shadows",
+    "expiry", "drain", "dead-standby", "missing-shadows", "corrupt-shadows", "suspended-repair",
   ])
   func aStoryEndsAsExpected(story: String) async throws {
     try await simulate(story)
   }
 
-  /// About two of three timings have shown the fault.
-  @Test func aPrimaryThatReturnsTakesChangesSoon() async throws {
-    try await simulate("return-of-primary", "--seeds", "3")
+  /// About half of the timings have shown these faults.
+  @Test(arguments: ["return-of-primary", "erasure-during-join"])
+  func aRaceEndsAsExpected(story: String) async throws {
+    try await simulate(story, "--seeds", "3")
   }
 
   private func simulate(_ arguments: String...) async throws {

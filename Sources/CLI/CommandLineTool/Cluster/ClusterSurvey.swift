@@ -26,7 +26,7 @@ enum ClusterSurvey {
     // The calls read files, and a new task does not inherit the executor of the command.
     let clouds = Task {
       await BlockingQueue().host {
-        async let keyControl = isOperator ? keyControl(cluster, timeout) : nil
+        async let keyControl = isOperator ? keyControls(cluster, timeout) : nil
         async let masters = isOperator ? masters(cluster, timeout) : []
         async let state = state(cluster, timeout)
         async let register = try? cluster.keyControl().unary(
@@ -53,7 +53,7 @@ enum ClusterSurvey {
       cluster: cluster.configuration.cluster,
       operatorExpiresMilliseconds: cluster.certificateExpiresMilliseconds, site: cluster.person.site
     )
-    if let (daemon, keys) = answers.keyControl { (report.daemons, report.keys) = ([daemon], keys) }
+    if let (daemons, keys) = answers.keyControl { (report.daemons, report.keys) = (daemons, keys) }
     report.daemons += answers.masters
     report.state = answers.state
     report.daemons += await comparingModels(owners + users) + doors
@@ -117,7 +117,27 @@ enum ClusterSurvey {
     }
   }
 
-  private static func keyControl(
+  /// The primary, and then the standbys. People depend on them, so each must answer this machine.
+  private static func keyControls(
+    _ cluster: ClusterConnection, _ timeout: Duration
+  ) async -> ([DaemonReport], ListKeysReply?) {
+    let listed = cluster.bulletin.daemons(.keyControl)
+    async let all = (listed.count > 1 ? listed : []).concurrentMap {
+      var daemon = DaemonReport(role: .keyControl, address: "\($0.address)", node: $0.node ?? "")
+      await daemon.inspect(
+        cluster.channel(to: $0.address, role: .keyControl, node: $0.node, limits: .survey),
+        min(timeout, .seconds(3)))
+      return daemon
+    }
+    var (primary, keys) = await primaryKeyControl(cluster, timeout)
+    // The directory may be from before a promotion.
+    if let keys, !keys.isStandby, keys.node != primary.node {
+      primary = await all.first { $0.node == keys.node } ?? primary
+    }
+    return await ([primary] + all.filter { $0.node != primary.node }, keys)
+  }
+
+  private static func primaryKeyControl(
     _ cluster: ClusterConnection, _ timeout: Duration
   ) async -> (DaemonReport, ListKeysReply?) {
     let primary = cluster.keyControls[0]

@@ -55,6 +55,12 @@ struct Shell {
     trace.count("commands: \(name)")
     if !["restore", "check"].contains(name) { words += ["--config", Self.configuration] }
     let command = type
+    let watchdog = Task {
+      await eventually("sfmedir \(line)") {
+        guard Task.isCancelled else { throw NotYet("it does not end") }
+      }
+    }
+    defer { watchdog.cancel() }
     let finished = try? await host.run { [words] process in
       let status = await Self.execute(command, words + ["--json"])
       let lines = process.output.split(separator: 10).compactMap { JSONObject(parsing: Array($0)) }

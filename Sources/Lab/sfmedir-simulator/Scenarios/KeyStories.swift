@@ -105,6 +105,14 @@ enum KeyStories {
     await thief.expect("login", .notPermitted)
   }
 
+  static func theStatusNamesADeadStandbyAtOnce() async {
+    let cluster = await Cluster(withStandby)
+    cluster[.keyControl][1].stop()
+    let daemons = await cluster.sfmedir.expect("status", .someFailed)["daemon"]
+    let failed = daemons.filter { $0.string("state") != "ok" }
+    trace.expect(failed.map { $0.string("node") } == ["kce-2"])
+  }
+
   static func aWaitingCommandReturnsToThePrimary() async {
     let cluster = await Cluster(withStandby)
     await cluster.sfmedir.expect("admin keys rotate index")

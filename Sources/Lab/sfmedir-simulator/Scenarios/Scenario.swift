@@ -15,6 +15,7 @@ struct Scenario: ExpressibleByArgument {
     "lagging-standby": KeyStories.theRootOfALaggingStandbyReplacesNoLaterOne,
     "missed-join": KeyStories.aStandbyThatHasMissedAJoinRaisesNoAlarm,
     "revoked-login": KeyStories.aStandbyRefusesTheLoginOfARevokedPerson,
+    "dead-standby": KeyStories.theStatusNamesADeadStandbyAtOnce,
     "waiting-command": KeyStories.aWaitingCommandReturnsToThePrimary,
     "full-key-store": KeyStories.aFullKeyStoreDiskIsNamed,
     "promotion-in-partition": KeyStories.aPromotionInAPartitionRaisesNoAlarm,
@@ -27,6 +28,8 @@ struct Scenario: ExpressibleByArgument {
     "quota": MasterStories.quotasAreEnforced,
     "expiry": MasterStories.aRemovalCanBeUndoneForADayOfRunningTime,
     "drain": SlaveStories.filesStayCompleteWhenSlavesAreDrainedOrLost,
+    "erasure-during-join": SlaveStories.anErasureDuringAJoinRaisesNoAlarm,
+    "suspended-repair": SlaveStories.repairContinuesSoonAfterASuspension,
     "missing-shadows": { await SlaveStories.filesSurviveTheLossOf40Percent(corrupts: false) },
     "corrupt-shadows": { await SlaveStories.filesSurviveTheLossOf40Percent(corrupts: true) },
   ]

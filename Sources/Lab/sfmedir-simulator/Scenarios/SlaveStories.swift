@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Simulator
 
 /// Slaves that are drained, lost or corrupt.
@@ -18,6 +19,54 @@ enum SlaveStories {
     let archive = await Archive(layout)
     for _ in 1...3 { await archive.store(slices: 1) }
     return archive
+  }
+
+  /// The erasure's checkpoint drops the blocks that the leader is copying to a new slave.
+  static func anErasureDuringAJoinRaisesNoAlarm() async {
+    var layout = Cluster.Layout.small
+    layout.undoDays = 0
+    let archive = await Archive(layout)
+    let number = await archive.store(slices: 1)
+    // The leader copies 16 blocks at a time.
+    for _ in 1...32 { await archive.store(slices: 1) }
+    // The erasure waits for this user's purge.
+    let user = archive.cluster[.imageUser][0]
+    user.stop()
+    await archive.erasePatient(number)
+    let slave = archive.cluster.add(.slave)
+    await archive.cluster.install(slave)
+    slave.start()
+    let firstBlock = BlockName(generation: 0, sequence: 1, digest: .init(repeating: 0, count: 16))
+    let start = Array(firstBlock.bytes.dropLast(BlockName.digestBytes))
+    while Remains.find(start, on: slave.host.disk, suffix: ".segment") == nil {
+      await slave.host.waitForFlushes(1, atMost: .seconds(1))
+    }
+    slave.host.diskDelay = Duration.seconds(8).wholeNanoseconds
+    user.start()
+    await scheduler.sleep(for: .seconds(1))
+    slave.host.diskDelay = Host.usualDelay
+    await scheduler.sleep(for: .seconds(8))
+    await Checks(archive: archive).all()
+  }
+
+  static func repairContinuesSoonAfterASuspension() async {
+    let archive = await archive(slaves: 3, threshold: 2, shadows: 3, repairs: true)
+    let cluster = archive.cluster
+    // No slave can take these shadows yet, so the leader repeats its survey.
+    await cluster.sfmedir.expect("admin node drain scs-1")
+    let master = cluster[.master][0].host
+    master.diskDelay = Duration.milliseconds(100).wholeNanoseconds
+    for _ in 1...4 {
+      scheduler.skip(.seconds(660))
+      await scheduler.sleep(for: .milliseconds(20))
+    }
+    master.diskDelay = Host.usualDelay
+    let slave = cluster.add(.slave)
+    await cluster.install(slave)
+    slave.start()
+    await scheduler.sleep(for: .seconds(5))
+    scheduler.skip(.seconds(120))
+    await cluster.sfmedir.expect("admin node drain scs-1 --wait")
   }
 
   static func filesStayCompleteWhenSlavesAreDrainedOrLost() async {

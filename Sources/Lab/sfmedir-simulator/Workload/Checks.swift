@@ -161,9 +161,9 @@ struct Checks {
       // The command verifies the digest of each file.
       await cluster.desks[site]?.insist(
         "get \(series.map(\.seriesID).joined(separator: " ")) -o /scans/\(scheduler.now)/")
-      guard site == "main" else { continue }
+      guard site == "main", let one = series.first(where: { !$0.isWithheld }) else { continue }
       await eventually("a query at \(site)") {
-        guard await query(with: series[0].stored[0], at: site) else { throw NotYet("no result") }
+        guard await query(with: one.stored[0], at: site) else { throw NotYet("no result") }
       }
     }
     if let alarm = cluster.alarms.withoutCause.first {

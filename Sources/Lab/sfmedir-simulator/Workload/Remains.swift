@@ -49,7 +49,7 @@ struct Remains {
   }
 
   /// Returns the first file with these bytes, and its content from there on.
-  private static func find(_ bytes: [UInt8], on disk: SimulatedDisk, suffix: String = "")
+  static func find(_ bytes: [UInt8], on disk: SimulatedDisk, suffix: String = "")
     -> (path: String, rest: ArraySlice<UInt8>)?
   {
     for path in disk.paths where path.hasSuffix(suffix) {

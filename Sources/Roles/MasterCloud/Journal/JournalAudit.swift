@@ -79,7 +79,7 @@ final class JournalAudit: Sendable {
       try await log.readBarrier(maximumAgeMilliseconds: isLeading ? 0 : 1000)
       found = try await difference(listing, position)
     }
-    guard try await self.position().forgottenThrough == position.forgottenThrough else { return }
+    if try await hasDroppedBlocks(since: position) { return }
     await report(found.surplus, on: slave.node, position)
     if !found.missing.isEmpty { findings.withLock { $0[slave.node] = nil } }
     guard try await supply(found.missing, to: slave, position, isLeading: isLeading) else { return }
@@ -100,6 +100,11 @@ final class JournalAudit: Sendable {
 
   private func position() async throws -> BlockTable.Position {
     try await sender.state.read { try $0.blockTable.position() }
+  }
+
+  /// Whether a checkpoint has ended. Blocks that were in use before it may be deleted now.
+  private func hasDroppedBlocks(since earlier: BlockTable.Position) async throws -> Bool {
+    try await position().forgottenThrough != earlier.forgottenThrough
   }
 
   /// Lists only the new blocks if nothing else has changed.
@@ -185,6 +190,7 @@ final class JournalAudit: Sendable {
           lost.append(BlockName(key)?.sequence ?? 0)
         }
       }
+      if try await hasDroppedBlocks(since: position) { return false }
       if !blocks.isEmpty { try await slave.put(blocks) }
     }
     if isLeading, !lost.isEmpty {

@@ -73,6 +73,8 @@ actor ClusterRepair {
   func start(on workers: Workers) {
     // Forget earlier audits: another leader may have found missing shadows and not repaired them.
     audits = [:]
+    // The end of the last leadership may have cancelled repairs.
+    surveyed = nil
     // Also without repair, or deleted shadows that objects need would expire.
     workers.start(Worker("slave audit", every: Self.pause, priority: .utility)) {
       await self.inspectSlaves(on: workers)
@@ -112,8 +114,9 @@ actor ClusterRepair {
         }
         surveyed = situation
         let ended = clock.monotonicNanoseconds()
-        let pause = max(configuration.retryAfter.wholeNanoseconds, 20 * (ended - began))
-        surveyIsFreshUntil = ended + max(Self.pause.wholeNanoseconds, 20 * (ended - began))
+        let rest = min(20 * (ended - began), RepairPace.longestRest.wholeNanoseconds)
+        let pause = max(configuration.retryAfter.wholeNanoseconds, rest)
+        surveyIsFreshUntil = ended + max(Self.pause.wholeNanoseconds, rest)
         log(findings)
         let (isDone, left) = await repair(findings.items)
         // Survey again later if anything may change without an event: a failed repair may succeed,

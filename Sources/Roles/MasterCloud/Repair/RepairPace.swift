@@ -30,6 +30,9 @@ final class RepairPace: Sendable {
   /// When the next write may begin at the configured rate.
   let nextWriteAt = Locked<UInt64>(0)
 
+  /// Rests grow with the time of the work before them, which a suspended machine inflates.
+  static let longestRest = Duration.seconds(120)
+
   init(
     _ configuration: RepairConfiguration, foreground: ForegroundGauge,
     clock: any Clock = Runtime.clock
@@ -67,7 +70,8 @@ final class RepairPace: Sendable {
 
   /// The rest in nanoseconds that gives work its share of the time.
   func rest(after worked: UInt64) -> UInt64 {
-    UInt64(min(Double(worked) * (1 / configuration.shareWhenBusy - 1), 600e9))
+    let rest = Double(worked) * (1 / configuration.shareWhenBusy - 1)
+    return UInt64(min(rest, Double(Self.longestRest.wholeNanoseconds)))
   }
 
   private func sleep(until time: UInt64) async {
