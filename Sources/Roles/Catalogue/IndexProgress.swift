@@ -59,6 +59,9 @@ package struct IndexProgress: Codable, Sendable {
     let version: UInt32
   }
 
+  /// Whether a record has needed a key that this daemon did not have.
+  package var lacksKeys: Bool { !missing.isEmpty }
+
   /// Whether one of the missing keys has arrived, so that a new listing would open more.
   package func wouldOpenMore(with keys: KeyRing) -> Bool {
     missing.contains {

@@ -272,7 +272,9 @@ public final class ImageUser: Sendable {
     for rows in valueRows { _ = try await rows.all(.background(seconds: 30)) }
   }
 
-  func raiseAlarms() async throws { try await alarms.raise(unopened: index.unopenedText(of: site)) }
+  func raiseAlarms() async throws {
+    try await alarms.raise(unopened: index.unopenedText(of: site)) { await index.awaitsKeys() }
+  }
 
   /// Removes erased files and retired keys from the index, the cache, the lists and the queries.
   public func purge(through logIndex: UInt64) async throws -> [String] {

@@ -23,12 +23,14 @@ final class RecordAlarms: Sendable {
   /// Records the alarms that are due. After a failure they stay due.
   ///
   /// - Parameter unopened: says how many records do not open, if there are any.
-  func raise(unopened: String?) async throws {
-    if let unopened, wasSound.withLock({ $0 }) {
+  /// - Parameter awaitsKeys: whether they may open later. Their alarm then stays due.
+  func raise(unopened: String?, unless awaitsKeys: () async -> Bool) async throws {
+    if unopened == nil { wasSound.withLock { $0 = true } }
+    if let unopened, wasSound.withLock({ $0 }), await !awaitsKeys() {
       try await audit?.record(
         AuditEvent(action: "records unreadable", detail: unopened, isAlarm: true, isLoss: true))
+      wasSound.withLock { $0 = false }
     }
-    wasSound.withLock { $0 = unopened == nil }
     guard let detail = replay.withLock({ $0 }) else { return }
     try await audit?.record(
       AuditEvent(action: "rows replayed", detail: detail, isAlarm: true, isLoss: true))

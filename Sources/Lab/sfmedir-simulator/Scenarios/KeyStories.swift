@@ -113,6 +113,36 @@ enum KeyStories {
     trace.expect(failed.map { $0.string("node") } == ["kce-2"])
   }
 
+  /// The primary stores a change and stops, before any other daemon has learned of it.
+  static func aLaggingStandbyConfirmsNoChange() async {
+    var layout = withStandby
+    layout.sites.append("north")
+    let archive = await Archive(layout)
+    let cluster = archive.cluster
+    let number = await archive.store(slices: 1)
+    await archive.setGranted(true)
+    await scheduler.sleep(for: .seconds(2))
+    _ = Fault.cut([cluster.primary.host], from: cluster.daemons.map(\.host))
+    await scheduler.sleep(for: .seconds(6))
+    async let withdrawal = cluster.sfmedir("admin grant withdraw research north")
+    async let erasure = cluster.sfmedir("rm --erase \(archive.model.cases[number].seriesID)")
+    await scheduler.sleep(for: .seconds(1))
+    cluster.primary.stop()
+    let codes = await [withdrawal.status, erasure.status]
+    trace.expect(codes == [.temporary, .unavailable], .status, "the exit codes are \(codes)")
+  }
+
+  static func aUserThatLacksANewKeyRaisesNoAlarm() async {
+    let archive = await Archive(.small)
+    let cluster = archive.cluster
+    let heal = Fault.cut([cluster.primary.host], from: [cluster[.imageUser][0].host])
+    await cluster.sfmedir.expect("admin keys rotate image")
+    await archive.store(slices: 1)
+    await scheduler.sleep(for: .seconds(20))
+    heal()
+    await Checks(archive: archive).all()
+  }
+
   static func aWaitingCommandReturnsToThePrimary() async {
     let cluster = await Cluster(withStandby)
     await cluster.sfmedir.expect("admin keys rotate index")

@@ -16,6 +16,8 @@ struct Scenario: ExpressibleByArgument {
     "missed-join": KeyStories.aStandbyThatHasMissedAJoinRaisesNoAlarm,
     "revoked-login": KeyStories.aStandbyRefusesTheLoginOfARevokedPerson,
     "dead-standby": KeyStories.theStatusNamesADeadStandbyAtOnce,
+    "unconfirmed-change": KeyStories.aLaggingStandbyConfirmsNoChange,
+    "missed-key": KeyStories.aUserThatLacksANewKeyRaisesNoAlarm,
     "waiting-command": KeyStories.aWaitingCommandReturnsToThePrimary,
     "full-key-store": KeyStories.aFullKeyStoreDiskIsNamed,
     "promotion-in-partition": KeyStories.aPromotionInAPartitionRaisesNoAlarm,

@@ -183,6 +183,14 @@ actor IndexKeeper {
       ? nil : "\(count) records of this site cannot be opened; 'sfmedir ls' says why"
   }
 
+  /// Whether records need keys that have just arrived, or that cannot be fetched now.
+  func awaitsKeys() async -> Bool {
+    guard latest.progress.lacksKeys else { return false }
+    let before = latest.progress
+    do { try await keys.refresh() } catch { return true }
+    return before.wouldOpenMore(with: keys.ring)
+  }
+
   /// For the daemon's status.
   func describe(in reply: inout NodeStatusReply) {
     reply.indexedFiles = UInt64(latest.counts.searchable)

@@ -137,6 +137,8 @@ struct NodeReports: Sendable {
   private static let noLeader = "the leading master (silent, or not a known voter)"
 
   func progress(_ contents: KeyStoreContents, sequence: UInt64) -> ProgressReply {
+    // A standby confirms nothing, because it may lack the change that the caller waits for.
+    let isPrimary = !contents.state.isStandby
     let nodes = contents.state.members.filter {
       $0.isActive && $0.roleSet.isDisjoint(with: Role.people)
     }.map { member in
@@ -144,7 +146,10 @@ struct NodeReports: Sendable {
       return NodeProgress(
         node: member.name, role: member.roles, address: entry?.address ?? "",
         reports: entry.map { isFresh($0.atNanoseconds) } ?? false,
-        isCurrent: entry?.sequence == sequence, verdict: entry?.verdict)
+        isCurrent: isPrimary && entry?.sequence == sequence, verdict: entry?.verdict)
+    }
+    guard isPrimary else {
+      return ProgressReply(nodes: nodes, awaited: ["the primary key control entity"])
     }
     return ProgressReply(
       nodes: nodes, awaited: awaited(forPurge: contents.state.purge?.number ?? 0, contents),

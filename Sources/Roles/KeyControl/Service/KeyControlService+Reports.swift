@@ -15,6 +15,9 @@ extension KeyControlService {
     router.streaming(TrustMethods.listErasures) { [self] call in
       let number = try await call.receiveMessage().number
       let (contents, reports) = (store.contents, reports)
+      if contents.state.isStandby, number > contents.state.erasures.last?.order?.number ?? 0 {
+        throw RPCError(.standbyBehind, "only a standby answers, and it lacks the erasure \(number)")
+      }
       for var erasure in contents.state.erasures
       where [0, erasure.order?.number].contains(number)
         && [Identity.mainSite, erasure.order?.site].contains(call.context.identity.site)
