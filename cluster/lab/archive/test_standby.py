@@ -26,6 +26,7 @@ class Pair:
 
     def is_refused(self, words, *command, config=None):
         code, lines, messages = self.cluster.attempt(*command, config=config)
+        print(f"{command}: exit {code}, {lines}{messages}"[:500])
         return code != 0 and words in f"{lines}{messages}"
 
 
