@@ -38,7 +38,9 @@ enum SlaveStories {
     slave.start()
     let firstBlock = BlockName(generation: 0, sequence: 1, digest: .init(repeating: 0, count: 16))
     let start = Array(firstBlock.bytes.dropLast(BlockName.digestBytes))
+    let deadline = scheduler.runningTime + .seconds(30)
     while Remains.find(start, on: slave.host.disk, suffix: ".segment") == nil {
+      trace.expect(scheduler.runningTime < deadline, .liveness, "the new slave gets no journal")
       await slave.host.waitForFlushes(1, atMost: .seconds(1))
     }
     slave.host.diskDelay = Duration.seconds(8).wholeNanoseconds
