@@ -12,7 +12,7 @@ from .planted import FAULTS
 # The simulator ends each seed that makes no progress.
 pytestmark = pytest.mark.timeout(0)
 SEEDS_FOR_A_FAULT = 200
-CHECKS = ["erased bytes", "get", "ls", "query", "repair", "restore", "status"]
+CHECKS = ["erased bytes", "get", "ls", "query", "repair", "restore", "status", "view"]
 
 
 @pytest.fixture(scope="module")

@@ -93,7 +93,7 @@ struct NodeDrainCommand: ClusterCommand {
       JSON: one line {"type":"slave"} as in 'sfmedir status'.
 
       Exit codes: 0; 66 no such slave; 75 with --wait: no other slave can take the remaining \
-      shadows.
+      shadows, or nothing has moved for ten minutes.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -264,11 +264,11 @@ struct DrainOptions: ParsableArguments, Sendable {
   private func waitUntilEmpty(
     _ slave: String, _ condition: SlaveCondition, _ master: Remote, _ output: Output
   ) async throws -> SlaveHealth {
-    let line = ProgressLine(output)
-    defer { line.end() }
     var least = UInt64.max
     var passesAtLeast: UInt64 = 0
-    while true {
+    var latest = SlaveHealth()
+    let advice = "the leader keeps trying; 'sfmedir status --workers' shows what it waits for"
+    try await TrustCalls(master.cluster, output).wait(advice: advice) {
       let status = try await master.clusterStatus()
       guard let state = status.slaves.first(where: { $0.node == slave }),
         state.condition == condition
@@ -278,14 +278,14 @@ struct DrainOptions: ParsableArguments, Sendable {
           advice: "'sfmedir admin node list' shows the current condition")
       }
       let garbage = state.reachable && condition == .draining ? state.garbageShadows : 0
-      if state.placedShadows == 0, garbage == 0 { return state }
+      latest = state
+      if state.placedShadows == 0, garbage == 0 { return nil }
       let repair = status.repair ?? RepairStatus()
       guard !repair.off else {
         throw CommandFailure(
           .temporary, "repair is disabled, so the shadows stay on \(slave)",
           advice: "enable it with 'repair = true' in the masters' configuration")
       }
-      line.show(repair.text)
       let left = state.placedShadows.addingClamped(garbage)
       if left < least { (least, passesAtLeast) = (left, repair.passes) }
       if state.placedShadows > 0,
@@ -300,7 +300,8 @@ struct DrainOptions: ParsableArguments, Sendable {
             + "one waits for"
         )
       }
-      try await Runtime.clock.sleep(for: .milliseconds(500))
+      return "\(Units.count(left, "shadow")) left; \(repair.text)"
     }
+    return latest
   }
 }

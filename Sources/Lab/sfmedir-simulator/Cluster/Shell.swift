@@ -46,9 +46,10 @@ struct Shell {
     // Parsing from the root would examine all commands each time.
     var type: any ParsableCommand.Type = SFMedIR.self
     var names: [String] = []
-    while let next = type.configuration.subcommands.first(where: { $0._commandName == words.first })
-    {
+    var choices = type.configuration.subcommands + [ViewCommand.self]
+    while let next = choices.first(where: { $0._commandName == words.first }) {
       type = next
+      choices = next.configuration.subcommands
       names.append(words.removeFirst())
     }
     let name = names.drop { $0 == "admin" }.joined(separator: " ")

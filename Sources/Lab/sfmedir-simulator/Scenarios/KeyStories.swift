@@ -157,6 +157,14 @@ enum KeyStories {
     _ = await retirement
   }
 
+  static func aRepeatedRetirementNamesTheKeyThatIsInUse() async {
+    let archive = await Archive(.small)
+    await Administrator(archive: archive).rotate("image --collection research", retires: true)
+    let refusal = await archive.cluster.sfmedir("admin keys retire image 1")
+    trace.expect(refusal.lines.last?.string("reason") == "KeyIsCurrent")
+    trace.expect("\(refusal)".contains("default"))
+  }
+
   static func aFullKeyStoreDiskIsNamed() async {
     let cluster = await Cluster(.small)
     let host = cluster.primary.host

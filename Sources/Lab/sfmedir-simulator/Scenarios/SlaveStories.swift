@@ -71,6 +71,15 @@ enum SlaveStories {
     await cluster.sfmedir.expect("admin node drain scs-1 --wait")
   }
 
+  /// The slaves' disks hang, so no repair pass ends.
+  static func theWaitForAStalledDrainEnds() async {
+    let cluster = await archive(slaves: 4, threshold: 2, shadows: 3, repairs: true).cluster
+    for slave in cluster[.slave] { slave.host.diskDelay = Duration.seconds(600).wholeNanoseconds }
+    let outcome = await cluster.sfmedir.expect(
+      "admin node drain scs-1 --wait --timeout 3", .temporary)
+    trace.expect("\(outcome)".contains("no progress"))
+  }
+
   static func filesStayCompleteWhenSlavesAreDrainedOrLost() async {
     let archive = await archive(slaves: 6, threshold: 2, shadows: 4, repairs: true)
     let sfmedir = archive.cluster.sfmedir

@@ -63,18 +63,18 @@ struct Administrator {
     }
   }
 
-  /// The other site reads before and after, so that its cache has the case.
   private func toggleGrant() async {
-    let checks = Checks(archive: archive)
-    let shared = Random.element(archive.model.cases.filter(\.isShared))
-    if let shared { await checks.get(slice: 0, of: shared.number, at: "north") }
-    await archive.setGranted(!archive.model.isGranted)
-    if let shared { await checks.get(slice: 0, of: shared.number, at: "north") }
+    let toggle = { await archive.setGranted(!archive.model.isGranted) }
+    guard let shared = Random.element(archive.model.cases.filter(\.isShared)) else {
+      return await toggle()
+    }
+    await Checks(archive: archive).read(slice: 0, of: shared.number, at: "north", around: toggle)
   }
 
   /// - Parameter key: a kind of key, and its options.
   func rotate(_ key: String, retires: Bool) async {
-    let version = await sfmedir.insist("admin keys rotate \(key)")["key"].last!.integer("version")!
+    let rotated = await sfmedir.insist("admin keys rotate \(key)")["key"]
+    let version = rotated.last!.integer("version")!
     guard retires else {
       // The slaves must have the new key before its first use is acknowledged.
       await archive.store(slices: 1)
@@ -84,7 +84,11 @@ struct Administrator {
     // The KCE must refuse while a record needs the key.
     if await sfmedir("admin keys retire \(key) \(version - 1)").isSuccess { return }
     await sfmedir.insist("admin keys rewrap \(key)")
-    await sfmedir.insist("admin keys retire \(key) \(version - 1)", until: \.isGone)
+    // After an attempt that has worked, only another collection's current key has this number.
+    let isInUse = rotated.contains { $0.integer("version") == version - 1 }
+    await sfmedir.insist("admin keys retire \(key) \(version - 1)") {
+      $0.isGone || isInUse && $0.lines.last?.string("reason") == "KeyIsCurrent"
+    }
   }
 
   /// Makes a merge due, and ends a master or all daemons when a slave gets a shadow.

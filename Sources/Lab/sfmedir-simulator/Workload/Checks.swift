@@ -27,12 +27,49 @@ struct Checks {
     trace.expect(isOpen || !outcome.isSuccess, .access, "\(site) has got \(name)")
     trace.expect(!isOpen || outcome.isSuccess, .durability, "\(site) does not find \(name)")
     // Another site gets a pseudonymised file, which ends with the same pixels.
-    let count = one.site == site ? .max : 512
+    let count = one.site == site ? .max : 2 * file.pixels.count
     let isEqual = sfmedir.host.disk.content(path)?.suffix(count) == file.bytes.suffix(count)
     trace.expect(!isOpen || isEqual, .durability, "\(name) has other bytes")
     let isOriginal = sfmedir.host.disk.content(path) == file.bytes
     trace.expect(one.site == site || !isOriginal, .access, "\(site) has the original of \(name)")
     return true
+  }
+
+  /// A frame does not state its age, so only another site must see each change at once.
+  func view(slice: Int, of number: Int, at site: String, asThumbnail: Bool) async {
+    let before = archive.model
+    let file = before.cases[number].files[slice]
+    let outcome = await cluster.desks[site]!("view \(file.id) \(asThumbnail ? "--thumbnail" : "")")
+    let steady = archive.model.steadyCases(since: before, for: site)
+    guard let one = steady.first(where: { $0.number == number }),
+      [.success, .notFound].contains(outcome.status)
+    else { return }
+    trace.count("checks: view")
+    let name = "slice \(slice) of \(one.patient)"
+    if outcome.isSuccess, !asThumbnail {
+      let isEqual = outcome["frame"].last?["values"] == .array(file.pixels.map { JSONValue($0) })
+      trace.expect(isEqual, .durability, "\(name) has other pixels")
+    }
+    guard one.site != site else { return }
+    let isOpen = before.files(of: one, openTo: site).contains { $0.id == file.id }
+    trace.expect(isOpen || !outcome.isSuccess, .access, "\(site) has seen \(name)")
+    trace.expect(!isOpen || outcome.isSuccess, .durability, "\(site) does not see \(name)")
+  }
+
+  /// Reads a slice before a change, which fills the cache, and in the same way after it.
+  func read(slice: Int, of number: Int, at site: String, around change: () async -> Void) async {
+    let views = site != archive.model.cases[number].site && Random.chance(0.5)
+    let asThumbnail = Random.chance(0.5)
+    func read() async {
+      if views {
+        await view(slice: slice, of: number, at: site, asThumbnail: asThumbnail)
+      } else {
+        await get(slice: slice, of: number, at: site)
+      }
+    }
+    await read()
+    await change()
+    await read()
   }
 
   /// Each file must open at the first attempt.

@@ -32,11 +32,12 @@ struct Clinician {
     switch Random.number(0...19) {
     case 0...3: await archive.addSlices(Random.number(1...2), to: one.number)
     case 4...7 where isStored || canUndo:
-      // The first read fills the cache.
-      let reads = Random.chance(0.4)
-      if reads { await checks.get(slice: slice, of: one.number, at: site) }
-      await archive.set(isStored ? .removed : .stored, slice: slice, of: one.number)
-      if reads { await checks.get(slice: slice, of: one.number, at: site) }
+      let toggle = {
+        await archive.set(isStored ? .removed : .stored, slice: slice, of: one.number)
+      }
+      guard Random.chance(0.4) else { return await toggle() }
+      let reader = one.isShared && Random.chance(0.5) ? "north" : site
+      await checks.read(slice: slice, of: one.number, at: reader, around: toggle)
     case 8 where isStored || canUndo: await archive.set(.erased, slice: slice, of: one.number)
     case 9 where Random.chance(0.5): await archive.erasePatient(one.number)
     case 10...11: await archive.setWithheld(!one.isWithheld, one.number)
@@ -50,7 +51,9 @@ struct Clinician {
     let reader = site == "main" && Random.chance(0.4) ? "north" : site
     let slice = Random.number(0...one.files.count - 1)
     switch Random.number(0...9) {
-    case 0...4: await checks.get(slice: slice, of: one.number, at: reader)
+    case 0...3: await checks.get(slice: slice, of: one.number, at: reader)
+    case 4:
+      await checks.view(slice: slice, of: one.number, at: reader, asThumbnail: Random.chance(0.5))
     case 5...7: await checks.list(at: reader)
     case 8: await checks.query(with: one.files[slice], at: reader)
     default:

@@ -8,6 +8,8 @@ struct Model {
 
     let bytes: [UInt8]
     let digest: String
+    /// The values that end the file, with two bytes for each.
+    let pixels: [Int]
     var id = ""
     var state = State.stored
   }
@@ -75,9 +77,9 @@ extension Model.Case {
       .highBit: 15, .pixelRepresentation: 0,
     ]
     for (tag, value) in numbers { set.set(tag, value) }
-    set.set(
-      .pixelData, bytes: (0..<side * side).flatMap { _ in [UInt8(Random.number(0...255)), 0] })
+    let pixels = (0..<side * side).map { _ in Random.number(0...255) }
+    set.set(.pixelData, bytes: pixels.flatMap { [UInt8($0), 0] })
     let bytes = set.file()
-    files.append(Model.File(bytes: bytes, digest: sha256(bytes).hex))
+    files.append(Model.File(bytes: bytes, digest: sha256(bytes).hex, pixels: pixels))
   }
 }

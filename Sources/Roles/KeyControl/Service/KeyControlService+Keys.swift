@@ -118,7 +118,7 @@ extension KeyControlService {
       throw RPCError(.noSuchKey, "there is no key \(name), or it is retired")
     }
     guard !keys.isEmpty else {
-      throw RPCError(.keyIsCurrent, "\(name) is the current version")
+      throw RPCError(.keyIsCurrent, "\(all[0].id) is the current version")
     }
     guard let leader = reports.leader else {
       throw RPCError(.unavailable, "no leading master has reported which keys its records need")
