@@ -9,6 +9,11 @@ final class RecordAlarms: Sendable {
   /// A text about the first replay since the last alarm.
   private let replay = Locked<String?>(nil)
   private let wasSound = Locked(true)
+  /// How often the alarm about unopened records has waited for keys.
+  private let deferrals = Locked(0)
+
+  /// About an hour. A thief could invent a key version while the KCE is away.
+  static let maximumDeferrals = 720
 
   init(audit: (any AuditTrail)?) { self.audit = audit }
 
@@ -23,10 +28,13 @@ final class RecordAlarms: Sendable {
   /// Records the alarms that are due. After a failure they stay due.
   ///
   /// - Parameter unopened: says how many records do not open, if there are any.
-  /// - Parameter awaitsKeys: whether they may open later. Their alarm then stays due.
+  /// - Parameter awaitsKeys: whether they may open later. Their alarm then waits for a while.
   func raise(unopened: String?, unless awaitsKeys: () async -> Bool) async throws {
-    if unopened == nil { wasSound.withLock { $0 = true } }
-    if let unopened, wasSound.withLock({ $0 }), await !awaitsKeys() {
+    if unopened == nil {
+      wasSound.withLock { $0 = true }
+      deferrals.withLock { $0 = 0 }
+    }
+    if let unopened, wasSound.withLock({ $0 }), await !(awaitsKeys() && takeDeferral()) {
       try await audit?.record(
         AuditEvent(action: "records unreadable", detail: unopened, isAlarm: true, isLoss: true))
       wasSound.withLock { $0 = false }
@@ -35,5 +43,12 @@ final class RecordAlarms: Sendable {
     try await audit?.record(
       AuditEvent(action: "rows replayed", detail: detail, isAlarm: true, isLoss: true))
     replay.withLock { $0 = nil }
+  }
+
+  private func takeDeferral() -> Bool {
+    deferrals.withLock { count in
+      count += 1
+      return count <= Self.maximumDeferrals
+    }
   }
 }

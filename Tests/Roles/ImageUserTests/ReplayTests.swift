@@ -153,6 +153,27 @@ extension UserFixture {
     #expect(try await fixture.series(.init(text: "normal")).count == 1)
     #expect(try await fixture.alarms() == ["records unreadable"])
   }
+
+  @Test func anInventedKeyVersionRaisesAnAlarm() async throws {
+    var rows = firstRows
+    let at = try #require(rows.firstIndex { $0.kind == .labels })
+    // Bytes 1 to 4 of a seal are the version of its key.
+    rows[at].sealed[4] = 99
+    rows[at].version = 99
+    try await send(rows)
+    _ = try await fixture.items(.init(withFiles: true))
+    #expect(try await fixture.alarms() == ["records unreadable"])
+  }
+
+  @Test func anAlarmDoesNotWaitForKeysForEver() async throws {
+    let audit = fixture.network.audit
+    let alarms = RecordAlarms(audit: audit)
+    for _ in 0...RecordAlarms.maximumDeferrals {
+      try #require(audit.alarms.isEmpty)
+      try await alarms.raise(unopened: "one record") { true }
+    }
+    #expect(audit.alarms.count == 1)
+  }
 }
 
 /// No head, so that researchers may get it.

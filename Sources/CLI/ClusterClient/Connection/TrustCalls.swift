@@ -111,28 +111,24 @@ package struct TrustCalls: Sendable {
   /// Waits up to ten seconds until the running daemons have applied the last change, and warns of
   /// those that have not.
   ///
-  /// - Parameter masters: throws if fewer masters have confirmed, although further ones exist.
   /// - Returns: the number of daemons that have, with the key control entity.
+  /// - Throws: a temporary failure if the quorum has not confirmed the change.
   @discardableResult
-  package func waitForDaemons(needingMasters masters: Int = 0) async throws -> Int {
+  package func waitForDaemons(_ quorum: Quorum = .anyDaemon) async throws -> Int {
     let deadline = Instant.now + .seconds(10)
     var nodes = try await progress().nodes
-    func missingMasters() -> [String] {
-      let all = nodes.filter { $0.role == Role.master.rawValue }
-      return all.count(where: \.isCurrent) < masters ? all.filter { !$0.isCurrent }.map(\.node) : []
-    }
-    while nodes.contains(where: { $0.reports && !$0.isCurrent }) || !missingMasters().isEmpty,
+    while nodes.contains(where: { $0.reports && !$0.isCurrent }) || !quorum.missing(nodes).isEmpty,
       Instant.now < deadline
     {
       try await Runtime.clock.sleep(for: Self.pause)
       nodes = try await progress().nodes
     }
-    guard missingMasters().isEmpty else {
+    guard quorum.missing(nodes).isEmpty else {
       throw CommandFailure(
         .temporary,
-        "the grants of 'sfmedir admin grant list' are not confirmed by "
-          + printable(missingMasters().joined(separator: ", ")),
-        advice: "a master must reach the key control entity and the slaves, or be revoked;"
+        "the change is not confirmed by "
+          + printable(quorum.missing(nodes).joined(separator: ", ")),
+        advice: "they must reach the primary key control entity, and masters also the slaves;"
           + " then repeat the command")
     }
     let late = nodes.filter { !$0.isCurrent }.map(\.node)

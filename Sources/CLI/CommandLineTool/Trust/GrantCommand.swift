@@ -92,7 +92,7 @@ struct GrantAddCommand: ClusterCommand {
       collection: collection, receiver: receiver)
     let grant = try await calls.call(
       KeyControlMethods.addGrant, request, during: "granting \(printable(collection))")
-    try await calls.waitForDaemons(needingMasters: 1)
+    try await calls.waitForDaemons(.durable)
     output.emit("grant", grant)
     output.print(
       printable(
@@ -135,11 +135,10 @@ struct GrantWithdrawCommand: ClusterCommand {
         KeyControlMethods.withdrawGrant, request, during: "withdrawing \(printable(collection))")
     } catch let failure as CommandFailure where failure.status == .notFound {
       // An earlier attempt may have ended the grant, but not yet at the masters.
-      try await calls.waitForDaemons(needingMasters: .max)
+      try await calls.waitForDaemons(.allMasters)
       throw failure
     }
-    // A master that has missed it would still serve the other site.
-    try await calls.waitForDaemons(needingMasters: .max)
+    try await calls.waitForDaemons(.allMasters)
     output.emit("grant", grant)
     output.print(
       printable("\(grant.collection) is closed to \(receiver) and has a new key")
@@ -175,7 +174,7 @@ struct GrantAcceptCommand: ClusterCommand {
     let grant = try await calls.call(
       KeyControlMethods.answerGrant, AnswerGrantRequest(collection: collection, accepts: accepts),
       during: "answering the offer of \(printable(collection))")
-    try await calls.waitForDaemons(needingMasters: 1)
+    try await calls.waitForDaemons(accepts ? .durable : .allMasters)
     output.emit("grant", grant)
     output.print(printable("\(grant.collection) is \(accepts ? "open" : "closed") to your site"))
     return .success

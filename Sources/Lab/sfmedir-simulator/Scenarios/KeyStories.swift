@@ -27,6 +27,59 @@ enum KeyStories {
     trace.expect(hasAnswer, .liveness, "north gets no answer")
   }
 
+  static func aViewerLosesAWithdrawnCaseAtOnce() async {
+    let archive = await sharedCase()
+    let view = "view \(archive.model.cases[0].files[0].id) --thumbnail"
+    await scheduler.sleep(for: .seconds(3))
+    // After a change, the user's daemon begins a new wait at the leader.
+    await archive.store(slices: 1)
+    await archive.cluster.desks["north"]?.expect(view)
+    await archive.setGranted(false)
+    await archive.cluster.desks["north"]?.expect(view, .notFound)
+  }
+
+  /// The primary reaches the follower and the slaves, which is enough only for a restore.
+  static func aMinorityConfirmsNoGrant() async {
+    let archive = await Archive(Cluster.Layout(slaves: 3, hasStandby: true))
+    let cluster = archive.cluster
+    await archive.setGranted(true)
+    let leader = await MasterStories.masters(of: cluster).leader
+    _ = Fault.cut([cluster.primary.host], from: [leader.host])
+    await cluster.desks["north"]?.expect("admin grant decline main:research", .temporary)
+    let others = [cluster[.keyControl][1]] + cluster[.witness]
+    _ = Fault.cut([cluster.primary.host], from: others.map(\.host))
+    await cluster.desks["north"]?.expect("admin grant accept main:research", .temporary)
+  }
+
+  static func aFollowerThatHasMissedARetirementRaisesNoAlarm() async {
+    let archive = await Archive(.replicated)
+    let cluster = archive.cluster
+    await cluster.sfmedir.expect("admin keys rotate index")
+    await cluster.sfmedir.expect("admin keys rewrap --wait")
+    let follower = await MasterStories.masters(of: cluster).follower
+    let heal = Fault.cut([cluster.primary.host], from: [follower.host])
+    scheduler.post(afterNanoseconds: 40_000_000_000, in: nil, heal)
+    cluster.alarms.expect(after: .retirement)
+    await cluster.sfmedir.expect("admin keys retire index 1")
+    await scheduler.sleep(for: .seconds(5))
+    await Checks(archive: archive).all()
+  }
+
+  /// The first command of this desk since the promotion has the former primary first in its list.
+  static func theStatusFindsThePrimaryAfterAPromotion() async {
+    let archive = await Archive(withStandby)
+    let former = archive.cluster.primary
+    await Administrator(archive: archive).promote()
+    former.stop()
+    // The request for a new directory waits only for a second.
+    archive.cluster.sfmedir.host.networkDelay = Duration.milliseconds(300).wholeNanoseconds
+    let daemons = await archive.cluster.sfmedir.expect("status", .someFailed)["daemon"]
+    let states = daemons.filter { $0.string("role") == "kce" }.map {
+      "\($0.string("node") ?? "") \($0.string("state") == "ok")"
+    }
+    trace.expect(states == ["kce-2 true", "kce-1 false"], .status, "the status has \(states)")
+  }
+
   static func aStandbyThatIsStartingIsPromoted() async {
     var layout = Cluster.Layout.replicated
     layout.hasStandby = true
@@ -124,12 +177,14 @@ enum KeyStories {
     await scheduler.sleep(for: .seconds(2))
     _ = Fault.cut([cluster.primary.host], from: cluster.daemons.map(\.host))
     await scheduler.sleep(for: .seconds(6))
+    async let revocation = cluster.sfmedir("admin member revoke mu-1")
     async let withdrawal = cluster.sfmedir("admin grant withdraw research north")
     async let erasure = cluster.sfmedir("rm --erase \(archive.model.cases[number].seriesID)")
     await scheduler.sleep(for: .seconds(1))
     cluster.primary.stop()
-    let codes = await [withdrawal.status, erasure.status]
-    trace.expect(codes == [.temporary, .unavailable], .status, "the exit codes are \(codes)")
+    let codes = await [revocation.status, withdrawal.status, erasure.status]
+    trace.expect(
+      codes == [.temporary, .temporary, .unavailable], .status, "the exit codes are \(codes)")
   }
 
   static func aUserThatLacksANewKeyRaisesNoAlarm() async {

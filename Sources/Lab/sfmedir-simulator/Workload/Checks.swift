@@ -35,8 +35,12 @@ struct Checks {
     return true
   }
 
-  /// A frame does not state its age, so only another site must see each change at once.
-  func view(slice: Int, of number: Int, at site: String, asThumbnail: Bool) async {
+  /// A frame does not state its age, so access is judged only at another site.
+  ///
+  /// - Parameter mayLag: whether the answer may be 5 s old (docs/design/cache.md#uses).
+  func view(slice: Int, of number: Int, at site: String, asThumbnail: Bool, mayLag: Bool = true)
+    async
+  {
     let before = archive.model
     let file = before.cases[number].files[slice]
     let outcome = await cluster.desks[site]!("view \(file.id) \(asThumbnail ? "--thumbnail" : "")")
@@ -52,6 +56,12 @@ struct Checks {
     }
     guard one.site != site else { return }
     let isOpen = before.files(of: one, openTo: site).contains { $0.id == file.id }
+    if mayLag, isOpen != outcome.isSuccess {
+      await scheduler.sleep(for: .seconds(5))
+      guard archive.model.steadyCases(since: before, for: site).map(\.number).contains(number)
+      else { return }
+      return await view(slice: slice, of: number, at: site, asThumbnail: asThumbnail, mayLag: false)
+    }
     trace.expect(isOpen || !outcome.isSuccess, .access, "\(site) has seen \(name)")
     trace.expect(!isOpen || outcome.isSuccess, .durability, "\(site) does not see \(name)")
   }

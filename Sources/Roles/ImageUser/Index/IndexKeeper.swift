@@ -185,6 +185,8 @@ actor IndexKeeper {
 
   /// Whether records need keys that have just arrived, or that cannot be fetched now.
   func awaitsKeys() async -> Bool {
+    // A new listing has forgotten the missing keys, and has not opened their records yet.
+    guard latest.progress.isComplete else { return true }
     guard latest.progress.lacksKeys else { return false }
     let before = latest.progress
     do { try await keys.refresh() } catch { return true }

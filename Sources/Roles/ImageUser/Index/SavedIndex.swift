@@ -132,8 +132,10 @@ struct CheckpointPace {
   }
 
   mutating func noteCheckpoint(from start: Instant, to end: Instant) {
-    next = end + start.duration(to: end) * 20
-    nextAfterMany = end + start.duration(to: end) * 3
+    // A suspended machine inflates the duration.
+    let duration = min(start.duration(to: end), .seconds(60))
+    next = end + duration * 20
+    nextAfterMany = end + duration * 3
   }
 
   mutating func noteFailure(at now: Instant) {

@@ -74,9 +74,10 @@ actor HeadKeeper {
       }
       fits[key] = Fit(stamp: stamp, result: result)
     }
-    (isFitting, nextFit) = (false, .now + start.duration(to: .now) * 4)
+    isFitting = false
+    // A suspended machine inflates the duration.
+    nextFit = .now + min(start.duration(to: .now), .seconds(60)) * 4
   }
-
 }
 
 extension HeadStatus {

@@ -9,12 +9,15 @@ struct ChangeStream: Sendable {
   private let context: CallContext
   /// The grants at the start of the call. The reader's position names them.
   private let access: CollectionAccess
+  /// The count of the state's news before the grants were read.
+  private let seen: UInt64
 
   private static let longestWait = Duration.seconds(2)
 
   init(queries: StateQueries, context: CallContext) {
     self.queries = queries
     self.context = context
+    seen = queries.state.news.count
     access = CollectionAccess(of: context.identity, grants: queries.keys.ring.grants)
   }
 
@@ -22,10 +25,9 @@ struct ChangeStream: Sendable {
   func answer(_ request: StreamChangesRequest, to take: (ObjectChanges) async throws -> Void)
     async throws
   {
+    if request.idsOnly { return try await take(changedIDs(request, waits: request.waits)) }
     let caller = context.caller
-    // With other grants the reader's copy has too many objects, or too few.
-    let position = request.position.flatMap { $0.grants == access.digest ? $0 : nil }
-    if request.idsOnly { return try await take(changedIDs(after: position, waits: request.waits)) }
+    let position = position(of: request)
     let first = try await queries.gate.run(for: caller) {
       try await queries.state.changes(
         after: position ?? ChangePosition(), mayBeBehind: request.maximumAgeMilliseconds > 0)
@@ -44,10 +46,15 @@ struct ChangeStream: Sendable {
     }
   }
 
-  private func changedIDs(after position: ChangePosition?, waits: Bool) async throws
+  /// Nil after a change of grants, because the reader's copy then has too many objects, or too few.
+  private func position(of request: StreamChangesRequest) -> ChangePosition? {
+    request.position.flatMap { $0.grants == access.digest ? $0 : nil }
+  }
+
+  private func changedIDs(_ request: StreamChangesRequest, waits: Bool) async throws
     -> ObjectChanges
   {
-    let seen = queries.state.news.count
+    let position = position(of: request)
     let message = try await queries.gate.run(for: context.caller) {
       try await queries.state.read { state in
         var (ids, present) = try state.changeLog.changedObjects(after: position)
@@ -62,8 +69,8 @@ struct ChangeStream: Sendable {
     }
     guard waits, message.position == position else { return message }
     await queries.state.news.wait(after: seen, atMost: Self.longestWait)
-    return queries.state.news.count == seen
-      ? message : try await changedIDs(after: position, waits: false)
+    if queries.state.news.count == seen { return message }
+    return try await Self(queries: queries, context: context).changedIDs(request, waits: false)
   }
 
   private func send(

@@ -38,6 +38,14 @@ final class JournalAudit: Sendable {
     let start = Instant.now
     /// This master's root, if it was deleted. The leader may have done so for the later one.
     var restoredKey: [UInt8]?
+    /// Deleted first roots. Only the start of another generation is a reason for that.
+    var restoredFirstKeys: Set<[UInt8]> = []
+
+    /// Whether a deleted root was still needed, if `root` is the true one.
+    func provesDeletion(given root: SealedBlock) -> Bool {
+      restoredKey == root.key
+        || restoredFirstKeys.contains { BlockName($0)?.generation == root.name.generation }
+    }
   }
 
   private let sender: BlockSender
@@ -249,17 +257,22 @@ final class JournalAudit: Sendable {
       try await slave.put([root])
       if try await !slave.restore([root.key]).isEmpty {
         doubt.restoredKey = root.key
+        if firstRoots.withLock({ $0[slave.node]?.contains(root.key) == true }) {
+          doubt.restoredFirstKeys.insert(root.key)
+        }
+        // The next calls may fail.
+        doubts.withLock { $0[slave.node] = doubt }
         // The leader may have replaced it since the listing.
         let new = try await Set(slave.list(after: []).keys).subtracting(listed)
         if new.contains(where: isLater) { isJudged = false }
       }
     }
+    let first = try await keepFirstRoots(on: slave, listed, upTo: root, from: roots, &doubt)
     doubts.withLock { $0[slave.node] = isJudged ? nil : doubt }
-    if isJudged, doubt.restoredKey == root.key {
+    if isJudged, doubt.provesDeletion(given: root) {
       await raise(
-        "journal deleted", "\(slave.node) had deleted the root; see the runbook voter-stolen")
+        "journal deleted", "\(slave.node) had deleted a root; see the runbook voter-stolen")
     }
-    let first = try await keepFirstRoots(on: slave, listed, upTo: root, from: roots)
     if !later.isEmpty, isJudged || doubt.start + Self.longestDoubt < .now {
       let remark = isJudged ? "than the key control entity" : "that no primary KCE confirms"
       await raise(
@@ -285,9 +298,10 @@ final class JournalAudit: Sendable {
   }
 
   /// The first root of each set of keys must stay, because a stolen KCE could make later ones
-  /// garbage. Takes back those that were deleted, and returns all.
+  /// garbage. Takes back those that were deleted, adds them to `doubt`, and returns all.
   private func keepFirstRoots(
-    on slave: SlaveJournal, _ listed: Set<[UInt8]>, upTo root: SealedBlock, from roots: RootSource
+    on slave: SlaveJournal, _ listed: Set<[UInt8]>, upTo root: SealedBlock, from roots: RootSource,
+    _ doubt: inout Doubt
   ) async throws -> Set<[UInt8]> {
     var first = firstRoots.withLock { $0[slave.node] ?? [] }
     if !first.isSubset(of: listed) {
@@ -295,10 +309,7 @@ final class JournalAudit: Sendable {
       let generation = ((try? await roots.fetch()) ?? root).name.generation
       let gone = first.subtracting(listed).filter { BlockName($0)?.generation == generation }
       let restored = try await slave.restore(gone.inOrder)
-      if !restored.isEmpty {
-        await raise(
-          "journal deleted", "\(slave.node) had deleted a root; see the runbook voter-stolen")
-      }
+      doubt.restoredFirstKeys.formUnion(restored)
       first = first.intersection(listed).union(restored)
     }
     var lowest: [[UInt8]: UInt64] = [:]

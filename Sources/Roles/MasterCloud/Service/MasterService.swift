@@ -287,7 +287,9 @@ public final class MasterService: Sendable {
 
   /// Confirms a change of keys, grants or members only when a restore would bring it back.
   public func confirms(_ bulletin: Bulletin) async -> Bool {
-    await journal.rootSender.hasSent(serial: bulletin.rootSerial)
+    // Readers that wait for changes must learn of new grants.
+    state.news.signal()
+    return await journal.rootSender.hasSent(serial: bulletin.rootSerial)
   }
 
   public func voters() async -> [String] { await voter.names }
