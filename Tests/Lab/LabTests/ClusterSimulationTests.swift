@@ -17,7 +17,7 @@ import Testing
     "missed-join", "waiting-command", "full-key-store", "promotion-in-partition", "restored-share",
     "revoked-login", "revoked-owner", "slow-successor", "transfer", "no-leader", "old-log", "quota",
     "expiry", "drain", "dead-standby", "missing-shadows", "corrupt-shadows", "suspended-repair",
-    "unconfirmed-change", "missed-key", "repeated-retirement", "stalled-drain",
+    "unconfirmed-change", "missed-key", "repeated-retirement", "stalled-drain", "false-root",
     "withdrawn-thumbnail", "grant-in-minority",
     "missed-retirement", "status-after-promotion",
   ])

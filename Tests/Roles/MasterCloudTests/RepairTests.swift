@@ -109,6 +109,18 @@ import Testing
     }
   }
 
+  @Test func aNewLeadershipSurveysAgain() async throws {
+    let harness = try await Self.harness(slaves: 3, sharing: nil)
+    let repair = harness.master.repair
+    for _ in 1...2 { try await repair.round() }
+    #expect(repair.progress.status.passes == 1)
+    let workers = Workers(clock: ManualClock(), logger: CapturedLog().logger)
+    await repair.start(on: workers)
+    try await repair.round()
+    #expect(repair.progress.status.passes > 1)
+    await workers.stop()
+  }
+
   @Test func shadowsOfALostSlaveAreRebuiltOnOtherSlaves() async throws {
     let harness = try await Self.harness(
       slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 4))

@@ -72,7 +72,7 @@ enum KeyStories {
     await Administrator(archive: archive).promote()
     former.stop()
     // The request for a new directory waits only for a second.
-    archive.cluster.sfmedir.host.networkDelay = Duration.milliseconds(300).wholeNanoseconds
+    archive.cluster.primary.host.frozenUntil = scheduler.now + 1_500_000_000
     let daemons = await archive.cluster.sfmedir.expect("status", .someFailed)["daemon"]
     let states = daemons.filter { $0.string("role") == "kce" }.map {
       "\($0.string("node") ?? "") \($0.string("state") == "ok")"

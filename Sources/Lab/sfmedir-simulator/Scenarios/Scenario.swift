@@ -28,6 +28,7 @@ struct Scenario: ExpressibleByArgument {
     "promotion-in-partition": KeyStories.aPromotionInAPartitionRaisesNoAlarm,
     "restored-share": KeyStories.aRestoredFileIsSharedWithItsSeries,
     "revoked-owner": KeyStories.aSecondOwnerServesAfterTheFirstIsRevoked,
+    "false-root": TheftStories.aFalseRootHidesNoDeletion,
     "slow-successor": MasterStories.theLeadershipMovesToAMasterThatIsSlowAtFirst,
     "transfer": MasterStories.theLeadershipGoesToTheNamedMaster,
     "no-leader": MasterStories.withoutALeaderOnlyOldAnswersAreGiven,
