@@ -19,6 +19,9 @@ rpc: ## compare the RPC with gRPC C++ and gRPC Swift 2; ARGUMENTS='--rounds 9'
 	swift build -c release --product sfmedir-rpc-bench
 	@python3 -m cluster.lab.bench.rpc.run $(ARGUMENTS)
 
+compare: build ## compare RPC and daemons with an earlier build; BEFORE=its folder IMAGES=DIR
+	@python3 -m cluster.lab.bench.compare '$(BEFORE)' .build/release --images '$(IMAGES)' $(ARGUMENTS)
+
 shadows: build ## compare the shadows with zfec, ISA-L and numpy; ARGUMENTS='--rounds 5'
 	@cluster/install-dependencies.sh python3-zfec python3-numpy
 	@python3 -m cluster.lab.bench.shadows.run $(ARGUMENTS)

@@ -192,6 +192,8 @@ struct GrantDeclineCommand: ClusterCommand {
         sfmedir admin grant decline main:research
 
       JSON: one line {"type":"grant"} with \(Grant.keys).
+
+      Exit codes: 0; 75 a master has not confirmed it.
       """)
 
   @OptionGroup var connection: ConnectionOptions

@@ -235,6 +235,8 @@ struct MemberRevokeCommand: ClusterCommand {
 
       JSON: one line {"type":"member"} with the keys of 'sfmedir admin member list'; then one \
       {"type":"summary"} with daemons, seconds.
+
+      Exit codes: 0; 66 no such member; 75 no running daemon has confirmed it.
       """)
 
   @OptionGroup var connection: ConnectionOptions

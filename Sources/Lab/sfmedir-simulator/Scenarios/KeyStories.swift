@@ -65,14 +65,14 @@ enum KeyStories {
     await Checks(archive: archive).all()
   }
 
-  /// The first command of this desk since the promotion has the former primary first in its list.
+  /// The desk's disk is full, so it keeps the directory from before the promotion.
   static func theStatusFindsThePrimaryAfterAPromotion() async {
     let archive = await Archive(withStandby)
     let former = archive.cluster.primary
     await Administrator(archive: archive).promote()
     former.stop()
-    // The request for a new directory waits only for a second.
-    archive.cluster.primary.host.frozenUntil = scheduler.now + 1_500_000_000
+    let desk = archive.cluster.sfmedir.host
+    desk.capacityBytes = desk.disk.usedBytes
     let daemons = await archive.cluster.sfmedir.expect("status", .someFailed)["daemon"]
     let states = daemons.filter { $0.string("role") == "kce" }.map {
       "\($0.string("node") ?? "") \($0.string("state") == "ok")"
