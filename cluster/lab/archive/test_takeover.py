@@ -58,7 +58,9 @@ def test_a_command_prints_everything_once_if_its_daemon_is_lost_halfway(lab):
         config.write_text(text.replace(f":{port}", f":{relay.port}"))
         printed = subprocess.check_output(
             [PROGRAMS / "sfmedir", *words, "--config", config], timeout=COMMAND_SECONDS)
-        return re.sub(rb'"seconds":[\d.]+', b"", printed), relay.relayed
+        printed = re.sub(rb'"seconds":[\d.]+', b"", printed)
+        # Each daemon has its own order for series of the same date. Files must follow their series.
+        return sorted(re.split(rb'(?={"type":"(?:series|summary)")', printed)), relay.relayed
 
     for words in (["get", ids[0], "-o", "-"], ["ls", "--json"],
                   ["query", pictures[0], "-k", "4", "--out", lab.folder(), "--json"]):

@@ -40,6 +40,15 @@ extension Remote {
     ) { call in
       let handledBefore = handled
       var hasMore = false
+      // A stand-in may order series of the same date differently. So a series is passed on only
+      // with all its files, or the rest of these could follow another patient's series.
+      var pending: [ListedItem.Item] = []
+      func passOn() {
+        for item in exchange(&pending, with: []) where !handledBefore.contains(item.id) {
+          handled.insert(item.id)
+          handle(item)
+        }
+      }
       while let reply = try await call.receiveMessage() {
         hasMore = reply.next != 0
         if reply.asOfMilliseconds > 0 { try ifOld(reply) }
@@ -50,11 +59,11 @@ extension Remote {
           {
             continue
           }
-          if handledBefore.contains(item.id) { continue }
-          handled.insert(item.id)
-          handle(item)
+          if case .series = item { passOn() }
+          pending.append(item)
         }
       }
+      passOn()
       return hasMore
     }
   }
