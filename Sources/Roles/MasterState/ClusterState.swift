@@ -27,7 +27,7 @@ package actor ClusterState: ReplicatedStateMachine {
 
   private static let markInterval: UInt64 = 64
   private static let maximumMarks = 128
-  /// Signalled when objects have changed.
+  /// Signalled when objects have changed, and when grants may have.
   package nonisolated let news = Broadcast()
   private var index = SearchIndex()
   /// Changes when another state is installed, which ends the filling of the old index.

@@ -129,7 +129,7 @@ package struct TrustCalls: Sendable {
         "the change is not confirmed by "
           + printable(quorum.missing(nodes).joined(separator: ", ")),
         advice: "they must reach the primary key control entity, and masters also the slaves;"
-          + " then repeat the command")
+          + " revoke a lost one. Then repeat the command")
     }
     let late = nodes.filter { !$0.isCurrent }.map(\.node)
     if !late.isEmpty {
