@@ -18,8 +18,8 @@ import Testing
     "revoked-login", "revoked-owner", "slow-successor", "transfer", "no-leader", "old-log", "quota",
     "expiry", "drain", "dead-standby", "missing-shadows", "corrupt-shadows", "suspended-repair",
     "unconfirmed-change", "missed-key", "repeated-retirement", "stalled-drain", "false-root",
-    "withdrawn-thumbnail", "grant-in-minority",
-    "missed-retirement", "status-after-promotion",
+    "withdrawn-thumbnail", "grant-in-minority", "missed-retirement", "status-after-promotion",
+    "isolated-primary",
   ])
   func aStoryEndsAsExpected(story: String) async throws {
     try await simulate(story)

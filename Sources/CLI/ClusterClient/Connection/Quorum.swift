@@ -3,7 +3,8 @@ import RPC
 
 /// The daemons that must confirm a change at the key control entity before its command succeeds.
 package enum Quorum: Sendable {
-  /// One of the running daemons. It returns a revocation to a key control entity that has lost it.
+  /// One other daemon, which returns a revocation to a key control entity that has lost it.
+  /// A single key control entity needs none while it runs alone, as it does during a restore.
   case anyDaemon
   /// Enough that neither a restore nor the promotion of a standby loses the change.
   case durable
@@ -18,10 +19,14 @@ package enum Quorum: Sendable {
     func late(_ group: [NodeProgress], needing count: Int) -> [String] {
       group.count(where: \.isCurrent) < count ? group.filter { !$0.isCurrent }.map(\.node) : []
     }
-    if self == .anyDaemon { return late(nodes.filter(\.reports), needing: 1) }
+    let keyControls = having(.keyControl)
+    if self == .anyDaemon {
+      // Beside a standby the primary confirms its own change, which a promotion would lose.
+      guard keyControls.count < 2 else { return late(nodes, needing: 2) }
+      return late(nodes.filter { $0.reports && !keyControls.contains($0) }, needing: 1)
+    }
     // A master confirms when the slaves have the change.
     let masters = late(having(.master), needing: self == .allMasters ? .max : 1)
-    let keyControls = having(.keyControl)
     guard masters.isEmpty, keyControls.count > 1, !keyControls.allSatisfy(\.isCurrent) else {
       return masters
     }

@@ -187,6 +187,21 @@ enum KeyStories {
       codes == [.temporary, .temporary, .unavailable], .status, "the exit codes are \(codes)")
   }
 
+  static func anIsolatedPrimaryConfirmsNoRevocation() async {
+    let archive = await Archive(withStandby)
+    let cluster = archive.cluster
+    let thief = await cluster.makeDesk(for: "thief", as: [.reader])
+    await thief.expect("login")
+    await scheduler.sleep(for: .seconds(2))
+    _ = Fault.cut([cluster.primary.host], from: cluster.daemons.map(\.host))
+    await scheduler.sleep(for: .seconds(15))
+    await cluster.sfmedir.expect("admin member revoke thief", .temporary)
+    cluster.primary.stop()
+    await Administrator(archive: archive).promote()
+    await cluster.sfmedir.insist("admin member revoke thief")
+    await thief.expect("login", .notPermitted)
+  }
+
   static func aUserThatLacksANewKeyRaisesNoAlarm() async {
     let archive = await Archive(.small)
     let cluster = archive.cluster

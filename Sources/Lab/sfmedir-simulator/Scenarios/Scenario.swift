@@ -17,6 +17,7 @@ struct Scenario: ExpressibleByArgument {
     "revoked-login": KeyStories.aStandbyRefusesTheLoginOfARevokedPerson,
     "dead-standby": KeyStories.theStatusNamesADeadStandbyAtOnce,
     "unconfirmed-change": KeyStories.aLaggingStandbyConfirmsNoChange,
+    "isolated-primary": KeyStories.anIsolatedPrimaryConfirmsNoRevocation,
     "missed-key": KeyStories.aUserThatLacksANewKeyRaisesNoAlarm,
     "waiting-command": KeyStories.aWaitingCommandReturnsToThePrimary,
     "repeated-retirement": KeyStories.aRepeatedRetirementNamesTheKeyThatIsInUse,
