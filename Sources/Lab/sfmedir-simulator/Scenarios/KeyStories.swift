@@ -195,7 +195,7 @@ enum KeyStories {
     await scheduler.sleep(for: .seconds(2))
     _ = Fault.cut([cluster.primary.host], from: cluster.daemons.map(\.host))
     await scheduler.sleep(for: .seconds(15))
-    await cluster.sfmedir.expect("admin member revoke thief", .temporary)
+    for _ in 1...2 { await cluster.sfmedir.expect("admin member revoke thief", .temporary) }
     cluster.primary.stop()
     await Administrator(archive: archive).promote()
     await cluster.sfmedir.insist("admin member revoke thief")

@@ -140,7 +140,7 @@ struct Administrator {
     await sfmedir.insist("admin node \(isLost ? "replace" : "drain") \(old.name) --wait")
     await sfmedir.insist("admin node remove \(old.name)", until: \.isGone)
     cluster.scrap(old)
-    await sfmedir.insist("admin member revoke \(old.name)", until: \.isGone)
+    await sfmedir.insist("admin member revoke \(old.name)")
     guard isLost else { return }
     await cluster.waitUntilHealthy()
     cluster.isDamaged = false

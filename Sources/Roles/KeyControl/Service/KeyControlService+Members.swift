@@ -178,6 +178,13 @@ extension KeyControlService {
         name: identity.node, roles: identity.roleNames, revokedAtMilliseconds: now,
         revokedBy: caller.node)
     }
+    // A person repeats the command if no daemon has confirmed it.
+    if contents.member(named: request.name) == nil,
+      let revoked = contents.state.members.last(where: { $0.name == request.name })
+    {
+      context.audit(detail: "\(revoked.name), who was revoked already")
+      return revoked
+    }
     let member = contents.state.members[try contents.place(ofMember: request.name)]
     let proposal = Proposal(
       statement: "revoke \(member.name) (\(member.roles), key \(member.keyDigest.hex.prefix(16)))",
