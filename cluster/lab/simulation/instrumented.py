@@ -54,7 +54,7 @@ def build(folder):
     return folder / ".build/release/sfmedir-simulator"
 
 
-def run(program, *arguments, fault="", profiles=None):
+def run(program, *arguments, fault="", profiles=None, echoes=False):
     """Returns the output, and the violation of each seed that has one."""
     settings = {
         "SFMEDIR_PLANTED": fault,
@@ -62,12 +62,18 @@ def run(program, *arguments, fault="", profiles=None):
         # Each seed needs its own file: merging at exit corrupts the counters of inlined functions.
         "SFMEDIR_SEED_PROFILE": f"{profiles}/%p.profraw" if profiles else os.devnull,
     }
-    ended = subprocess.run(
-        [program, *map(str, arguments)], env=os.environ | settings, capture_output=True, text=True
-    )
-    found = re.findall(r"^seed (\d+): (.*)", ended.stdout, re.MULTILINE)
-    assert ended.returncode == bool(found), ended.stderr
-    return ended.stdout, {int(seed): violation for seed, violation in found}
+    text = ""
+    command = [program, *map(str, arguments)]
+    with subprocess.Popen(
+        command, env=os.environ | settings, stdout=subprocess.PIPE, text=True
+    ) as process:
+        for line in process.stdout:
+            text += line
+            if echoes:
+                print(line, end="", flush=True)
+    found = re.findall(r"^seed (\d+): (.*)", text, re.MULTILINE)
+    assert process.returncode == bool(found)
+    return text, {int(seed): violation for seed, violation in found}
 
 
 def reached_lines(program, profiles):

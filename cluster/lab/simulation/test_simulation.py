@@ -26,8 +26,9 @@ def test_each_fault_fits_the_sources():
 
 
 def test_all_promises_hold(simulator, options, tmp_path):
-    text, violations = run(simulator, "--seeds", options.seeds, "--keep-going", profiles=tmp_path)
-    print(text)
+    text, violations = run(
+        simulator, "--seeds", options.seeds, "--keep-going", profiles=tmp_path, echoes=True
+    )
     for module, (reached, count) in instrumented.reached_lines(simulator, tmp_path).items():
         print(f"{module}: {reached} of {count} lines, {reached / count:.0%}")
     assert not violations, f"the program is {simulator}"
