@@ -14,12 +14,13 @@ struct SimulatorCommand: ParsableCommand {
       EXAMPLE
         sfmedir-simulator --seeds 200
         sfmedir-simulator --from 4711 --trace
+        sfmedir-simulator isolated-primary --trace
 
       Exit codes: 0 all promises have held; 1 a seed has a violation; 64 usage.
       """)
 
-  @Argument(help: "What happens in a run.") var scenario = Scenario(argument: "random")!
-  @Option(help: "The first seed.") var from: UInt32 = 1
+  @Argument(help: "A random run, or a fixed story.") var scenario = Scenario(argument: "random")!
+  @Option(name: [.long, .customLong("seed")], help: "The first seed.") var from: UInt32 = 1
   @Option(help: "The number of seeds.") var seeds: UInt32 = 1
   @Option(help: "The number of runs at a time (default: one for each processor).") var jobs: UInt8?
   @Flag(help: "Print all commands, faults and log messages.") var trace = false

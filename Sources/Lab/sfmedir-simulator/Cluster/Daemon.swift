@@ -61,6 +61,7 @@ final class Daemon: @unchecked Sendable {
 
   /// Kills the process, and starts no further one.
   func stop() {
+    trace(host.name, "is stopped")
     isEnabled = false
     downSince = downSince ?? scheduler.runningTime
     supervisor?.cancel()

@@ -187,16 +187,21 @@ enum KeyStories {
       codes == [.temporary, .temporary, .unavailable], .status, "the exit codes are \(codes)")
   }
 
+  /// The primary reaches one slave, which a promotion does not ask.
   static func anIsolatedPrimaryConfirmsNoRevocation() async {
     let archive = await Archive(withStandby)
     let cluster = archive.cluster
     let thief = await cluster.makeDesk(for: "thief", as: [.reader])
     await thief.expect("login")
     await scheduler.sleep(for: .seconds(2))
-    _ = Fault.cut([cluster.primary.host], from: cluster.daemons.map(\.host))
+    let slave = cluster[.slave][0]
+    _ = Fault.cut([cluster.primary.host], from: cluster.daemons.filter { $0 !== slave }.map(\.host))
     await scheduler.sleep(for: .seconds(15))
-    for _ in 1...2 { await cluster.sfmedir.expect("admin member revoke thief", .temporary) }
+    for name in ["thief", "thief", "kce-2"] {
+      await cluster.sfmedir.expect("admin member revoke \(name)", .temporary)
+    }
     cluster.primary.stop()
+    slave.stop()
     await Administrator(archive: archive).promote()
     await cluster.sfmedir.insist("admin member revoke thief")
     await thief.expect("login", .notPermitted)

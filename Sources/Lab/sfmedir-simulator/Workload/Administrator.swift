@@ -186,6 +186,7 @@ struct Administrator {
 
   func promote() async {
     let standby = cluster[.keyControl].first { $0 !== cluster.primary }!
+    trace(standby.name, "$ sfmedir-kce promote")
     await eventually("sfmedir-kce promote") {
       try await standby.host.run { _ in
         try await KeyControlConfiguration(path: Daemon.configuration).promote()
