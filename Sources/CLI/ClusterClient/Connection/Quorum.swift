@@ -2,11 +2,11 @@ import Messages
 import RPC
 
 /// The daemons that must confirm a change at the key control entity before its command succeeds.
+/// Each quorum is so large that the promotion of a standby does not lose the change.
 package enum Quorum: Sendable {
-  /// One other daemon, which returns a revocation to a key control entity that has lost it.
-  /// A single key control entity needs none while it runs alone, as it does during a restore.
+  /// One of the running daemons. It returns a revocation to a key control entity that has lost it.
   case anyDaemon
-  /// Enough that neither a restore nor the promotion of a standby loses the change.
+  /// One master, so that a restore from the slaves has the change.
   case durable
   /// Also each master, because one that has missed the change would still serve the files.
   case allMasters
@@ -20,16 +20,17 @@ package enum Quorum: Sendable {
       group.count(where: \.isCurrent) < count ? group.filter { !$0.isCurrent }.map(\.node) : []
     }
     let keyControls = having(.keyControl)
-    if self == .anyDaemon {
-      // Beside a standby the primary confirms its own change, which a promotion would lose.
-      guard keyControls.count < 2 else { return late(nodes, needing: 2) }
-      return late(nodes.filter { $0.reports && !keyControls.contains($0) }, needing: 1)
-    }
+    let running = nodes.filter { $0.reports && !keyControls.contains($0) }
     // A master confirms when the slaves have the change.
-    let masters = late(having(.master), needing: self == .allMasters ? .max : 1)
-    guard masters.isEmpty, keyControls.count > 1, !keyControls.allSatisfy(\.isCurrent) else {
-      return masters
-    }
+    let awaited =
+      switch self {
+      case .anyDaemon: late(running, needing: 1)
+      case .durable: late(having(.master), needing: 1)
+      case .allMasters: late(having(.master), needing: .max)
+      }
+    // The primary is listed once it has had a standby. A revoked standby may still run.
+    let standbysKnow = keyControls.count != 1 && keyControls.allSatisfy(\.isCurrent)
+    guard awaited.isEmpty, !standbysKnow else { return awaited }
     // A standby is promoted on the word of most voters, so one of these must know the change.
     let voters = having(.master, .witness)
     return late(voters, needing: (voters.count + 1) / 2)

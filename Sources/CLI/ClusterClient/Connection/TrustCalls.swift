@@ -139,7 +139,8 @@ package struct TrustCalls: Sendable {
           + " A master confirms only when the slaves have the change"
       )
     }
-    return nodes.count - late.count + 1
+    let listsPrimary = nodes.contains { $0.role == Role.keyControl.rawValue }
+    return nodes.count - late.count + (listsPrimary ? 0 : 1)
   }
 
   /// Shows what `step` returns until that is nil. Throws if it stays the same for too long.

@@ -236,7 +236,8 @@ struct MemberRevokeCommand: ClusterCommand {
       JSON: one line {"type":"member"} with the keys of 'sfmedir admin member list'; then one \
       {"type":"summary"} with daemons, seconds.
 
-      Exit codes: 0; 66 no such member; 75 no running daemon has confirmed it.
+      Exit codes: 0, also if the key was revoked already; 66 no such member; 75 too few daemons \
+      have confirmed it, so repeat the command.
       """)
 
   @OptionGroup var connection: ConnectionOptions

@@ -178,9 +178,12 @@ extension KeyControlService {
         name: identity.node, roles: identity.roleNames, revokedAtMilliseconds: now,
         revokedBy: caller.node)
     }
-    // A person repeats the command if no daemon has confirmed it.
+    // An unconfirmed command is repeated. It must not succeed while a join file has the name.
     if contents.member(named: request.name) == nil,
-      let revoked = contents.state.members.last(where: { $0.name == request.name })
+      let revoked = contents.state.members.last(where: { $0.name == request.name }),
+      try await blocking({ [tokens] in
+        try tokens.records().allSatisfy { $0.identity.node != request.name }
+      })
     {
       context.audit(detail: "\(revoked.name), who was revoked already")
       return revoked

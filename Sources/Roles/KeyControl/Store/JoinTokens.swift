@@ -210,7 +210,7 @@ struct JoinTokens: Sendable {
     }
   }
 
-  private func records() throws(DiskError) -> [Record] {
+  func records() throws(DiskError) -> [Record] {
     try names().filter { $0.hasSuffix(".token") }.compactMap { try? load("\(directory)/\($0)") }
   }
 
