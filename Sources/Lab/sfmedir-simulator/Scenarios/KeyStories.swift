@@ -189,20 +189,17 @@ enum KeyStories {
 
   /// The primary reaches one slave, which a promotion does not ask.
   static func anIsolatedPrimaryConfirmsNoRevocation() async {
-    let archive = await Archive(withStandby)
-    let cluster = archive.cluster
+    let cluster = await Archive(withStandby).cluster
     let thief = await cluster.makeDesk(for: "thief", as: [.reader])
     await thief.expect("login")
     await scheduler.sleep(for: .seconds(2))
-    let slave = cluster[.slave][0]
-    _ = Fault.cut([cluster.primary.host], from: cluster.daemons.filter { $0 !== slave }.map(\.host))
+    let others = cluster.daemons.filter { $0 !== cluster[.slave][0] }
+    let heal = Fault.cut([cluster.primary.host], from: others.map(\.host))
     await scheduler.sleep(for: .seconds(15))
     for name in ["thief", "thief", "kce-2"] {
       await cluster.sfmedir.expect("admin member revoke \(name)", .temporary)
     }
-    cluster.primary.stop()
-    slave.stop()
-    await Administrator(archive: archive).promote()
+    heal()
     await cluster.sfmedir.insist("admin member revoke thief")
     await thief.expect("login", .notPermitted)
   }
