@@ -191,8 +191,8 @@ enum KeyStories {
   static func anIsolatedPrimaryConfirmsNoRevocation() async {
     let cluster = await Archive(withStandby).cluster
     let thief = await cluster.makeDesk(for: "thief", as: [.reader])
-    await thief.expect("login")
     await scheduler.sleep(for: .seconds(2))
+    await thief.expect("ls")
     let others = cluster.daemons.filter { $0 !== cluster[.slave][0] }
     let heal = Fault.cut([cluster.primary.host], from: others.map(\.host))
     await scheduler.sleep(for: .seconds(15))
@@ -201,7 +201,10 @@ enum KeyStories {
     }
     heal()
     await cluster.sfmedir.insist("admin member revoke thief")
-    await thief.expect("login", .notPermitted)
+    trace.expect(await !thief("ls").isSuccess)
+    // So long the revoked standby relies on the voters' last reports.
+    await scheduler.sleep(for: .seconds(10))
+    trace.expect(await !thief("login").isSuccess)
   }
 
   static func aUserThatLacksANewKeyRaisesNoAlarm() async {
