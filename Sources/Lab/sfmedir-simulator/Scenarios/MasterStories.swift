@@ -18,6 +18,27 @@ enum MasterStories {
     await cluster.sfmedir.expect("admin node transfer")
   }
 
+  /// The first owner has a command and is cut off. The person works on with its stand-in.
+  static func anOwnerThatReturnsOverwritesNoLaterChange() async {
+    var layout = Cluster.Layout.small
+    layout.owners = 2
+    let archive = await Archive(layout)
+    let cluster = archive.cluster
+    let number = await archive.store(slices: 1)
+    await archive.setWithheld(true, number)
+    let owner = cluster[.imageOwner][0].host
+    let heal = Fault.cut([owner], from: cluster.voters.map(\.host))
+    async let release: Void = archive.setWithheld(false, number)
+    await scheduler.sleep(for: .milliseconds(200))
+    let healDesk = Fault.cut([owner], from: [cluster.sfmedir.host])
+    await release
+    await archive.setWithheld(true, number)
+    heal()
+    await scheduler.sleep(for: .seconds(10))
+    healDesk()
+    await Checks(archive: archive).all()
+  }
+
   static func theLeadershipGoesToTheNamedMaster() async {
     let archive = await Archive(.replicated)
     let cluster = archive.cluster

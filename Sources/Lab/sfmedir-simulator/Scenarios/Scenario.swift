@@ -31,6 +31,7 @@ struct Scenario: ExpressibleByArgument {
     "revoked-owner": KeyStories.aSecondOwnerServesAfterTheFirstIsRevoked,
     "false-root": TheftStories.aFalseRootHidesNoDeletion,
     "slow-successor": MasterStories.theLeadershipMovesToAMasterThatIsSlowAtFirst,
+    "abandoned-call": MasterStories.anOwnerThatReturnsOverwritesNoLaterChange,
     "transfer": MasterStories.theLeadershipGoesToTheNamedMaster,
     "no-leader": MasterStories.withoutALeaderOnlyOldAnswersAreGiven,
     "old-log": MasterStories.aMasterWithAnOldLogLearnsFromTheWitness,
