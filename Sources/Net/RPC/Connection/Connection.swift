@@ -223,12 +223,13 @@ final class Connection: @unchecked Sendable {
     _ header: FrameHeader, _ payload: FramePayload
   ) throws(ProtocolViolation) {
     guard header.payloadBytes == 8 else { throw ProtocolViolation("a ping has 8 bytes") }
-    guard watch.allowsPing(at: loop.nowNanoseconds()) else {
-      closeWithGoAway(
-        RPCError(.tooManyPings, "too many pings"))
-      return
+    // A server asks whether a call is still wanted. The call's deadline limits these pings.
+    let id = side == .client ? header.stream : 0
+    if id != 0, streams[id] == nil { return try checkKnown(id) }
+    guard id != 0 || watch.allowsPing(at: loop.nowNanoseconds()) else {
+      return closeWithGoAway(RPCError(.tooManyPings, "too many pings"))
     }
-    try payload.withBytes { (bytes) throws(ProtocolViolation) in send(.pong, stream: 0, bytes) }
+    try payload.withBytes { (bytes) throws(ProtocolViolation) in send(.pong, stream: id, bytes) }
   }
 
   private func receiveGoAway(
@@ -482,6 +483,7 @@ extension Connection: FrameSink {
     case .cancel: try receiveCancel(header.stream)
     case .window: try receiveWindow(header, payload)
     case .ping: try receivePing(header, payload)
+    case .pong where header.stream != 0: streams[header.stream]?.acceptPong()
     case .pong: watch.pingIsOut = false
     case .goAway: try receiveGoAway(header, payload)
     }

@@ -87,6 +87,8 @@ final class Stream: @unchecked Sendable {
   var served: ServedCall?
   private(set) var receivedBytes = 0
   var sentBytes = 0
+  /// Server: the tasks that wait for the caller's pongs, in the order of their pings.
+  private var pings: [UnsafeContinuation<Bool, Never>] = []
 
   init(id: UInt32, connection: Connection, sendCredit: Int, windowBytes: Int) {
     self.id = id
@@ -185,6 +187,16 @@ final class Stream: @unchecked Sendable {
     }
   }
 
+  /// Resumes `done` with true when the caller answers, or with false when the call ends.
+  func ping(_ done: UnsafeContinuation<Bool, Never>) {
+    pings.append(done)
+    withUnsafeBytes(of: UInt64(0)) { connection.send(.ping, stream: id, $0) }
+  }
+
+  func acceptPong() {
+    if !pings.isEmpty { loop.resume(pings.removeFirst(), returning: true) }
+  }
+
   /// Ends the call. Pending sends fail, and a pending receive returns the outcome.
   ///
   /// A client can still read parts that it received before a success. They are dropped after a
@@ -193,6 +205,7 @@ final class Stream: @unchecked Sendable {
   func end(_ error: RPCError?, aborted: Bool) {
     guard !isFinished else { return }
     finish = .finished(error)
+    while let waiting = pings.popLast() { loop.resume(waiting, returning: false) }
     releaseHeld()
     if !outgoing.isEmpty {
       let failed = outgoing

@@ -22,6 +22,7 @@ extension Server {
       network: connection.peer == nil ? connection.network : "", deadlineNanoseconds: deadline,
       arrivalNanoseconds: now, metadata: start.metadata,
       idempotency: entry.route.idempotency, loop: connection.loop)
+    context.origin = (connection, stream.id)
     context.callAudit = configuration.auditor.map(CallAudit.init)
     do { try context.resolveStandIn(configuration.permissions) } catch {
       report(error, start, connection.peer)

@@ -21,6 +21,8 @@ public struct CallContext: Sendable {
   private let loop: EventLoop?
   /// Nil if the server has no auditor.
   var callAudit: CallAudit?
+  /// Nil for background work. The stream holds this context, so this has only its id.
+  var origin: (connection: Connection, stream: UInt32)?
 
   public init(
     method: String, caller: Identity?, deadlineNanoseconds: UInt64,
@@ -51,6 +53,25 @@ public struct CallContext: Sendable {
   public var remaining: Duration {
     let now = loop?.nowNanoseconds() ?? Runtime.clock.monotonicNanoseconds()
     return .nanoseconds(deadlineNanoseconds > now ? Int64(deadlineNanoseconds - now) : 0)
+  }
+
+  /// Asks whether the caller still waits for this call, and throws CANCELLED if not.
+  ///
+  /// A caller may have given up unnoticed, and made later changes at another server. A handler that
+  /// asks between its reads and its conditional write overwrites none of them. This takes one round
+  /// trip, and ends with the call's deadline (docs/formats/wire.md, "Ping").
+  public func confirmCallerWaits() async throws(RPCError) {
+    guard let (connection, id) = origin else { return }
+    let waits = await withUnsafeContinuation { (done: UnsafeContinuation<Bool, Never>) in
+      connection.loop.execute {
+        guard let stream = connection.streams[id], !stream.isFinished else {
+          return connection.loop.resume(done, returning: false)
+        }
+        stream.ping(done)
+      }
+    }
+    connection.loop.handover.take()
+    guard waits else { throw RPCError(.cancelled, "the caller waits no longer") }
   }
 
   /// Nil if the caller sent no valid trace.

@@ -131,6 +131,8 @@ struct Committer: Sendable {
   /// Sends the object to the leader. Retries with the same bytes until the deadline.
   func put(_ object: SealedObject, _ header: PutObjectHeader) async throws -> PutObjectReply {
     try await context.retrying {
+      // A new object has no version that would conflict, so each attempt asks.
+      try await context.confirmCallerWaits()
       let call = try await owner.master.open(
         MasterCloudMethods.putObject, CallOptions(within: context))
       do {

@@ -83,6 +83,8 @@ final class KeyControlService: Sendable {
     _ context: CallContext?,
     _ body: @escaping @Sendable (inout KeyStoreContents, _ now: UInt64) throws -> Value
   ) async throws -> Value {
+    // A delayed request must not undo the later changes of its caller.
+    if context?.caller != nil { try await context?.confirmCallerWaits() }
     let value: Value
     do {
       value = try await store.change(for: context?.caller) { [self] in try body(&$0, now) }
