@@ -239,7 +239,7 @@ class Session:
             raise ProtocolViolation("limits out of range")
         self.peer, self.send_credit = hello, hello.connection_window_bytes
 
-    def _control(self, kind, payload):
+    def _control(self, kind, stream, payload):
         if kind == GO_AWAY:
             self.go_away = self._decode("GoAway", payload)
             for stream in [number for number in self.calls if number > self.go_away.last_stream]:
@@ -249,9 +249,11 @@ class Session:
             self.pongs, self.last_pong = self.pongs + 1, payload
         elif len(payload) != 8:
             raise ProtocolViolation(f"a ping of {len(payload)} bytes")
-        else:
+        elif stream > self.highest:
+            raise ProtocolViolation(f"a ping for stream {stream}, which was never opened")
+        elif stream == 0 or stream in self.calls:
             self.pings += 1
-            self.write(PONG, 0, payload)
+            self.write(PONG, stream, payload)
 
     def _part(self, kind, stream, payload):
         """Handles a frame of a call. Frames of ended calls are charged and dropped."""

@@ -29,6 +29,38 @@ import Testing
     try await target.expectRecovery()
   }
 
+  @Test func aClientAnswersAllPingsOfARunningCall() async throws {
+    let harness = try Harness { router in
+      router.unary(SlaveCloudMethods.slaveStatus) { _, context in
+        for _ in 0..<4 * ConnectionWatch.pingBurst { try await context.confirmCallerWaits() }
+        return SlaveStatusReply()
+      }
+    }
+    _ = try await harness.channel().unary(
+      SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: .seconds(60)))
+  }
+
+  @Test(arguments: [0, 1, 3] as [UInt32])
+  func onlyAPongOnItsStreamConfirmsACall(stream: UInt32) async throws {
+    let isConfirmed = Locked<Bool?>(nil)
+    let harness = try Harness { router in
+      router.unary(SlaveCloudMethods.slaveStatus) { _, context in
+        let waits = (try? await context.confirmCallerWaits()) != nil
+        isConfirmed.withLock { $0 = waits }
+        return SlaveStatusReply()
+      }
+    }
+    let peer = try RawPeer(harness)
+    await peer.send(
+      helloFrame() + headerFrame(SlaveCloudMethods.slaveStatus.name, stream: 1)
+        + frame(Self.message, stream: 1, flags: 1))
+    await eventually { peer.frames().contains { $0.header.type == .ping && $0.header.stream == 1 } }
+    await peer.send(frame(FrameType.pong.rawValue, stream: stream) + frame(Self.cancel, stream: 1))
+    await eventually { isConfirmed.withLock { $0 } != nil }
+    #expect(isConfirmed.withLock { $0 } == (stream == 1))
+    peer.close()
+  }
+
   /// Refusals need no credit. If a peer does not read them, the server disconnects it at 4 MiB.
   /// Trailers of successful calls need no credit either. Each has only twelve bytes.
   @Test(arguments: [("nobody/knows", 1_000_000), (AbuseMethods.nothing.name, 4_000_000)])

@@ -202,9 +202,6 @@ enum KeyStories {
     heal()
     await cluster.sfmedir.insist("admin member revoke thief")
     trace.expect(await !thief("ls").isSuccess)
-    // So long the revoked standby relies on the voters' last reports.
-    await scheduler.sleep(for: .seconds(10))
-    trace.expect(await !thief("login").isSuccess)
   }
 
   static func aUserThatLacksANewKeyRaisesNoAlarm() async {

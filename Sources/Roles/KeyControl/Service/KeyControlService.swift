@@ -83,8 +83,10 @@ final class KeyControlService: Sendable {
     _ context: CallContext?,
     _ body: @escaping @Sendable (inout KeyStoreContents, _ now: UInt64) throws -> Value
   ) async throws -> Value {
-    // A delayed request must not undo the later changes of its caller.
-    if context?.caller != nil { try await context?.confirmCallerWaits() }
+    // A delayed request must not undo the later changes of the same person.
+    if let role = context?.caller?.role, Role.people.contains(role) {
+      try await context?.confirmCallerWaits()
+    }
     let value: Value
     do {
       value = try await store.change(for: context?.caller) { [self] in try body(&$0, now) }
