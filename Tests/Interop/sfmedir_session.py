@@ -215,7 +215,7 @@ class Session:
             if kind in (HELLO, HEADER, CANCEL):
                 raise ProtocolViolation(f"frame type {kind} from a server")
             if kind in (PING, PONG, GO_AWAY):
-                self._control(kind, payload)
+                self._control(kind, stream, payload)
             else:
                 self._part(kind, stream, payload)
 
@@ -229,7 +229,7 @@ class Session:
         if stream != 0 or kind not in (HELLO, GO_AWAY):
             raise ProtocolViolation("the first frame is neither hello nor go-away")
         if kind == GO_AWAY:
-            return self._control(kind, payload)
+            return self._control(kind, stream, payload)
         hello = self._decode("Hello", payload)
         if hello.protocol_version != VERSION:
             raise ProtocolViolation(f"version {hello.protocol_version}, not {VERSION}")

@@ -61,6 +61,21 @@ import Testing
     peer.close()
   }
 
+  @Test func aCallEndsIfItsCallerAnswersNoPing() async throws {
+    var limits = ConnectionLimits()
+    limits.slowSenderMilliseconds = 50
+    let harness = try Harness(limits: limits) { router in
+      router.streaming(SlaveCloudMethods.putShadow) { try await $0.context.confirmCallerWaits() }
+    }
+    let peer = try RawPeer(harness)
+    await peer.send(helloFrame() + headerFrame(SlaveCloudMethods.putShadow.name, stream: 1))
+    await eventually { peer.frames().contains { $0.header.type == .trailer } }
+    let trailer = try #require(peer.frames().first { $0.header.type == .trailer })
+    #expect(try Trailer(decoding: trailer.payload).message == "the caller answers no ping")
+    await eventually { harness.server.runningCalls == 0 }
+    peer.close()
+  }
+
   /// Refusals need no credit. If a peer does not read them, the server disconnects it at 4 MiB.
   /// Trailers of successful calls need no credit either. Each has only twelve bytes.
   @Test(arguments: [("nobody/knows", 1_000_000), (AbuseMethods.nothing.name, 4_000_000)])

@@ -72,11 +72,11 @@ public struct SiteRows: Sendable {
     try await sealing(rows) { try await send($0, context) }
   }
 
-  /// Sends a commit until the leader answers, unless the caller has given up before.
+  /// Sends a commit until the leader answers, or the caller has given up.
   public func send(_ commit: RowCommit, _ context: CallContext) async throws -> CommitReply {
-    try await context.confirmCallerWaits()
-    return try await context.retrying {
-      try await master.unary(MasterCloudMethods.commit, commit, CallOptions(within: context))
+    try await context.retrying {
+      try await context.confirmCallerWaits()
+      return try await master.unary(MasterCloudMethods.commit, commit, CallOptions(within: context))
     }
   }
 

@@ -483,7 +483,7 @@ extension Connection: FrameSink {
     case .cancel: try receiveCancel(header.stream)
     case .window: try receiveWindow(header, payload)
     case .ping: try receivePing(header, payload)
-    case .pong where header.stream != 0: streams[header.stream]?.acceptPong()
+    case .pong where header.stream != 0: streams[header.stream]?.endOldestPing(isAnswered: true)
     case .pong: watch.pingIsOut = false
     case .goAway: try receiveGoAway(header, payload)
     }

@@ -88,7 +88,7 @@ final class Stream: @unchecked Sendable {
   private(set) var receivedBytes = 0
   var sentBytes = 0
   /// Server: the tasks that wait for the caller's pongs, in the order of their pings.
-  private var pings: [UnsafeContinuation<Bool, Never>] = []
+  private var pings: [(done: UnsafeContinuation<Bool, Never>, timer: TimerID)] = []
 
   init(id: UInt32, connection: Connection, sendCredit: Int, windowBytes: Int) {
     self.id = id
@@ -189,12 +189,18 @@ final class Stream: @unchecked Sendable {
 
   /// Resumes `done` with true when the caller answers, or with false when the call ends.
   func ping(_ done: UnsafeContinuation<Bool, Never>) {
-    pings.append(done)
+    // The handler may hold a place that other callers need.
+    let timer = loop.schedule(afterMilliseconds: connection.limits.slowSenderMilliseconds) {
+      self.connection.endFromServer(self, RPCError(.slowSender, "the caller answers no ping"))
+    }
+    pings.append((done, timer))
     withUnsafeBytes(of: UInt64(0)) { connection.send(.ping, stream: id, $0) }
   }
 
-  func acceptPong() {
-    if !pings.isEmpty { loop.resume(pings.removeFirst(), returning: true) }
+  func endOldestPing(isAnswered: Bool) {
+    guard !pings.isEmpty else { return }
+    loop.cancel(pings[0].timer)
+    loop.resume(pings.removeFirst().done, returning: isAnswered)
   }
 
   /// Ends the call. Pending sends fail, and a pending receive returns the outcome.
@@ -205,7 +211,7 @@ final class Stream: @unchecked Sendable {
   func end(_ error: RPCError?, aborted: Bool) {
     guard !isFinished else { return }
     finish = .finished(error)
-    while let waiting = pings.popLast() { loop.resume(waiting, returning: false) }
+    while !pings.isEmpty { endOldestPing(isAnswered: false) }
     releaseHeld()
     if !outgoing.isEmpty {
       let failed = outgoing

@@ -59,7 +59,7 @@ public struct CallContext: Sendable {
   ///
   /// A caller may have given up unnoticed, and made later changes at another server. A handler that
   /// asks between its reads and its conditional write overwrites none of them. This takes one round
-  /// trip, and ends with the call's deadline (docs/formats/wire.md, "Ping").
+  /// trip. A caller that does not answer is treated as a slow sender (docs/formats/wire.md).
   public func confirmCallerWaits() async throws(RPCError) {
     guard let (connection, id) = origin else { return }
     let waits = await withUnsafeContinuation { (done: UnsafeContinuation<Bool, Never>) in
@@ -72,6 +72,13 @@ public struct CallContext: Sendable {
     }
     connection.loop.handover.take()
     guard waits else { throw RPCError(.cancelled, "the caller waits no longer") }
+  }
+
+  /// This context for work that is right even if the caller has given up. It asks no caller.
+  public var unattended: CallContext {
+    var context = self
+    context.origin = nil
+    return context
   }
 
   /// Nil if the caller sent no valid trace.

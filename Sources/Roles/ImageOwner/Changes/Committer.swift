@@ -7,7 +7,7 @@ import RPC
 /// hold for all methods (docs/design/archive.md, section 4).
 struct Committer: Sendable {
   let owner: ImageOwner
-  let context: CallContext
+  private(set) var context: CallContext
   let command: PlainRow.Command
 
   /// Each concurrent change of the same rows can win once.
@@ -20,6 +20,13 @@ struct Committer: Sendable {
     self.owner = owner
     self.context = context
     command = PlainRow.Command(action, by: (context.caller ?? owner.identity).node, id: id)
+  }
+
+  /// For changes that follow from the stored rows alone, and so undo no later command.
+  var unattended: Committer {
+    var committer = self
+    committer.context = context.unattended
+    return committer
   }
 
   /// Runs `body` with a new draft until no other commit comes between its reads and its commit.
@@ -131,7 +138,6 @@ struct Committer: Sendable {
   /// Sends the object to the leader. Retries with the same bytes until the deadline.
   func put(_ object: SealedObject, _ header: PutObjectHeader) async throws -> PutObjectReply {
     try await context.retrying {
-      // A new object has no version that would conflict, so each attempt asks.
       try await context.confirmCallerWaits()
       let call = try await owner.master.open(
         MasterCloudMethods.putObject, CallOptions(within: context))

@@ -35,7 +35,7 @@ struct Sharing {
       for object in series.flatMap({ draft.found.objects(of: .series($0)) }) {
         Sharing(draft: draft).align(object)
       }
-      try await committer.commit(draft)
+      try await committer.unattended.commit(draft)
     }
   }
 

@@ -154,7 +154,7 @@ struct Withholding {
           Sharing(draft: draft).align(object)
         }
       }
-      try await committer.commit(draft)
+      try await committer.unattended.commit(draft)
     }
   }
 }

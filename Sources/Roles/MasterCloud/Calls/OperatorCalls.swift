@@ -24,7 +24,10 @@ struct OperatorCalls: Sendable {
     router.unary(MasterCloudMethods.listEndangered) { request, _ in
       try await listEndangered(request)
     }
-    router.unary(MasterCloudMethods.setQuota) { request, _ in try await setQuota(request) }
+    router.unary(MasterCloudMethods.setQuota) { request, context in
+      try await context.confirmCallerWaits()
+      return try await setQuota(request)
+    }
     router.unary(MasterCloudMethods.listSites) { _, _ in
       try await log.readBarrier()
       return ListSitesReply(sites: try await state.sites())

@@ -17,14 +17,17 @@ struct RosterCalls: Sendable {
 
   func register(on router: inout Router) {
     router.unary(MasterCloudMethods.addSlave) { entry, context in
+      try await context.confirmCallerWaits()
       try await add(entry, timeout: CallLimits.timeoutOfNewNode(context))
       return Empty()
     }
-    router.unary(MasterCloudMethods.setSlaveCondition) { request, _ in
-      try await conditions.run(for: nil) { try await setSlaveCondition(request) }
+    router.unary(MasterCloudMethods.setSlaveCondition) { request, context in
+      try await context.confirmCallerWaits()
+      return try await conditions.run(for: nil) { try await setSlaveCondition(request) }
     }
-    router.unary(MasterCloudMethods.removeSlave) { request, _ in
-      try await removeSlave(request.slave)
+    router.unary(MasterCloudMethods.removeSlave) { request, context in
+      try await context.confirmCallerWaits()
+      return try await removeSlave(request.slave)
     }
   }
 
