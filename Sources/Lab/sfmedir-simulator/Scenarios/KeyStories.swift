@@ -120,12 +120,15 @@ enum KeyStories {
     await archive.setGranted(true)
     cluster.primary.host.powerOff()
     cluster[.master][0].host.killProcesses()
-    for isLate in [false, true] {
-      if isLate { scheduler.skip(.seconds(3600)) }
-      await scheduler.sleep(for: .seconds(15))
+    // One long suspension does not count as an hour without a primary.
+    for (skips, isAlarmDue) in [([0, 3600], false), (Array(repeating: 540, count: 7), true)] {
+      for seconds in skips {
+        scheduler.skip(.seconds(seconds))
+        await scheduler.sleep(for: .seconds(15))
+      }
       let alarms = await cluster.sfmedir("status")["alarm"].map { $0.string("action") }
       trace.expect(
-        alarms.contains("false journal") == isLate && !alarms.contains("journal deleted"))
+        alarms.contains("false journal") == isAlarmDue && !alarms.contains("journal deleted"))
     }
     // Only the slaves have the grant now.
     cluster.scrap(cluster[.keyControl][1])

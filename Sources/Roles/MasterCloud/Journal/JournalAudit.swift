@@ -35,11 +35,22 @@ final class JournalAudit: Sendable {
 
   /// A slave has a later root than this master, and no primary KCE has judged it.
   private struct Doubt {
-    let start = Instant.now
+    /// For how long this master has tried to judge the root.
+    private(set) var age = Duration.zero
+    private var lastAttempt = Instant.now
     /// This master's root, if it was deleted. The leader may have done so for the later one.
     var restoredKey: [UInt8]?
     /// Deleted first roots. Only the start of another generation is a reason for that.
     var restoredFirstKeys: Set<[UInt8]> = []
+
+    /// A longer gap means that this machine was suspended, or that the slave was away.
+    private static let longestGap = Duration.seconds(600)
+
+    mutating func countAttempt() {
+      let gap = Instant.now - lastAttempt
+      if gap <= Self.longestGap { age += gap }
+      lastAttempt = .now
+    }
 
     /// Whether a deleted root was still needed, if `root` is the true one.
     func provesDeletion(given root: SealedBlock) -> Bool {
@@ -250,9 +261,8 @@ final class JournalAudit: Sendable {
       isJudged = later.isEmpty
     }
     var doubt = doubts.withLock { $0[slave.node] } ?? Doubt()
-    if !later.isEmpty, roots.hasStandby, .now < doubt.start + Self.promotionTime {
-      isJudged = false
-    }
+    doubt.countAttempt()
+    if !later.isEmpty, roots.hasStandby, doubt.age < Self.promotionTime { isJudged = false }
     if !listed.contains(root.key) {
       try await slave.put([root])
       if try await !slave.restore([root.key]).isEmpty {
@@ -273,7 +283,7 @@ final class JournalAudit: Sendable {
       await raise(
         "journal deleted", "\(slave.node) had deleted a root; see the runbook voter-stolen")
     }
-    if !later.isEmpty, isJudged || doubt.start + Self.longestDoubt < .now {
+    if !later.isEmpty, isJudged || doubt.age > Self.longestDoubt {
       let remark = isJudged ? "than the key control entity" : "that no primary KCE confirms"
       await raise(
         "false journal", "\(slave.node) has a later root \(remark); see the runbook restore")
