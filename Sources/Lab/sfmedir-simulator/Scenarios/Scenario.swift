@@ -39,6 +39,7 @@ struct Scenario: ExpressibleByArgument {
     "expiry": MasterStories.aRemovalCanBeUndoneForADayOfRunningTime,
     "drain": SlaveStories.filesStayCompleteWhenSlavesAreDrainedOrLost,
     "stalled-drain": SlaveStories.theWaitForAStalledDrainEnds,
+    "held-retirement": SlaveStories.aRetirementNamesTheAlarmThatHoldsIt,
     "erasure-during-join": SlaveStories.anErasureDuringAJoinRaisesNoAlarm,
     "suspended-repair": SlaveStories.repairContinuesSoonAfterASuspension,
     "missing-shadows": { await SlaveStories.filesSurviveTheLossOf40Percent(corrupts: false) },

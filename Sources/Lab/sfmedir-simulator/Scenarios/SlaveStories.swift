@@ -80,6 +80,28 @@ enum SlaveStories {
     trace.expect("\(outcome)".contains("no progress"))
   }
 
+  /// The lost shadows raise an alarm, which keeps the masters from purging.
+  static func aRetirementNamesTheAlarmThatHoldsIt() async {
+    let archive = await archive(slaves: 3, threshold: 2, shadows: 3, repairs: true)
+    let cluster = archive.cluster
+    let sfmedir = cluster.sfmedir
+    cluster.isDamaged = true
+    cluster.alarms.expect(after: .retirement)
+    corrupt(cluster[.slave][0])
+    for daemon in [cluster[.slave][0], cluster[.master][0]] { daemon.host.killProcesses() }
+    await sfmedir.insist("status") { status in
+      status["alarm"].contains { $0.string("action") == "shadows missing" }
+    }
+    await sfmedir.insist("admin keys rotate image")
+    await sfmedir.insist("admin keys rewrap image --wait")
+    let outcome = await sfmedir.expect("admin keys retire image 1", .temporary)
+    trace.expect("\(outcome)".contains("kept while an alarm about loss is open"))
+    await cluster.waitUntilHealthy()
+    // This purge includes the one that was held.
+    await Administrator(archive: archive).rotate("index", retires: true)
+    await Checks(archive: archive).allFilesOpen()
+  }
+
   static func filesStayCompleteWhenSlavesAreDrainedOrLost() async {
     let archive = await archive(slaves: 6, threshold: 2, shadows: 4, repairs: true)
     let sfmedir = archive.cluster.sfmedir

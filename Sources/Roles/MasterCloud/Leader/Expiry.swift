@@ -12,7 +12,8 @@ struct Expiry: Sendable {
   let keys: KeySource
   let audit: (any AuditTrail)?
 
-  private var isHeld: Bool { audit?.holdsExpiry == true }
+  /// Whether an open alarm about loss stops all expiry.
+  var isHeld: Bool { audit?.holdsExpiry == true }
 
   /// A new leader waits a whole interval first, so the running time is never ahead.
   func startTicking(on workers: Workers, while isSound: @escaping @Sendable () -> Bool) {

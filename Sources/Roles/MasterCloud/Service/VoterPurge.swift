@@ -13,10 +13,11 @@ extension MasterService {
   /// - Parameter logIndex: 0 for all entries that this master has now.
   /// - Returns: One sentence for each folder that may still contain such bytes.
   public func purge(through logIndex: UInt64) async throws -> [String] {
-    try await voter.purge(through: logIndex) { [state, log, retired = keys.ring.retiredHistory] in
+    let retired = keys.ring.retiredHistory
+    return try await voter.purge(through: logIndex) { [state, log, expiry] in
       if try await state.read({ try retired.contains(where: $0.rowHistory.hasVersions) }) {
-        throw RPCError(
-          .notPurged, "former versions of rows under a retired key are still being deleted")
+        let fate = expiry.isHeld ? "kept while an alarm about loss is open" : "still being deleted"
+        throw RPCError(.notPurged, "former versions of rows under a retired key are \(fate)")
       }
       // Unsent blocks may have deleted facts.
       try await log.flushJournal()
