@@ -212,7 +212,8 @@ struct KeysRetireCommand: ClusterCommand {
 
       Retiring an image key ends the undo of all changes whose former values are sealed under it. \
       Unless the key is stolen, wait for undo_days after the rewrap. While an alarm about loss is \
-      open, the masters keep those values, and the command exits with 75 after a minute.
+      open, the masters keep those values, and the command exits with 75 after a minute \
+      or after --timeout.
 
       EXAMPLE
         sfmedir admin keys retire image 1
@@ -248,7 +249,7 @@ struct KeysRetireCommand: ClusterCommand {
   /// Masters keep the former versions under an image key until a person closes all alarms about
   /// loss. So this waits only briefly while one is open.
   private func waitForPurge(_ calls: TrustCalls) async throws {
-    let deadlineIfHeld = Instant.now + .seconds(60)
+    let deadlineIfHeld = Instant.now + .seconds(connection.timeout ?? 60)
     try await calls.wait(
       advice: "the key is destroyed; these nodes purge their files when they can"
     ) {
