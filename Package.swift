@@ -15,9 +15,10 @@ let house: [SwiftSetting] = warnings + [
   .swiftLanguageMode(.v6), .enableUpcomingFeature("ExistentialAny"),
   .define("FAULT_INJECTION", faults),
 ]
-/// Modules that compute over many bytes are optimized in debug builds too. They then take four
-/// times as long to compile.
-let fast = house + [.unsafeFlags(["-O"])]
+/// Modules that compute over many bytes, or that each call passes through, are optimized in debug
+/// builds too. They then take up to four times as long to compile.
+let alwaysOptimized = SwiftSetting.unsafeFlags(["-O"])
+let fast = house + [alwaysOptimized]
 
 /// Async functions stay on their caller's executor, so that calls on an event loop stay there.
 let onLoops = house + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]
@@ -80,7 +81,7 @@ package.targets += layer(
   .target(name: "Base", dependencies: ["COpenSSL", "CSystem", logging], swiftSettings: fast),
   .target(name: "Secrets", dependencies: ["Base", crypto]),
   .target(name: "Processes", dependencies: ["Base"]),
-  .target(name: "SQLite", dependencies: ["Base", "CSQLite"]),
+  .target(name: "SQLite", dependencies: ["Base", "CSQLite"], swiftSettings: fast),
   .target(name: "PostgreSQL", dependencies: ["Base", "CPostgreSQL"]),
   .target(name: "CWords", exclude: ["english.txt", "german.txt", "other.txt"],
     linkerSettings: [library("stemmer")]),
@@ -93,7 +94,8 @@ package.targets += layer(
   "Net",
   .target(name: "CWire", cSettings: optimized, linkerSettings: [library("protobuf-c")]),
   .target(name: "Messages", dependencies: ["Base", "CWire"]),
-  .target(name: "Transport", dependencies: ["Base", "COpenSSL", "CSystem"], swiftSettings: onLoops),
+  .target(name: "Transport", dependencies: ["Base", "COpenSSL", "CSystem"],
+    swiftSettings: onLoops + [alwaysOptimized]),
   .target(name: "Monitoring", dependencies: ["Base"], swiftSettings: onLoops),
   .target(name: "CMicroHTTPD", linkerSettings: [library("microhttpd")]),
   .target(name: "CCurl", linkerSettings: [library("curl")]),
@@ -102,7 +104,7 @@ package.targets += layer(
   .target(name: "CJose", linkerSettings: [library("cjose")]),
   .target(name: "HTTP", dependencies: ["Base", "CMicroHTTPD", "Monitoring", "Transport"]),
   .target(name: "RPC", dependencies: ["Base", "CWire", "Messages", "Monitoring", "Transport",
-    logging], swiftSettings: onLoops),
+    logging], swiftSettings: onLoops + [alwaysOptimized]),
   .testTarget(name: "InteropTests", dependencies: ["Base", "Messages", "RPC", "TestScheduling",
     "TestSupport", logging]),
   .testTarget(name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestScheduling",
