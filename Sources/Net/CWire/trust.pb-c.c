@@ -2581,7 +2581,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__report_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__report_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_progress__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_progress__field_descriptors[7] =
 {
   {
     "node",
@@ -2655,10 +2655,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_progress__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_voter",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeProgress, is_voter),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_progress__field_indices_by_name[] = {
   2,   /* field[2] = address */
   4,   /* field[4] = is_current */
+  6,   /* field[6] = is_voter */
   0,   /* field[0] = node */
   3,   /* field[3] = reports */
   1,   /* field[1] = role */
@@ -2667,7 +2680,7 @@ static const unsigned sfmedir__v1__node_progress__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__node_progress__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_progress__descriptor =
 {
@@ -2677,7 +2690,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_progress__descriptor =
   "Sfmedir__V1__NodeProgress",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeProgress),
-  6,
+  7,
   sfmedir__v1__node_progress__field_descriptors,
   sfmedir__v1__node_progress__field_indices_by_name,
   1,  sfmedir__v1__node_progress__number_ranges,

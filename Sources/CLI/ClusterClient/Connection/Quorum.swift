@@ -13,9 +13,7 @@ package enum Quorum: Sendable {
 
   /// The names of the daemons whose confirmation would help. Empty if the quorum is reached.
   package func missing(_ nodes: [NodeProgress]) -> [String] {
-    func having(_ roles: Role...) -> [NodeProgress] {
-      nodes.filter { roles.map(\.rawValue).contains($0.role) }
-    }
+    func having(_ role: Role) -> [NodeProgress] { nodes.filter { $0.role == role.rawValue } }
     func late(_ group: [NodeProgress], needing count: Int) -> [String] {
       group.count(where: \.isCurrent) < count ? group.filter { !$0.isCurrent }.map(\.node) : []
     }
@@ -32,7 +30,7 @@ package enum Quorum: Sendable {
     let standbysKnow = keyControls.count != 1 && keyControls.allSatisfy(\.isCurrent)
     guard awaited.isEmpty, !standbysKnow else { return awaited }
     // A standby is promoted on the word of most voters, so one of these must know the change.
-    let voters = having(.master, .witness)
+    let voters = nodes.filter(\.isVoter)
     return late(voters, needing: (voters.count + 1) / 2)
   }
 }

@@ -8,12 +8,20 @@ import Terminal
 package struct TrustCalls: Sendable {
   package let remote: Remote
   private let output: Output
+  private let channel: Channel
+  /// The key control entity that has answered the last `call`.
+  private let changedAt = Locked<String?>(nil)
 
   private static let pause = Duration.milliseconds(200)
   private static let maximumListed = 100_000
+  private static let adviceIfHeld =
+    "the change is made. Read the alarms in 'sfmedir status', and close them with"
+    + " 'sfmedir admin acknowledge'; the purge then continues"
 
   package init(_ cluster: ClusterConnection, _ output: Output) {
-    (remote, self.output) = (cluster.remote(.keyControl, at: cluster.keyControl()), output)
+    channel = cluster.keyControl()
+    remote = cluster.remote(.keyControl, at: channel)
+    self.output = output
   }
 
   package var cluster: ClusterConnection { remote.cluster }
@@ -23,6 +31,7 @@ package struct TrustCalls: Sendable {
   package func call<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String
   ) async throws -> Reply {
+    defer { changedAt.withLock { $0 = channel.lastNode } }
     let id: [UInt8]
     do { return try await remote.call(method, request) } catch {
       guard let pending = (error as? RPCError)?.detail(Decision.self) else {
@@ -112,7 +121,8 @@ package struct TrustCalls: Sendable {
   /// those that have not.
   ///
   /// - Returns: the number of daemons that have, with the key control entity.
-  /// - Throws: a temporary failure if the quorum has not confirmed the change.
+  /// - Throws: a temporary failure if the quorum has not confirmed the change, or if it reports to
+  ///   another key control entity, which may lack the change.
   @discardableResult
   package func waitForDaemons(_ quorum: Quorum = .anyDaemon) async throws -> Int {
     let deadline = Instant.now + .seconds(10)
@@ -131,6 +141,11 @@ package struct TrustCalls: Sendable {
         advice: "they must reach the primary key control entity, and masters also the slaves;"
           + " revoke a lost one. Then repeat the command")
     }
+    if let former = changedAt.withLock({ $0 }), former != channel.lastNode {
+      throw CommandFailure(
+        .temporary, "the change was made at \(former), which is not the primary any more",
+        advice: "the new primary may lack it; repeat the command")
+    }
     let late = nodes.filter { !$0.isCurrent }.map(\.node)
     if !late.isEmpty {
       output.remark(
@@ -144,15 +159,19 @@ package struct TrustCalls: Sendable {
   }
 
   /// Shows what `step` returns until that is nil. Throws if it stays the same for too long.
+  ///
+  /// The limit is short if an alarm holds a purge, because only a person can end that.
   package func wait(advice: String, _ step: () async throws -> String?) async throws {
-    let (line, patience) = (ProgressLine(output), remote.timeouts.chosenSeconds ?? 600)
+    let line = ProgressLine(output)
     defer { line.end() }
     var last = ""
     var since = Instant.now
     while let state = try await step().map(printable) {
       if state != last { (last, since) = (state, .now) }
-      guard .now < since + .seconds(patience) else {
-        throw CommandFailure(.temporary, "no progress: \(state)", advice: advice)
+      let isHeld = state.contains(NodeReport.heldPurge)
+      guard .now < since + .seconds(remote.timeouts.chosenSeconds ?? (isHeld ? 60 : 600)) else {
+        throw CommandFailure(
+          .temporary, "no progress: \(state)", advice: isHeld ? Self.adviceIfHeld : advice)
       }
       line.show(state)
       try await Runtime.clock.sleep(for: Self.pause)

@@ -72,8 +72,8 @@ struct ReceiptOptions: ParsableArguments, Sendable {
     let later = "'sfmedir admin erasure receipt \(number) --wait' fetches the receipt"
     var erasure = Erasure()
     try await calls.wait(
-      advice: "the erasure continues. If a node names an alarm, read it in 'sfmedir status' and"
-        + " acknowledge it. Start silent nodes, or declare them lost and revoke them; \(later)"
+      advice:
+        "the erasure continues. Start these nodes, or declare them lost and revoke them; \(later)"
     ) {
       let found = try await calls.list(
         TrustMethods.listErasures, ListErasuresRequest(number: number),

@@ -241,29 +241,14 @@ struct KeysRetireCommand: ClusterCommand {
       output.print(printable("\(key.id) is destroyed"))
     }
     if kind == .image { output.print("changes under this version can no longer be undone") }
-    try await waitForPurge(calls)
-    output.print("all daemons have purged their files")
-    return .success
-  }
-
-  /// Masters keep the former versions under an image key until a person closes all alarms about
-  /// loss. So this waits only briefly while one is open.
-  private func waitForPurge(_ calls: TrustCalls) async throws {
-    let deadlineIfHeld = Instant.now + .seconds(connection.timeout ?? 60)
     try await calls.wait(
       advice: "the key is destroyed; these nodes purge their files when they can"
     ) {
-      let progress = try await calls.progress()
-      if progress.awaited.isEmpty { return nil }
-      let state = "waiting for \(progress.awaited.joined(separator: ", "))"
-      if kind == .image, !progress.holding.isEmpty, deadlineIfHeld < .now {
-        throw CommandFailure(
-          .temporary, "the key is destroyed, but the purge is \(printable(state))",
-          advice: "read the alarms in 'sfmedir status', and close them with"
-            + " 'sfmedir admin acknowledge'; the purge then continues")
-      }
-      return state
+      let awaited = try await calls.progress().awaited
+      return awaited.isEmpty ? nil : "waiting for \(awaited.joined(separator: ", "))"
     }
+    output.print("all daemons have purged their files")
+    return .success
   }
 }
 

@@ -253,6 +253,8 @@ struct MemberRevokeCommand: ClusterCommand {
     output.emit(member.line)
     guard !member.keyDigest.isEmpty else {
       output.print("\(name) has not joined yet; the join file is void")
+      // This may repeat the revocation of an earlier key with that name.
+      try await calls.waitForDaemons()
       return .success
     }
     output.print("the key \(member.keyDigest.hex.prefix(16)) of \(name) is revoked")

@@ -207,6 +207,25 @@ enum KeyStories {
     trace.expect(await !thief("ls").isSuccess)
   }
 
+  /// The former primary has not heard of the promotion. It takes a change, and stops.
+  static func aNewPrimaryConfirmsNoChangeOfTheFormer() async {
+    var layout = withStandby
+    layout.sites.append("north")
+    let archive = await Archive(layout)
+    let cluster = archive.cluster
+    await archive.setGranted(true)
+    await scheduler.sleep(for: .seconds(2))
+    let former = cluster.primary
+    _ = Fault.cut([former.host], from: cluster.daemons.map(\.host))
+    await Administrator(archive: archive).promote()
+    await scheduler.sleep(for: .seconds(6))
+    async let withdrawal = cluster.sfmedir.expect("admin grant withdraw research north", .temporary)
+    await scheduler.sleep(for: .seconds(1))
+    former.stop()
+    trace.expect("\(await withdrawal)".contains("not the primary any more"))
+    await cluster.sfmedir.expect("admin grant withdraw research north")
+  }
+
   static func aUserThatLacksANewKeyRaisesNoAlarm() async {
     let archive = await Archive(.small)
     let cluster = archive.cluster

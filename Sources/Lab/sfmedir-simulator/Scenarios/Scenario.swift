@@ -18,6 +18,7 @@ struct Scenario: ExpressibleByArgument {
     "dead-standby": KeyStories.theStatusNamesADeadStandbyAtOnce,
     "unconfirmed-change": KeyStories.aLaggingStandbyConfirmsNoChange,
     "isolated-primary": KeyStories.anIsolatedPrimaryConfirmsNoRevocation,
+    "replaced-primary": KeyStories.aNewPrimaryConfirmsNoChangeOfTheFormer,
     "missed-key": KeyStories.aUserThatLacksANewKeyRaisesNoAlarm,
     "waiting-command": KeyStories.aWaitingCommandReturnsToThePrimary,
     "repeated-retirement": KeyStories.aRepeatedRetirementNamesTheKeyThatIsInUse,

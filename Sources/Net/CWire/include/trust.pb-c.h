@@ -776,10 +776,14 @@ struct  Sfmedir__V1__NodeProgress
    * From its last report.
    */
   Sfmedir__V1__NodeVerdict *verdict;
+  /*
+   * A standby counts its word before a promotion. A master that has only joined is no voter.
+   */
+  protobuf_c_boolean is_voter;
 };
 #define SFMEDIR__V1__NODE_PROGRESS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_progress__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, NULL, 0 }
 
 
 struct  Sfmedir__V1__ProgressReply

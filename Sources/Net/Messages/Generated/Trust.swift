@@ -798,11 +798,12 @@ public struct NodeProgress: WireMessage, Equatable {
   public var reports: Bool = false
   public var isCurrent: Bool = false
   public var verdict: NodeVerdict?
+  public var isVoter: Bool = false
 
   public init() {}
   public init(
     node: String = "", role: String = "", address: String = "", reports: Bool = false,
-    isCurrent: Bool = false, verdict: NodeVerdict? = nil
+    isCurrent: Bool = false, verdict: NodeVerdict? = nil, isVoter: Bool = false
   ) {
     self.node = node
     self.role = role
@@ -810,6 +811,7 @@ public struct NodeProgress: WireMessage, Equatable {
     self.reports = reports
     self.isCurrent = isCurrent
     self.verdict = verdict
+    self.isVoter = isVoter
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeProgress>) { sfmedir__v1__node_progress__init(c) }
@@ -820,6 +822,7 @@ public struct NodeProgress: WireMessage, Equatable {
     try a.copy(&reports, &c.reports)
     try a.copy(&isCurrent, &c.is_current)
     try a.copy(&verdict, &c.verdict)
+    try a.copy(&isVoter, &c.is_voter)
   }
 }
 

@@ -37,6 +37,7 @@ public final class Channel: @unchecked Sendable {
   private let logger: Logger
   /// Set when a server has stopped answering, also between two calls. The reader clears it.
   let wentSilent = Atomic(false)
+  private let connectedNode = Locked<String?>(nil)
   // The properties below are confined to the loop.
   private var state = State.idle
   private var waiters: [Waiter] = []
@@ -89,6 +90,9 @@ public final class Channel: @unchecked Sendable {
 
   /// Whether another server may answer if the present one fails.
   public private(set) var hasStandIns = false
+
+  /// The server of the latest connection, as its certificate names it. Nil before the first one.
+  public var lastNode: String? { connectedNode.withLock { $0 } }
 
   /// A connection must not outlive its channel, even if ``close()`` was not called.
   deinit {
@@ -407,6 +411,7 @@ public final class Channel: @unchecked Sendable {
     if place > 0 { logger.debug("connected to a stand-in", metadata: ["to": "\(names[place])"]) }
     failures = 0
     lastFailure = nil
+    connectedNode.withLock { $0 = connection.peer?.node }
     state = .ready(connection)
     if let standIns { review(connection, of: names, leaves: place > 0 && standIns.returnsToFirst) }
     answerWaiters(.success(connection))

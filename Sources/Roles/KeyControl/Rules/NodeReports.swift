@@ -146,7 +146,8 @@ struct NodeReports: Sendable {
       return NodeProgress(
         node: member.name, role: member.roles, address: entry?.address ?? "",
         reports: entry.map { isFresh($0.atNanoseconds) } ?? false,
-        isCurrent: isPrimary && entry?.sequence == sequence, verdict: entry?.verdict)
+        isCurrent: isPrimary && entry?.sequence == sequence, verdict: entry?.verdict,
+        isVoter: contents.state.voters.contains(member.name))
     }
     guard isPrimary else {
       return ProgressReply(nodes: nodes, awaited: ["the primary key control entity"])

@@ -1,6 +1,7 @@
 import Base
 import Consensus
 import MasterState
+import Messages
 import RPC
 import Raft
 
@@ -16,7 +17,7 @@ extension MasterService {
     let retired = keys.ring.retiredHistory
     return try await voter.purge(through: logIndex) { [state, log, expiry] in
       if try await state.read({ try retired.contains(where: $0.rowHistory.hasVersions) }) {
-        let fate = expiry.isHeld ? "kept while an alarm about loss is open" : "still being deleted"
+        let fate = expiry.isHeld ? NodeReport.heldPurge : "still being deleted"
         throw RPCError(.notPurged, "former versions of rows under a retired key are \(fate)")
       }
       // Unsent blocks may have deleted facts.
