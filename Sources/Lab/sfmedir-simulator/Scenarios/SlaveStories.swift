@@ -96,7 +96,7 @@ enum SlaveStories {
     await sfmedir.insist("admin keys rewrap image --wait")
     let outcome = await sfmedir.expect("admin keys retire image 1", .temporary)
     trace.expect("\(outcome)".contains("kept while an alarm about loss is open"))
-    trace.expect("\(outcome)".contains("sfmedir admin acknowledge"))
+    trace.expect(outcome.lines.last?.string("advice")?.contains("admin acknowledge") == true)
     await cluster.waitUntilHealthy()
     // This purge includes the one that was held.
     await Administrator(archive: archive).rotate("index", retires: true)
