@@ -28,9 +28,17 @@ struct SimulatorCommand: ParsableCommand {
   @Flag(help: "Continue after a violation.") var keepGoing = false
 
   private static let shownLines = 60
+  private static let shownEarlierFaults = 8
+  /// `cluster/lab/simulation` fills this list in its copy of the sources.
+  private static let plantedFaults: [String] = []
+  private static let plantedFault = getenv("SFMEDIR_PLANTED").map { String(cString: $0) } ?? ""
 
   func validate() throws {
     guard seeds > 0, jobs != 0 else { throw ValidationError("--seeds and --jobs must not be 0") }
+    guard Self.plantedFault.isEmpty || Self.plantedFaults.contains(Self.plantedFault) else {
+      throw ValidationError(
+        "this build has no planted fault '\(Self.plantedFault)' (docs/design/simulation.md)")
+    }
   }
 
   func run() throws {
@@ -59,7 +67,9 @@ struct SimulatorCommand: ParsableCommand {
       if !violation.isEmpty { failed.insert(report.seed) }
       show(report, violation: violation)
     } while true
-    printSummary(totals, seeds: fingerprints.count, violations: failed.count)
+    // The totals would push the trace of a violation off the screen.
+    if failed.isEmpty || keepGoing { printTotals(totals) }
+    printVerdict(seeds: fingerprints.count, violations: failed.count)
     if !failed.isEmpty { throw ExitCode.failure }
   }
 
@@ -79,14 +89,19 @@ struct SimulatorCommand: ParsableCommand {
 
   private func show(_ report: Run.Report, violation: String) {
     let count = trace ? .max : violation.isEmpty || keepGoing ? 0 : Self.shownLines
+    let faults = report.trace.dropLast(count).filter { count > 0 && $0.contains("  FAULT ") }
+    for line in faults.suffix(Self.shownEarlierFaults) { print(line) }
+    if !faults.isEmpty { print("     ...") }
     for line in report.trace.suffix(count) { print(line) }
     guard !violation.isEmpty else { return }
     print("seed \(report.seed): \(violation)")
-    print("  again: sfmedir-simulator \(scenario.name) --from \(report.seed) --trace")
+    let setting = Self.plantedFault.isEmpty ? "" : "SFMEDIR_PLANTED='\(Self.plantedFault)' "
+    let program = CommandLine.arguments[0]
+    print("  again: \(setting)\(program) \(scenario.name) --from \(report.seed) --trace")
     fflush(nil)
   }
 
-  private func printSummary(_ totals: [String: Int64], seeds: Int, violations: Int) {
+  private func printTotals(_ totals: [String: Int64]) {
     let groups = Dictionary(grouping: totals.sorted { $0.key < $1.key }) {
       $0.key.prefix { $0 != ":" }
     }
@@ -97,9 +112,13 @@ struct SimulatorCommand: ParsableCommand {
         print("\(gap)\(count) \(name.dropFirst(group.count + 1))")
       }
     }
+  }
+
+  private func printVerdict(seeds: Int, violations: Int) {
     var usage = rusage()
     getrusage(RUSAGE_CHILDREN.rawValue, &usage)
     let seconds = usage.ru_utime.tv_sec + usage.ru_stime.tv_sec
-    print("\(violations) of \(seeds) seeds have a violation; \(seconds) s of processor time")
+    let flaw = twice ? "a violation or two different traces" : "a violation"
+    print("\(violations) of \(seeds) seeds have \(flaw); \(seconds) s of processor time")
   }
 }

@@ -18,6 +18,8 @@ for target in package.targets where {json.dumps(ROLES)}.contains(target.name) {{
   target.linkerSettings = [.unsafeFlags(["-profile-generate"])]
 }}
 """
+COMMAND = pathlib.Path("Sources/Lab/sfmedir-simulator/SimulatorCommand.swift")
+NO_FAULTS = "let plantedFaults: [String] = []"
 SWITCH = """
 import Glibc
 private let plantedFault = getenv("SFMEDIR_PLANTED").map { String(cString: $0) }
@@ -29,6 +31,9 @@ def sources():
     paths = [ROOT / "Package.swift", *(ROOT / "Sources").rglob("*"), *(ROOT / "Tests").rglob("*")]
     files = {path.relative_to(ROOT): path.read_bytes() for path in paths if path.is_file()}
     files[pathlib.Path("Package.swift")] += MANIFEST_ADDITION.encode()
+    assert NO_FAULTS.encode() in files[COMMAND], f"{COMMAND.name} has changed"
+    names = NO_FAULTS.replace("= []", f"= {json.dumps(list(FAULTS))}")
+    files[COMMAND] = files[COMMAND].replace(NO_FAULTS.encode(), names.encode())
     for fault, changes in FAULTS.items():
         for name, old, new in changes:
             found = [path for path in files if path.stem == name and old.encode() in files[path]]

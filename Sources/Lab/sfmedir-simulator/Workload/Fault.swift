@@ -96,12 +96,15 @@ enum Fault: String, CaseIterable {
 
   /// Drops the packets from one group to the other. Returns the action that ends this.
   static func cut(_ senders: [Host], from receivers: [Host], bothWays: Bool = true) -> () -> Void {
-    let names = [senders, receivers].map { $0.map(\.name).joined(separator: " ") }
-    trace("FAULT", names.joined(separator: bothWays ? " <-/-> " : " -/-> "))
+    let others = receivers.filter { receiver in !senders.contains { $0 === receiver } }
+    let sides = [senders, others].map { $0.map(\.name).joined(separator: " ") }
+    let name = sides.joined(separator: bothWays ? " <-/-> " : " -/-> ")
+    trace("FAULT", name)
     var links = senders.flatMap { sender in receivers.map { (sender, $0) } }
     if bothWays { links += links.map { ($1, $0) } }
     for (sender, receiver) in links { sender.blocked.append(receiver.number) }
     return {
+      trace("FAULT", "ends: \(name)")
       for (sender, receiver) in links {
         sender.blocked.remove(at: sender.blocked.firstIndex(of: receiver.number)!)
       }
