@@ -12,10 +12,10 @@ struct BenchMetadataCommand: ToolCommand {
       "Measure small replicated writes and linearizable reads of two masters and a witness.",
     discussion: """
       Starts two masters and a witness in a temporary folder (TMPDIR selects the disk), and \
-      removes them afterwards. A write sets a site's quota: one log entry that is durable on two \
-      voters and applied before it is acknowledged. A read lists the objects that miss shadows, of \
-      which there are none, and returns the current state. Each caller waits for a reply before \
-      its next call; all share one connection.
+      removes them afterwards. A write sets a site's quota: a ping to its caller, and one log \
+      entry that is durable on two voters and applied before it is acknowledged. A read lists the \
+      objects that miss shadows, of which there are none, and returns the current state. Each \
+      caller waits for a reply before its next call; all share one connection.
 
       'make bench WHAT=metadata' measures etcd in the same run.
 
