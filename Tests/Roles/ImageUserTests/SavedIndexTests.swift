@@ -27,7 +27,7 @@ import Testing
     encoder = try TestEncoder.model()
     first = try UserFixture(
       indexPath: folder.path("index"), models: ModelSet(TestImages.model(), encoder: encoder))
-    for (number, word) in ["quokka", "wombat"].enumerated() {
+    for (number, word) in ["quetzalcoatl", "wombat"].enumerated() {
       ids.append(
         try await first.store(
           TestImages.png(number), labels: ["report": "A \(word)."], encoder: encoder))
@@ -93,8 +93,9 @@ import Testing
   @Test func anErasureLeavesNothingAndNeitherItNorARestartFetchesTheIndex() async throws {
     try await fillSegment()
     let object = try await first.site.view(of: ids[0]).id
-    // FTS5 omits the letters that a term shares with the one before.
-    let traces = [ids[0].bytes, object.bytes, Array("uokk".utf8)]
+    // FTS5 omits the letters that a term shares with the one before. The rest must be long,
+    // because the catalogue has thousands of random letters.
+    let traces = [ids[0].bytes, object.bytes, Array("etzalcoat".utf8)]
     _ = try await first.user.purge(through: 0)
     let before = try opened()
     #expect(traces.allSatisfy { before.catalogue.contains($0) } && before.objects.contains(object))
@@ -102,7 +103,11 @@ import Testing
     try await first.network.erase([ids[0].bytes])
     _ = try await first.user.purge(through: 1)
     let after = try opened()
-    #expect(traces.filter { after.catalogue.contains($0) } == [] && !after.objects.contains(object))
+    for (name, trace) in zip(["file id", "object id", "word"], traces) {
+      let offset = after.catalogue.firstRange(of: trace)?.lowerBound
+      #expect(offset == nil, "the \(name) is in the catalogue at byte \(offset ?? 0)")
+    }
+    #expect(!after.objects.contains(object))
     #expect(try files().count == 5)
     try await expectSecondPicture(at: restarted())
     #expect(listings == 1)
