@@ -8,7 +8,7 @@ image:
   tag: ""
   pullSecrets: []
 
-# Files in the image, for owners and users (docs/change-the-model.md).
+# Files in the image, for owners and users (docs/operate/change-the-model.md).
 model: /usr/share/sfmedir/models/default.safetensors
 encoder: /usr/share/sfmedir/models/encoder.safetensors
 
@@ -43,7 +43,7 @@ scs:
   storage: 500Gi
   memory: [256Mi, 4Gi]
   ports: [443]
-  # The table [bucket] of each slave (docs/buckets.md), such as
+  # The table [bucket] of each slave (docs/operate/buckets.md), such as
   #   scs-1: {url: "https://s3.example/shadows", region: eu-central-1}
   buckets: {}
   # A secret with a file of credentials for each of these slaves, under the slave's name.
@@ -54,7 +54,7 @@ mu:
   storage: 50Gi
   memory: [1Gi, 8Gi]
   ports: [5432]
-  # The URL of PostgreSQL (docs/postgresql.md), and a secret whose key `password` opens it.
+  # The URL of PostgreSQL (docs/operate/postgresql.md), and a secret whose key `password` opens it.
   database: ""
   databaseSecret: ""
 
@@ -68,7 +68,7 @@ web:
   secret: web-tls
   serviceType: ClusterIP
 
-# It needs [[pacs]] or [[senders]] in `tables` (docs/pacs.md).
+# It needs [[pacs]] or [[senders]] in `tables` (docs/operate/pacs.md).
 gateway:
   replicas: 0
   storage: 30Gi

@@ -1,4 +1,4 @@
-# Each alert names a page of cluster/runbooks, which says what to do.
+# Each alert names a page of docs/runbooks, which says what to do.
 # sfmedir.rules.test.yml tests every expression.
 groups:
   - name: sfmedir-masters

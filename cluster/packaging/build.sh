@@ -102,10 +102,10 @@ install_files() {
   install -D -m 644 "$repository/cluster/config/cli.toml" "$documents/examples/cli.toml"
   install -D -m 644 "$repository/cluster/config/rsyslog.conf" "$documents/examples/rsyslog.conf"
   install -m 644 "$repository/cluster/config/nginx.conf" "$documents/examples/nginx.conf"
-  install -D -m 644 "$repository/docs/command-line.md" "$documents/command-line.md"
+  install -D -m 644 "$repository/docs/reference/command-line.md" "$documents/command-line.md"
   install -m 644 "$repository"/docs/{install,operations,officers}.md "$documents"
-  cp -r "$repository/cluster/runbooks" "$documents/runbooks"
-  install -D -m 644 "$repository/cluster/monitoring/README.md" "$documents/monitoring/README.md"
+  cp -r "$repository/docs/runbooks" "$documents/runbooks"
+  install -D -m 644 "$repository/docs/operate/monitoring.md" "$documents/monitoring/README.md"
   for file in dashboard.json prometheus.yml sfmedir.rules.yml; do
     install -D -m 644 "$repository/cluster/monitoring/$file" \
       "debian/sfmedir/usr/share/sfmedir/monitoring/$file"
@@ -135,7 +135,7 @@ install_learning() {
     install_program "sfmedir-$role" 8 sfmedir-learn
     install_unit sfmedir-learn "$role"
   done
-  install -m 644 "$repository/docs/federation.md" "$documents"
+  install -m 644 "$repository/docs/operate/federation.md" "$documents"
   install -m 644 "$repository"/cluster/lab/train/{,head-}terms.json "$documents/examples"
 }
 

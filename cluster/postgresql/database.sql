@@ -1,4 +1,4 @@
--- Prepares a server for the index of a site, or as one of its shards (docs/postgresql.md).
+-- Prepares a server for the index of a site, or as one of its shards (docs/operate/postgresql.md).
 -- Run it as a superuser. It asks for the password of the role, and can be repeated.
 \set ON_ERROR_STOP on
 SELECT 'CREATE ROLE sfmedir LOGIN'

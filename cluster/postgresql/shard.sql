@@ -1,4 +1,4 @@
--- Tells the main server about one shard (docs/postgresql.md). Run it there as a superuser:
+-- Tells the main server about one shard (docs/operate/postgresql.md). Run it there as a superuser:
 --   psql --set name=sfmedir_1 --set host=db-1.example --set port=5432 --file shard.sql
 -- SHARD_PASSWORD in the environment is the password of the role sfmedir on that shard.
 \set ON_ERROR_STOP on

@@ -4,7 +4,7 @@ import Base
 /// Options for every command.
 package struct OutputOptions: ParsableArguments, Sendable {
   package static let jsonHelp =
-    "Print one JSON object per line, with stable keys (docs/command-line.md)."
+    "Print one JSON object per line, with stable keys (docs/reference/command-line.md)."
 
   @Flag(help: ArgumentHelp(jsonHelp))
   package var json = false

@@ -1,4 +1,4 @@
-/// Finds names, ids and words by their first letters (docs/search.md#names-and-beginnings).
+/// Finds names, ids and words by their first letters (docs/use/search.md#names-and-beginnings).
 enum Beginnings {
   private static let maximumWords = 8
   /// A stem lacks at most this many letters of its word.

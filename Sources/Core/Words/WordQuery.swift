@@ -1,4 +1,4 @@
-/// What a person has typed, as conditions on terms (docs/search.md#words).
+/// What a person has typed, as conditions on terms (docs/use/search.md#words).
 public struct WordQuery {
   /// A series must meet all of these.
   public private(set) var required: [TermQuery] = []

@@ -17,7 +17,7 @@ struct CampaignExportCommand: ClusterCommand {
       Writes model.safetensors. For a stage that is not finished, the model lacks the newest \
       round, which the participants have not judged. A campaign for a head writes \
       head.safetensors, if the head has won their cross-validation. A site uses such a file by \
-      naming it in the configuration of its daemons (docs/change-the-model.md).
+      naming it in the configuration of its daemons (docs/operate/change-the-model.md).
 
       EXAMPLE
         sfmedir-learn campaign export tumours-1 --out trained

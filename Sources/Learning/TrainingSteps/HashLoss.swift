@@ -1,7 +1,7 @@
 import Glibc
 
 /// The losses of a batch (`docs/design/training.md`; paper, Eq. 3 to 6, with the corrections in
-/// `docs/divergence.md`).
+/// `docs/design/divergence.md`).
 public struct HashLoss: Sendable {
   /// The loss L_ori.
   public enum Original: String, Sendable, CaseIterable {

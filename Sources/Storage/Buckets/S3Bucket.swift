@@ -4,7 +4,7 @@ import FoundationEssentials
 import Glibc
 import HTTPClient
 
-/// A prefix in a bucket of an S3-compatible store (docs/buckets.md).
+/// A prefix in a bucket of an S3-compatible store (docs/operate/buckets.md).
 public final class S3Bucket: Bucket {
   private let settings: BucketSettings
   private let credentials: CredentialSource

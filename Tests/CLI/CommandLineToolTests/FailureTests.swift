@@ -9,7 +9,7 @@ import Testing
 @testable import Terminal
 
 @Suite(.computes) struct FailureTests {
-  /// Scripts depend on these numbers. docs/command-line.md lists them.
+  /// Scripts depend on these numbers. docs/reference/command-line.md lists them.
   @Test func statusCodesHaveStableExitCodes() {
     let expected: [StatusCode: Int32] = [
       .ok: 0, .cancelled: 75, .unknown: 70, .invalidArgument: 65, .deadlineExceeded: 75,

@@ -9,7 +9,7 @@ import Testing
 @testable import CommandLineTool
 @testable import Terminal
 
-/// Programs read these keys. Keys may be added, but never renamed (docs/command-line.md).
+/// Programs read these keys. Keys may be added, but never renamed (docs/reference/command-line.md).
 @Suite(.computes) struct OutputKeysTests {
   private func metadata() -> FileMetadata {
     FileMetadata(

@@ -5,7 +5,7 @@ import Messages
 import TestScheduling
 import Testing
 
-/// Limits the size of the archive without training. docs/non-goals.md has the reason.
+/// Limits the size of the archive without training. docs/start/non-goals.md has the reason.
 @Suite(.computes) struct ScopeTests {
   private let root = URL(filePath: #filePath).deletingLastPathComponent().path + "/../../.."
   private let examplesOfTraining = ["coordinator.toml", "participant.toml"]

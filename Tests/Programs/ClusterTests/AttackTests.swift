@@ -13,7 +13,7 @@ import Testing
 @testable import KeyControl
 @testable import Keys
 
-/// The attacks of docs/security.md against real daemons. `make check WHAT=trust` shows their
+/// The attacks of docs/design/security.md against real daemons. `make check WHAT=trust` shows their
 /// figures.
 @Suite(.calls, .serialized) struct AttackTests {
   @Test func aClinicianGetsNoTokenNoKeyAndNoForeignImage() async throws {

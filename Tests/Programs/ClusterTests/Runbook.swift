@@ -9,7 +9,7 @@ struct Runbook {
     let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
       .deletingLastPathComponent()
       .deletingLastPathComponent().deletingLastPathComponent().path
-    lines = try String(contentsOfFile: "\(root)/cluster/runbooks/\(name).md", encoding: .utf8)
+    lines = try String(contentsOfFile: "\(root)/docs/runbooks/\(name).md", encoding: .utf8)
       .split(separator: "\n", omittingEmptySubsequences: false)
   }
 

@@ -16,7 +16,7 @@ enum SafetyCheck {
   static let isFull = ProcessInfo.processInfo.environment["SFMEDIR_SAFETY"] != nil
 }
 
-/// The promise of docs/security.md: no key of one machine destroys a file.
+/// The promise of docs/design/security.md: no key of one machine destroys a file.
 @Suite(.calls, .serialized) struct StolenKeyTests {
   enum Victim: CaseIterable { case witness, follower, leader, slave }
 

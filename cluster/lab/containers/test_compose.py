@@ -1,4 +1,4 @@
-"""Follows cluster/containers/README.md. `make check WHAT=containers` runs it inside podman.sh."""
+"""Follows docs/operate/compose.md. `make check WHAT=containers` runs it inside podman.sh."""
 
 import os
 import re
@@ -11,6 +11,8 @@ import pytest
 
 from cluster.lab.harness import COMMAND_SECONDS, ROOT, run
 from cluster.lab.machines.guide import script
+
+GUIDE = ROOT / "docs/operate/compose.md"
 
 OPERATOR = ["podman-compose", "--profile", "tools", "run", "--rm", "-T"]
 
@@ -29,13 +31,13 @@ def folder(lab, monkeypatch):
 
 
 @pytest.mark.timeout(2400)
-def test_the_cluster_of_the_readme_finds_a_picture_and_accepts_a_link(folder):
+def test_the_cluster_of_the_guide_finds_a_picture_and_accepts_a_link(folder):
     run("install", "-d", "-o", 10001, "pictures")
     volume = f"{folder}/pictures:/pictures"
     run("podman", "run", "--rm", "--network", "none", "--volume", volume,
         os.environ["SFMEDIR_IMAGE"], "sfmedir", "dev", "phantom", "--out", "/pictures",
         "--count", 1)
-    run("bash", "-euo", "pipefail", "-c", script(folder / "README.md", "## On one host"),
+    run("bash", "-euo", "pipefail", "-c", script(GUIDE, "## On one host"),
         seconds=900, stdout=None, stderr=None)
     assert "6:" in (folder / "recovery-sheet.txt").read_text()
     run(*OPERATOR, "--volume", f"{volume}:ro", "operator", "bash", "-euc",

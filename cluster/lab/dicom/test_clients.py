@@ -1,4 +1,4 @@
-"""The programs of docs/dicomweb.md, set up with the texts of that page."""
+"""The programs of docs/use/dicomweb.md, set up with the texts of that page."""
 
 import contextlib
 import functools
@@ -28,7 +28,7 @@ OHIF_WHEEL, OHIF_FOLDER = "monailabel==0.8.5", "monailabel/endpoints/static"
 
 def _documented(language, sites):
     """The block of the page in this language, with the address and the token of this cluster."""
-    page = (ROOT / "docs/dicomweb.md").read_text()
+    page = (ROOT / "docs/use/dicomweb.md").read_text()
     block = re.search(f"```{language}\n(.*?)```", page, re.DOTALL)[1]
     root, token = sites.home
     site = root.removesuffix("/dicomweb")

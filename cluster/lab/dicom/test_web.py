@@ -1,4 +1,4 @@
-"""DICOMweb, with dicomweb-client and with plain HTTP (docs/conformance.md)."""
+"""DICOMweb, with dicomweb-client and with plain HTTP (docs/reference/conformance.md)."""
 
 import io
 import zipfile

@@ -1,4 +1,4 @@
-"""The cluster of cluster/ec2/README.md in an AWS account that moto simulates."""
+"""The cluster of docs/operate/ec2.md in an AWS account that moto simulates."""
 
 import base64
 import contextlib
@@ -12,6 +12,7 @@ from moto import mock_aws
 from cluster.lab.harness import ROOT
 
 FOLDER = ROOT / "cluster/ec2"
+GUIDE = ROOT / "docs/operate/ec2.md"
 IMAGE = "/aws/service/debian/release/12/latest/amd64"
 
 
@@ -48,8 +49,8 @@ class Account:
         image = boto3.client("ec2").describe_images()["Images"][0]["ImageId"]
         boto3.client("ssm").put_parameter(Name="/image", Value=image, Type="String")
         self.shared = create_stack("cluster", "cluster.yaml")
-        named = re.findall(r"\b(([a-z]+)-\d):([abc])\b", (FOLDER / "README.md").read_text())
-        assert named, "the README names no machines"
+        named = re.findall(r"\b(([a-z]+)-\d):([abc])\b", GUIDE.read_text())
+        assert named, "the guide names no machines"
         self.nodes = [Node(*node) for node in dict.fromkeys(named)]
 
 

@@ -1,4 +1,4 @@
-"""Boots the machines of cluster/ec2/README.md with cloud-init, and follows its steps 3 to 5.
+"""Boots the machines of docs/operate/ec2.md with cloud-init, and follows its steps 3 to 5.
 
 Moto simulates S3 and the Parameter Store, and this file the metadata service. Permissions,
 firewall, volumes and the slaves' buckets are not simulated. Needs root.
@@ -14,7 +14,7 @@ import pytest
 from moto.server import ThreadedMotoServer
 
 from cluster.chaos.isolation import shell
-from cluster.lab.ec2.account import FOLDER, simulated_account
+from cluster.lab.ec2.account import GUIDE, simulated_account
 from cluster.lab.machines.guide import script
 from cluster.lab.machines.machines import HUB, SUBNET, network_of_machines
 from cluster.lab.machines.system import debian, dependencies
@@ -102,7 +102,7 @@ def follow_guide(lab, machines, user_data, packages):
         admin.retry(f"the report of {node}", f"ssh {node} test -s /run/report", 1200, pause=2)
         assert "SUCC" in admin.run(f"ssh {node} cat /run/report").stdout, node
     for step in STEPS:
-        admin.run(script(FOLDER / "README.md", step))
+        admin.run(script(GUIDE, step))
         print(f"  {time.monotonic() - began:6.1f} s after power-on: {step.lstrip('# ')}")
 
 
@@ -111,7 +111,7 @@ def user_data():
     """The text for each machine. `make check WHAT=buckets` tests the role and the bucket."""
     with simulated_account() as account:
         texts = {node.name: node.user_data for node in account.nodes}
-    nodes = re.search(r'nodes="([^"]*)"', (FOLDER / "README.md").read_text())[1]
+    nodes = re.search(r'nodes="([^"]*)"', GUIDE.read_text())[1]
     names = [node.split(":")[0] for node in nodes.split()]
     return {name: texts[name].replace("[ $role != scs ] ||", "true ||") for name in names}
 

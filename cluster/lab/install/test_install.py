@@ -1,4 +1,4 @@
-"""Follows docs/install.md and "Grow one server" of docs/operations.md: `make check WHAT=install`.
+"""Follows docs/start/install.md and "Grow one server" of docs/operate/operations.md.
 
 Needs root, and the packages of `make deb`. Debian's own libraries are installed beforehand.
 """
@@ -53,7 +53,7 @@ def test_init_with_folders_refuses_bad_input_and_outlasts_interruptions(lab, pac
         refused(server, "init /mnt/a /mnt/b /mnt/same", 64, "the same store")
         refused(server, "init /mnt/a /mnt/b /mnt/none", 66, "no folder")
         assert server.run("find /mnt/?/ /etc/sfmedir -mindepth 1").stdout == ""
-        guide = script(ROOT / "docs/install.md", "# Install it on one server")
+        guide = script(ROOT / "docs/start/install.md", "# Install it on one server")
         _, init, _, restore = guide.splitlines()
         for sign in "/mnt/b/sfmedir/label.json", SHEET, "/var/lib/sfmedir/scs-2/identity", \
                 "/etc/sfmedir/mcs.toml", "/var/lib/sfmedir/web/web-key.pem":
@@ -133,7 +133,7 @@ def test_one_server_with_three_buckets_is_installed_rebooted_and_restored(lab, p
 
 
 def grow(server, others, stores):
-    server.run(script(ROOT / "docs/operations.md", "## Grow one server"))
+    server.run(script(ROOT / "docs/operate/operations.md", "## Grow one server"))
     for machine, store, drained in zip(others, stores, [None, None, 2, 3]):
         machine.put(server.home / f"{machine.name}.join")
         machine.run(f"sfmedir join {machine.name}.join --store {store}")
@@ -198,7 +198,7 @@ def test_one_server_grows_under_load_and_then_survives_the_loss_of_each_machine(
 
         clinic.machines.remove(server)
         refused(desk, "admin member revoke mo-1", 69, "promote")
-        others[0].run(script(ROOT / "cluster/runbooks/kce-sealed.md", "## Promote the standby"))
+        others[0].run(script(ROOT / "docs/runbooks/kce-sealed.md", "## Promote the standby"))
         desk.run("sfmedir admin member add ben --role reader --out ben")
         replace_slave(desk, others[-1], stores[-1])
         stored = {hashlib.sha256(path.read_bytes()).digest()

@@ -1,4 +1,4 @@
-"""Installs the chart as its README says, and drains and upgrades it under load.
+"""Installs the chart as its guide says, and drains and upgrades it under load.
 
 `make check WHAT=kubernetes` runs it inside cluster.sh.
 """
@@ -25,7 +25,7 @@ from cluster.lab.machines.guide import script
 HOST = "localhost"
 URL = f"https://{HOST}:7480"
 ROLES = "kce voter scs mo mu web gateway coordinator operator".split()
-# The roles that the README leaves out.
+# The roles that the guide leaves out.
 MORE_ROLES = {
     "coordinator": {"replicas": 1},
     "gateway": {"replicas": 2, "serviceType": "ClusterIP",
@@ -86,7 +86,7 @@ def install():
     # These nodes cannot limit memory.
     values = {role: MORE_ROLES.get(role, {}) | {"memory": ["64Mi"]} for role in ROLES}
     Path("../roles.json").write_text(json.dumps(values))
-    commands = script(Path("README.md"), "## Install")
+    commands = script(ROOT / "docs/operate/kubernetes.md", "## Install")
     timed("helm install", commands.replace("helm install", "helm install --values ../roles.json"))
 
 

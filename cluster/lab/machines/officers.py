@@ -1,12 +1,12 @@
-"""Follows docs/officers.md and the runbook for a sealed KCE."""
+"""Follows docs/operate/officers.md and the runbook for a sealed KCE."""
 
 import re
 
 from cluster.lab.harness import ROOT, Failure
 from cluster.lab.machines.guide import script
 
-GUIDE = ROOT / "docs/officers.md"
-RUNBOOK = ROOT / "cluster/runbooks/kce-sealed.md"
+GUIDE = ROOT / "docs/operate/officers.md"
+RUNBOOK = ROOT / "docs/runbooks/kce-sealed.md"
 PASSPHRASE = "--passphrase-file passphrase"
 
 
@@ -56,7 +56,7 @@ class Officers:
             machine.run(f"install -D -t /media/{name} /run/shares/share-{number}"
                         f" /run/shares/recovery-sheet-{number}.txt")
         self._unseal()
-        self._admin.run(script(ROOT / "docs/operations.md", "#### Copy the slaves"))
+        self._admin.run(script(ROOT / "docs/operate/operations.md", "#### Copy the slaves"))
         self._admin.run("scp -q -r slaves kce-1:")
         machine.run("systemctl stop sfmedir-kce; rm -r /var/lib/sfmedir/kce/*")
         machine.run(script(RUNBOOK, "## Restore on a new machine"))

@@ -1,4 +1,4 @@
-"""Installs and runs a cluster on booted Debian machines as docs/operations.md says.
+"""Installs and runs a cluster on booted Debian machines as docs/operate/operations.md says.
 
 The commands come from the guide itself. Pictures are stored while every node is restarted, and
 while a slave and the leading master are replaced. Then the power of all machines fails. Officers
@@ -29,7 +29,7 @@ from cluster.lab.machines.officers import Officers
 from cluster.lab.machines.pictures import QUERY, Load, Pictures
 from cluster.lab.machines.system import debian, dependencies
 
-GUIDE = ROOT / "docs/operations.md"
+GUIDE = ROOT / "docs/operate/operations.md"
 ROLES = ["kce", "mcs", "witness", "scs", "mo", "mu"]
 SLAVES = [f"scs-{number}" for number in range(1, 6)]
 # The names of each machine.

@@ -66,7 +66,7 @@ def test_each_alert_has_a_real_fault(rules):
 
 
 def test_each_alert_has_a_runbook_and_each_runbook_an_alert(rules):
-    runbooks = {page.stem for page in (ROOT / "cluster/runbooks").glob("*.md")}
+    runbooks = {page.stem for page in (ROOT / "docs/runbooks").glob("*.md")}
     named = {rule["labels"]["runbook"] for rule in rules}
     assert named <= runbooks
     assert runbooks - WITHOUT_ALERT <= named

@@ -147,7 +147,7 @@ class Tour:
 
 
 def test_the_search_for_the_readme_shows_synthetic_cases(encoder, new_hospital):
-    """With OUT=docs this writes the picture of the README."""
+    """With OUT=docs/use this writes the picture of the README."""
     hospital = new_hospital("--encoder", encoder)
     hospital.store_phantoms(44)
     page = hospital.page()

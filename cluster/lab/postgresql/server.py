@@ -18,7 +18,7 @@ RECIPES = ROOT / "cluster/postgresql"
 
 
 class Server:
-    """With TLS and a password, prepared by the recipes of docs/postgresql.md."""
+    """With TLS and a password, prepared by the recipes of docs/operate/postgresql.md."""
 
     def __init__(self, lab, shards=0, memory="128MB"):
         self.folder, self.port, self.password = lab.folder(), free_port(), secrets.token_hex(8)

@@ -77,7 +77,7 @@ package struct ClientConfiguration: Sendable {
     } catch {
       throw CommandFailure(
         Runtime.disk.exists(found) ? .configuration : .notFound, "\(error)",
-        advice: "docs/command-line.md lists the settings in cli.toml")
+        advice: "docs/reference/command-line.md lists the settings in cli.toml")
     }
   }
 

@@ -81,10 +81,10 @@ struct DevUpCommand: ToolCommand {
   @Option(help: .count("Number of image users in a new cluster (default: 1)."))
   var users: Int?
 
-  @Flag(help: "Add a DICOM gateway at \(DevPlan.dicomAddress); see docs/pacs.md.")
+  @Flag(help: "Add a DICOM gateway at \(DevPlan.dicomAddress); see docs/operate/pacs.md.")
   var pacs = false
 
-  @Flag(help: "Add a coordinator, and a participant for each owner; see docs/federation.md.")
+  @Flag(help: "Add a coordinator, and a participant for each owner (docs/operate/federation.md).")
   var training = false
 
   @Flag(help: "Do not add a web server at this start.") var noWeb = false

@@ -41,7 +41,7 @@ struct QueryCommand: ClusterCommand {
       other files. --montage draws the query and the first ten results on one sheet.
 
       --open prints a link instead of the results. It logs one browser in as you, and shows ten \
-      cases of other patients with their labels (docs/page.md).
+      cases of other patients with their labels (docs/use/page.md).
 
       EXAMPLE
         sfmedir query case.dcm -k 5 --out similar/ --montage similar.png

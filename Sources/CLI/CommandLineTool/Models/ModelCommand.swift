@@ -5,7 +5,8 @@ struct ModelCommand: AsyncParsableCommand {
     commandName: "model",
     abstract: "Fetch the encoder of the search.",
     discussion: """
-      Owners and users read the files that their configuration names (docs/change-the-model.md). \
+      Owners and users read the files that their configuration names \
+      (docs/operate/change-the-model.md). \
       The program sfmedir-learn trains networks.
 
       EXAMPLE

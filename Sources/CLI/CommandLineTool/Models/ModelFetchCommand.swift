@@ -16,10 +16,10 @@ struct ModelFetchCommand: ToolCommand {
 
       A URL names a model on your own inference server, such as Triton, KServe or MLServer. The \
       file then has only its address and its fingerprint. That server sees the pixels of all key \
-      slices and queries (docs/search.md).
+      slices and queries (docs/use/search.md).
 
       'sfmedir dev up' finds the default file by itself. In a real cluster, set 'encoder' in the \
-      configuration of owners and users (docs/change-the-model.md).
+      configuration of owners and users (docs/operate/change-the-model.md).
 
       EXAMPLE
         sfmedir admin model fetch

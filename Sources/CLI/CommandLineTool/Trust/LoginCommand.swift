@@ -17,7 +17,7 @@ struct LoginCommand: ClusterCommand {
       passphrase and shows your roles. Commands renew your certificate; after a pause of 4 to 12 \
       hours you log in again.
 
-      --browser prints a link that logs one browser in as you (docs/page.md). It asks for no \
+      --browser prints a link that logs one browser in as you (docs/use/page.md). It asks for no \
       passphrase.
 
       EXAMPLE
@@ -118,7 +118,7 @@ struct LoginCommand: ClusterCommand {
     guard !file.settings.isEmpty else {
       throw CommandFailure(
         .configuration, "\(path) does not exist, and the join file has no addresses",
-        advice: "docs/command-line.md lists the settings in cli.toml")
+        advice: "docs/reference/command-line.md lists the settings in cli.toml")
     }
     let state =
       "\(path.parentFolder)/\(file.identity.cluster).\(file.identity.site).\(file.identity.name)"

@@ -228,7 +228,7 @@ struct MemberRevokeCommand: ClusterCommand {
     discussion: """
       Every daemon refuses the key within seconds and closes its connections. The name can then \
       be added again with a new key; a node must lose its folder 'identity' for that. \
-      cluster/runbooks/key-stolen.md has all steps.
+      docs/runbooks/key-stolen.md has all steps.
 
       EXAMPLE
         sfmedir admin member revoke mo-1

@@ -4,7 +4,7 @@ import Messages
 import RPC
 
 extension ExitStatus {
-  /// The exit code for a failed call; docs/command-line.md lists them.
+  /// The exit code for a failed call; docs/reference/command-line.md lists them.
   init(_ code: StatusCode) {
     switch code {
     case .ok: self = .success

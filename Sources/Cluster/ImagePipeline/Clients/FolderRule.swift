@@ -2,7 +2,8 @@ import Dicom
 import Imaging
 import Messages
 
-/// Decides what an upload does with a file of a folder, for all clients (docs/command-line.md).
+/// Decides what an upload does with a file of a folder, for all clients
+/// (docs/reference/command-line.md).
 package enum FolderRule {
   package enum Verdict: Equatable, Sendable {
     case store

@@ -120,7 +120,7 @@ struct  Sfmedir__V1__SeriesFilter
   uint32_t since;
   uint32_t until;
   /*
-   * Findings that reports, labels or descriptions must affirm (docs/search.md#words).
+   * Findings that reports, labels or descriptions must affirm (docs/use/search.md#words).
    */
   char *text;
   /*

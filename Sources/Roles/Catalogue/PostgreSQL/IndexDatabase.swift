@@ -4,7 +4,7 @@ import PostgreSQL
 import RPC
 
 /// The PostgreSQL database in which the user daemons of a site keep their index
-/// (docs/postgresql.md).
+/// (docs/operate/postgresql.md).
 public struct IndexDatabase: Sendable {
   let url: String
   /// The start of the names of this site's schemas.

@@ -5,7 +5,8 @@ import Messages
 import RPC
 import SiteLibrary
 
-/// The certificates of the peers that may read (docs/pacs.md#let-a-workstation-find-and-fetch).
+/// The certificates of the peers that may read
+/// (docs/operate/pacs.md#let-a-workstation-find-and-fetch).
 ///
 /// Each such peer is a member that an officer has added. The gateway's own certificate opens no
 /// file, so permissions, revocation, budgets and the audit need no rule for peers.

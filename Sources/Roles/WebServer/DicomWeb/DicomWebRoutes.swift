@@ -4,7 +4,7 @@ import HTTP
 import HTTPClient
 import SiteLibrary
 
-/// The paths of DICOMweb (PS3.18, chapter 10). docs/conformance.md describes them.
+/// The paths of DICOMweb (PS3.18, chapter 10). docs/reference/conformance.md describes them.
 enum DicomWebRoutes {
   static let root = "/dicomweb"
 

@@ -140,7 +140,7 @@ final class SiteLogins: Sendable {
       lastsThroughOutageUntil.withLock { $0 = start + MasterLink.longestOutage.wholeNanoseconds }
       return ended
     } catch let error as RPCError where error.reason == .mastersUnreachable {
-      // Viewers need their tokens for the cached cases (docs/security.md#the-cache).
+      // Viewers need their tokens for the cached cases (docs/design/security.md#the-cache).
       let last = lastsThroughOutageUntil.withLock { $0 }
       freshUntil.withLock { $0 = min(end, last) }
       throw error

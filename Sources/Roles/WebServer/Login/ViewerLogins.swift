@@ -4,7 +4,7 @@ import HTTPClient
 import Messages
 import RPC
 
-/// Passes a session of the page on to the site's OHIF (docs/dicomweb.md#ohif).
+/// Passes a session of the page on to the site's OHIF (docs/use/dicomweb.md#ohif).
 ///
 /// The viewer's session can only read, only by DICOMweb, and ends with that of the page.
 struct ViewerLogins {
